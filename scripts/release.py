@@ -42,6 +42,7 @@ def release(source: Path, version: str) -> Path:
         staging = Path(directory, f"caveau-{version}")
         staging.mkdir()
         build_packages(source, staging)
+        build_documentation(source, staging / f"{staging.name}-docs")
         build_image(source, version, staging / f"{staging.name}-image.tar")
         contents = json.dumps(bill_of_materials(source, version), indent=2)
         (staging / f"{staging.name}.cdx.json").write_text(f"{contents}\n")
@@ -58,6 +59,17 @@ def build_packages(source: Path, target: Path) -> None:
     command = [sys.executable, "-m", "uv", "build", "--quiet", "--no-build-isolation", "--no-create-gitignore"]
     command += ["--python", sys.executable, "--out-dir", str(target), str(source)]
     subprocess.run(command, env=os.environ | {"PYTHONWARNINGS": "ignore"}, check=True)
+
+
+def build_documentation(source: Path, archive: Path) -> None:
+    """Build the documentation site, and save it as ``archive`` with the suffix ``.zip``."""
+    with TemporaryDirectory() as directory:
+        # The reference is generated from the imported package, which must be the clone and not the installed checkout.
+        Path(directory, "caveau").symlink_to(source)
+        environment = os.environ | {"PYTHONPATH": directory, "NO_MKDOCS_2_WARNING": "1"}
+        command = [sys.executable, "-m", "mkdocs", "build", f"--config-file={source / 'mkdocs.yml'}"]
+        subprocess.run([*command, f"--site-dir={directory}/{archive.name}"], cwd=directory, env=environment, check=True)
+        shutil.make_archive(str(archive), "zip", directory, archive.name)
 
 
 def build_image(source: Path, version: str, file: Path) -> None:

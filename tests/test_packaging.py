@@ -244,6 +244,15 @@ def test_a_release_has_checksums_and_an_sbom(release):
 
 @GROUP
 @pytest.mark.slow
+def test_a_release_has_the_documentation_site(release):
+    name = f"caveau-{release.version}-docs"
+    with zipfile.ZipFile(release.files / f"{name}.zip") as archive:
+        files = set(archive.namelist())
+    assert {f"{name}/index.html", f"{name}/search/search_index.js", f"{name}/reference/cli/kv.html"} <= files
+
+
+@GROUP
+@pytest.mark.slow
 def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
     image = release.files / f"caveau-{release.version}-image.tar"
     assert image.exists() != ("apt-get install buildah" in release.output)

@@ -1,0 +1,123 @@
+# The documentation site. Build it with scripts/docs.
+site_name: Caveau
+site_description: A self-hosted secrets server that implements the HashiCorp Vault HTTP API
+site_dir: dist/site
+hooks: [scripts/site_hooks.py]
+exclude_docs: commit-latency/index.html
+
+strict: true
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false # the default fonts are loaded from Google
+  icon:
+    logo: material/safe
+  features: [content.code.copy, navigation.footer, navigation.tabs, navigation.tabs.sticky, search.highlight]
+  palette:
+    - { media: "(prefers-color-scheme: light)", scheme: default, primary: teal }
+    - { media: "(prefers-color-scheme: dark)", scheme: slate, primary: teal }
+extra_css: [assets/site.css]
+extra:
+  polyfills: [assets/iframe-worker.js] # without a local copy, the offline plugin loads it from unpkg.com
+
+plugins:
+  - search:
+      separator: '[\s\-,:;!?=\[\]()"`/]+|\.(?!\d)|&[lg]t;'
+  - offline
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } } # the same anchors as on GitHub
+
+# scripts/site_hooks.py adds overview.md, security.md, contributing.md and benchmarks.md from outside docs/, and fills
+# the two empty sections with generated pages.
+nav:
+  - Getting started:
+      - Contents: README.md
+      - Overview and quick start: overview.md
+      - installation.md
+      - home.md
+      - server.md
+      - web.md
+      - cli.md
+      - moving.md
+  - Guides:
+      - Secrets engines:
+          - kv.md
+          - transit.md
+          - pki.md
+          - acme.md
+          - databases.md
+          - ssh.md
+          - totp.md
+          - aws.md
+          - azure.md
+          - gcp.md
+          - kubernetes-secrets.md
+          - consul.md
+          - rabbitmq.md
+          - external-keys.md
+      - Authentication:
+          - logins.md
+          - mfa.md
+          - sso.md
+          - ldap.md
+          - kubernetes.md
+          - clouds.md
+          - ci.md
+          - oidc.md
+      - Users and access:
+          - users.md
+          - grants.md
+          - approvals.md
+      - Applications:
+          - agent.md
+          - events.md
+          - sops.md
+          - testing.md
+      - Plugins:
+          - vault-plugins.md
+          - plugins.md
+  - Concepts:
+      - seal.md
+      - tokens.md
+      - leases.md
+      - policies.md
+      - identity.md
+      - namespaces.md
+      - Security model: security.md
+      - design.md
+      - raft.md
+      - commit-latency.md
+      - experiments.md
+  - Reference:
+      - reference.md
+      - CLI reference: []
+      - API reference: []
+      - configuration.md
+      - compatibility.md
+      - advisories.md
+      - benchmarks.md
+      - contributing.md
+  - Operations:
+      - troubleshooting.md
+      - upgrading.md
+      - backup.md
+      - cluster.md
+      - helm.md
+      - storage.md
+      - seal-keepers.md
+      - apply.md
+      - audit.md
+      - audit-report.md
+      - telemetry.md
+      - limits.md
+      - leaving.md
