@@ -69,7 +69,7 @@ class ListenerConfig:
     """If true, connections without a valid client certificate are rejected (mutual TLS)."""
     tls_disable_client_certs: bool = directive(FLAG, False)
     """If true, the listener never requests client certificates, not even for the [TLS certificate auth
-    method](logins.md#machines-tls-certificates)."""
+    method](logins.md#tls-certificate-auth-method)."""
 
     tls_acme_domains: tuple[str, ...] = directive(
         STRINGS, (), example='["vault.example.org", "10.0.0.1"]', reloads=True

@@ -172,7 +172,7 @@ class ApplyConfig:
     interval: float = directive(SECONDS, 300.0, example='"1m"')
     """Interval between drift checks while the files are unchanged."""
     delete_after: float = directive(SECONDS, HOURS, example='"1d"')
-    """How long an object that holds data must be [missing](apply.md#what-is-missing-in-the-folder) from the files
+    """How long an object that holds data must be [missing](apply.md#deletion-safeguards) from the files
     before it is deleted."""
     delete_at_most: int = directive(NATURAL, 10, example="3")
     """Maximum number of objects to delete automatically. If more objects are missing from the files, none are
@@ -219,7 +219,7 @@ class ServerConfig:
     disable_clustering: bool = directive(FLAG, False)
     """If true, the server accepts no connections from other nodes."""
     disable_standby_reads: bool = directive(ANY_FLAG, False)
-    """If true, a [standby node](cluster.md#reads-and-writes-on-standbys) forwards reads to the active node, as it does
+    """If true, a [standby node](cluster.md#performance-standbys-request-forwarding-and-consistency) forwards reads to the active node, as it does
     writes."""
 
     default_lease_ttl: float = directive(MAX_SECONDS, 768 * HOURS, example='"24h"')
@@ -231,7 +231,7 @@ class ServerConfig:
     keep_deleted_for: float = directive(SECONDS, 0.0, example='"30d"')
     """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret)."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
-    """Maximum [combined size of all request bodies](limits.md#how-much-memory-request-bodies-may-take) in memory, in
+    """Maximum [combined size of all request bodies](limits.md#memory-limit-for-request-bodies) in memory, in
     bytes. 0 means one eighth of the memory, up to 512 MiB."""
 
     log_level: str = directive(LOG_LEVEL, "", example='"debug"', reloads=True)
@@ -266,7 +266,7 @@ class ServerConfig:
     if `VAULT_ENABLE_FILE_PERMISSIONS_CHECK=true`."""
     namespace_files_directory: str = directive(TEXT, "", example='"/etc/caveau/shared"')
     """Directory of server files, such as CA certificates, that mounts in any
-    [namespace](namespaces.md#files-of-the-server) may use."""
+    [namespace](namespaces.md#files-on-the-server) may use."""
 
     ui: bool = directive(ANY_FLAG, False)
     """If true, the server serves the [web UI](web.md) and the login page of the [OIDC provider](oidc.md). Always
@@ -295,7 +295,7 @@ class ServerConfig:
     unsafe_cross_namespace_identity: bool = directive(ANY_FLAG, False)
     """Has *no effect yet*: entities and groups are always restricted to their namespace."""
     namespaces_with_server_credentials: tuple[str, ...] = directive(STRINGS, (), example='["team", "ops/eu"]')
-    """[Namespaces](namespaces.md#credentials-for-clouds) whose mounts may use external plugins and the server's own
+    """[Namespaces](namespaces.md#cloud-credentials) whose mounts may use external plugins and the server's own
     cloud credentials. `"*"` allows all namespaces."""
     plugins_for_all_namespaces: tuple[str, ...] = directive(STRINGS, (), example='["kerberos"]')
     """Names of the [external plugins](vault-plugins.md#namespaces) that every namespace may use."""
@@ -303,7 +303,7 @@ class ServerConfig:
     enable_unauthenticated_access: tuple[str, ...] | None = directive(
         STRINGS, None, example='["generate-root"]', reloads=True
     )
-    """Operations that [require only key shares and no token](seal.md#with-or-without-a-token): `"rekey"` and
+    """Operations that [require only key shares and no token](seal.md#require-a-token-for-rekey-and-generate-root): `"rekey"` and
     `"generate-root"`. Defaults to both. Set `[]` to always require a token."""
 
     @property
