@@ -43,7 +43,7 @@ TESTS = [
     "tests/auth/test_kubernetes.py",
     "tests/auth/test_cert.py",
 ]
-"""Together, these tests use every required dependency."""
+"""Together, these tests use the dependencies that most servers load. They omit database drivers, LDAP and the like."""
 
 
 def requirements(kind: str) -> list[str]:

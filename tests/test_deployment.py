@@ -69,16 +69,16 @@ def test_a_server_is_healthy_if_it_responds(dockerfile, monkeypatch):
     monkeypatch.setattr(check, "TIMEOUT_SECONDS", 0.2)
     with Server("-dev-tls") as server:
         process = Path("/proc", str(server._process.pid))
-        assert process in check.servers()
-        addresses = check.addresses(process)
+        assert process in check.server_processes()
+        addresses = check.listening_addresses(process)
         assert f"https://{addresses[0][1]}:{addresses[0][2]}" == server.address
-        assert check.answers(*addresses[0])
+        assert check.is_responding(*addresses[0])
         server.seal()
-        assert check.answers(*addresses[0])
+        assert check.is_responding(*addresses[0])
         os.kill(server._process.pid, signal.SIGSTOP)
-        assert not check.answers(*addresses[0])
+        assert not check.is_responding(*addresses[0])
         os.kill(server._process.pid, signal.SIGCONT)
-    assert not check.answers(*addresses[0])
+    assert not check.is_responding(*addresses[0])
 
 
 def test_the_build_context_has_exactly_the_needed_files():
