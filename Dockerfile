@@ -4,7 +4,7 @@ WORKDIR /src
 COPY requirements-runtime.lock ./
 RUN python -m venv /opt/caveau \
  && /opt/caveau/bin/pip install --no-cache-dir --no-compile --require-hashes -r requirements-runtime.lock
-# Further libraries, separated by spaces: see docs/installation.md, "Optional dependencies".
+# Additional libraries, separated by spaces: see docs/installation.md, "Optional dependencies".
 ARG PACKAGES=""
 RUN set -f && if [ -n "$PACKAGES" ]; then /opt/caveau/bin/pip install --no-cache-dir --no-compile $PACKAGES; fi
 RUN python -m venv /opt/build && /opt/build/bin/pip install --no-cache-dir "setuptools>=77"
@@ -20,8 +20,8 @@ LABEL org.opencontainers.image.title="Caveau" \
       org.opencontainers.image.description="A self-hosted secrets server that speaks the HashiCorp Vault HTTP API" \
       org.opencontainers.image.licenses="Apache-2.0"
 COPY --from=build /image /
-# The folders below /vault and /openbao, and the commands vault and bao, are those of the other images.
-# Charts run Vault's image as the user 100. A user needs a home to stay logged in.
+# The directories under /vault and /openbao, and the vault and bao commands, match the Vault and OpenBao images. Helm
+# charts run Vault's image as UID 100. The user needs a home directory to store the login token.
 RUN echo caveau:x:65532: >>/etc/group \
  && echo caveau:x:65532:65532::/var/lib/caveau:/sbin/nologin >>/etc/passwd \
  && echo vault:x:100:1000::/home/vault:/sbin/nologin >>/etc/passwd \
@@ -34,16 +34,16 @@ RUN echo caveau:x:65532: >>/etc/group \
  && ln -s /opt/caveau/bin/caveau /bin/vault && ln -s /opt/caveau/bin/caveau /bin/bao
 COPY docker/entrypoint.sh /usr/local/bin/
 COPY docker/healthy.py /usr/local/bin/
-# Charts start Vault's image with this name.
+# Helm charts for Vault invoke the entry point by this name.
 RUN ln -s entrypoint.sh /usr/local/bin/docker-entrypoint.sh
 # The error message about a missing library reads CAVEAU_IMAGE_PACKAGES, to print the command that rebuilds the image.
 ARG PACKAGES=""
-# Nothing is written outside the volumes, so the root file system may be read-only. There is no VAULT_ADDR, because it
-# would have precedence over the address in the configuration of an agent.
+# Nothing is written outside the volumes, so the root file system may be read-only. VAULT_ADDR is not set, because it
+# would override the address in an agent's configuration.
 ENV PATH=/opt/caveau/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin \
     PYTHONDONTWRITEBYTECODE=1 PYTHONUNBUFFERED=1 CAVEAU_DEFAULT_ADDR=http://127.0.0.1:8200 \
     CAVEAU_IMAGE_PACKAGES="$PACKAGES"
-# The entry point changes to the user caveau, after it has given the volumes to it.
+# The entry point changes the owner of the volumes to the caveau user, then drops privileges to that user.
 USER 0:0
 WORKDIR /var/lib/caveau
 VOLUME /var/lib/caveau

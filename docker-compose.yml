@@ -1,10 +1,10 @@
-# One node, which initializes and unseals itself: docker compose up -d
+# A single node with automatic initialization and auto-unseal: docker compose up -d
 # Log in as admin, for example at http://127.0.0.1:8200/, with the password that this command prints:
 #   docker compose exec caveau cat /run/caveau/admin.password
 #
 # Or a cluster of three nodes (docs/cluster.md): docker compose --profile cluster up -d node1 node2 node3
-# Initialize it once with "docker compose exec node1 caveau operator init". Then give each node three of the keys, with
-# "docker compose exec node1 caveau operator unseal". A node that starts again later is unsealed by the others.
+# Initialize it once with "docker compose exec node1 caveau operator init". Then unseal each node with three key shares:
+# "docker compose exec node1 caveau operator unseal". A node that restarts later is unsealed by its peers.
 x-caveau: &caveau
   build: .
   image: caveau
@@ -14,7 +14,7 @@ x-caveau: &caveau
   read_only: true
   tmpfs:
     - /tmp:mode=1777,size=16m
-  # "caveau login" saves its token there, and not on the volume with the data.
+  # "caveau login" saves its token here instead of on the data volume.
   environment: &home
     HOME: /tmp
   cap_drop: [ALL]
@@ -26,8 +26,8 @@ x-caveau: &caveau
   stop_grace_period: 30s
 
 services:
-  # Creates the unseal key and the password of the first user, once. Keep their volume out of backups of the data,
-  # because whoever has both can read every secret.
+  # Creates the unseal key and the first user's password, once. Keep their volume out of data backups, because anyone
+  # who has both can read every secret.
   keys:
     build: .
     image: caveau

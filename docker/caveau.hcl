@@ -15,13 +15,13 @@ ui       = true
 # generate-root and rekey require a token. If nobody can log in: see "Generate a root token" in docs/seal.md.
 enable_unauthenticated_access = []
 
-# Unseals the server after every start.
+# Auto-unseal: unseals the server after every start.
 seal "static" {
   current_key_id = "compose"
   current_key    = "file:///run/caveau/unseal.key"
 }
 
-# The first contents of a new server: docs/server.md, "Automatic initialization".
+# Initial setup of a new server: see docs/server.md, "Automatic initialization".
 initialize "first" {
   request "policy" {
     operation = "update"

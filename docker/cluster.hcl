@@ -1,5 +1,5 @@
-# For docker compose --profile cluster: three nodes that find each other. Clients use plain HTTP, which is possible
-# only on the host's loopback address and in the containers' network. Between the nodes there is always TLS.
+# For docker compose --profile cluster: three nodes that join automatically. Clients use plain HTTP, which is exposed
+# only on the host's loopback address and the container network. Traffic between nodes always uses TLS.
 storage "raft" {
   path = "/var/lib/caveau"
   retry_join {
@@ -8,7 +8,7 @@ storage "raft" {
   }
 }
 
-# A node that starts again is unsealed by the others. If all were down, unseal one of them.
+# A restarted node is unsealed by its peers. If all nodes were down, unseal one of them manually.
 seal "peer" {}
 
 listener "tcp" {

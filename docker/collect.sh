@@ -1,19 +1,20 @@
 #!/bin/sh
-# Copies to a folder what the server needs of the image in which this runs, and changes that image: collect.sh FOLDER
+# Usage: collect.sh DIRECTORY. Copies the files that the server needs from the build image to DIRECTORY. The build image
+# is modified in the process.
 #
-# Package managers, sources, debug information and the tests of libraries take two thirds of the space. The shell and its
-# commands are those of busybox, as in Vault's image. Without the sources, tracebacks still have the numbers of lines.
+# Package managers, sources, debug information and library tests take two thirds of the space. The shell and its
+# utilities come from busybox, as in Vault's image. Tracebacks still show line numbers without the sources.
 set -eu
 target=$1
 python=$(readlink -f /opt/caveau/bin/python)
 standard=$("$python" -c 'import sysconfig; print(sysconfig.get_path("stdlib"))')
 installed=$(echo /opt/caveau/lib/python3*/site-packages)
 
-# What no server uses
+# Remove files that the server never uses.
 (cd "$standard" && rm -rf config-* dist-packages ensurepip idlelib lib2to3 pydoc_data site-packages sitecustomize.py test \
     tkinter turtle.py turtledemo)
 (cd "$installed" && rm -rf Crypto/SelfTest greenlet/tests netaddr/eui/*.txt netaddr/eui/*.idx)
-for service in "$installed"/botocore/data/*/; do # botocore only finds credentials
+for service in "$installed"/botocore/data/*/; do # botocore is only used to find credentials
     case $(basename "$service") in
         signin | sso | sso-oidc | sts) ;;
         *) rm -rf "$service" ;;
@@ -23,14 +24,14 @@ find "$standard" "$installed" -name '*.so*' -type f -exec strip --strip-unneeded
 "$python" -m compileall -q -b "$standard" "$installed"
 find "$standard" "$installed" -name __pycache__ -prune -exec rm -rf {} +
 find "$standard" "$installed" -regex '.*\.\(c\|cpp\|h\|hash\|pxd\|py\|pyi\|pyx\)' -type f \
-    ! -path '*/kmip/version.py' -delete # which kmip reads
+    ! -path '*/kmip/version.py' -delete # kmip reads this file at run time
 
-# With links such as /lib, which points to /usr/lib
+# Preserve symlinks such as /lib -> /usr/lib.
 mkdir -p "$target"
 for folder in /bin /sbin /lib /lib64; do
     [ ! -L "$folder" ] || cp -a "$folder" "$target"
 done
-take() { # keeps links, and copies what they point to
+take() { # preserves symlinks, and also copies their targets
     for file in "$@"; do
         place=$(readlink -f "$(dirname "$file")")
         mkdir -p "$target$place"
@@ -44,7 +45,7 @@ take /opt/caveau /opt/caveau/bin/python "$standard" /bin/busybox /usr/bin/setpri
 take /etc/ssl /usr/lib/ssl /usr/share/ca-certificates /etc/nsswitch.conf /etc/protocols /etc/services /etc/os-release
 libraries=$(find "$python" /usr/bin/setpriv "$standard" "$installed" -type f \( -name '*.so*' -o -perm /111 \) \
     -exec ldd {} + 2>/dev/null | grep -o ' */[^ :]* (' | tr -d ' (' | sort -u)
-# glibc opens the last one only when it needs it.
+# glibc loads the last library on demand.
 # shellcheck disable=SC2086 # a list
 take $libraries "$(dirname "$(readlink -f /lib/*/libc.so.6)")/libgcc_s.so.1"
 cp -a /etc/ld.so.conf /etc/ld.so.conf.d "$target/etc"
@@ -56,7 +57,7 @@ for command in $(busybox --list); do
     [ -e "$target/usr/bin/$command" ] || ln -s busybox "$target/usr/bin/$command"
 done
 
-# Programs that look for known vulnerabilities read here which packages of Debian an image has.
+# Vulnerability scanners read the list of installed Debian packages from here.
 mkdir -p "$target/var/lib/dpkg/status.d"
 # shellcheck disable=SC2086
 for package in $(readlink -f $libraries | xargs dpkg -S 2>/dev/null | cut -d: -f1 | sort -u) \

@@ -1,18 +1,18 @@
 #!/bin/sh
-# Runs a command in the container. Commands, variables and folders are those of Vault's and OpenBao's images, so that
-# somebody who comes from there only changes the image's name.
+# Runs a command in the container. Commands, variables and directories match the Vault and OpenBao images, so that
+# migrating only requires changing the image name.
 set -eu
 
 own=/var/lib/caveau
 configs=${VAULT_CONFIG_DIR:-${BAO_CONFIG_DIR:-/vault/config /openbao/config}}
 local_config=${VAULT_LOCAL_CONFIG:-${BAO_LOCAL_CONFIG:-}}
 
-# For root, test -w does not notice a read-only file system, or missing rights.
+# For root, test -w does not detect a read-only file system or missing capabilities.
 is_writable() {
     probe=$(mktemp -p "$1" 2>/dev/null) && rm "$probe"
 }
 
-# VAULT_LOCAL_CONFIG is a further file of the configuration.
+# VAULT_LOCAL_CONFIG holds the contents of an additional configuration file.
 write_local_config() {
     [ -n "$local_config" ] || return 0
     folder=${configs%% *}
@@ -25,7 +25,7 @@ write_local_config() {
     esac
 }
 
-# Adds a flag for each folder that has a configuration.
+# Adds a -config flag for each directory that contains configuration files.
 with_configs() {
     for folder in /etc/caveau $configs; do
         for file in "$folder"/*.hcl "$folder"/*.json; do
@@ -37,7 +37,7 @@ with_configs() {
     done
 }
 
-# The IP address of a network interface.
+# Prints the IP address of a network interface.
 address_of() {
     /opt/caveau/bin/python -IS -c '
 import fcntl, socket, struct, sys
@@ -49,11 +49,11 @@ with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as opened:
 print(socket.inet_ntoa(found[20:24]))' "$1"
 }
 
-# Without root's rights, if there is a way: the server's folders get its user first. The process has the name of the
-# command, so that it is found by that.
+# Runs the command without root privileges if possible, after changing the owner of the server's directories. The
+# process keeps the name of the command, so that it can be found by that name.
 as_server() {
     { [ "$(id -u)" = 0 ] && id caveau >/dev/null 2>&1; } || exec "$name" "$@"
-    # with its path, because busybox has one of its own that cannot change the user
+    # Use the full path, because busybox has its own setpriv, which cannot change the user.
     drop="/usr/bin/setpriv --reuid=caveau --regid=caveau --clear-groups --inh-caps=-all --no-new-privs"
     if ! $drop true 2>/dev/null; then
         is_writable "$own" && exec "$name" "$@"
@@ -81,7 +81,7 @@ if [ -n "${VAULT_CLUSTER_INTERFACE:-}" ]; then
     export VAULT_CLUSTER_ADDR="${VAULT_CLUSTER_ADDR:-https://$ip:8201}"
 fi
 case ${1:-} in
-    "") # the server in /etc/caveau, or else a dev server, as in Vault's image
+    "") # run the server configured in /etc/caveau, or else a dev server, as in Vault's image
         write_local_config
         with_configs
         case $flags in
@@ -101,7 +101,7 @@ case ${1:-} in
         ;;
     -*) as_server "$@" ;;
     *)
-        # A command of caveau has precedence over a program of the same name, such as login.
+        # A caveau subcommand takes precedence over a binary of the same name, such as login.
         caveau "$1" -h >/dev/null 2>&1 && as_server "$@"
         exec "$@"
         ;;

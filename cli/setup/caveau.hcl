@@ -4,7 +4,7 @@ storage "raft" {
   path = $data
 }
 
-# Unseals the server after every start.
+# Auto-unseal: unseals the server after every start.
 seal "static" {
   current_key_id = "1"
   current_key    = $key
@@ -19,14 +19,14 @@ listener "tcp" {
 api_addr = "$address"
 ui       = true
 
-# A new root token needs a login, in addition to the recovery key. If nobody can log in: docs/home.md, "Only the
-# recovery key is left".
+# Generating a root token requires a token in addition to the recovery key. If nobody can log in, see docs/home.md,
+# "Only the recovery key is left".
 enable_unauthenticated_access = []
 
 # How long deleted secrets and disabled mounts can be restored.
 keep_deleted_for = "720h"
 
-# The first contents of a new server. If nobody can log in any more: docs/home.md, "Forgotten password or lost phone".
+# Initial setup of a new server. If nobody can log in, see docs/home.md, "Forgotten password or lost phone".
 initialize "setup" {
   request "policy" {
     operation = "update"
@@ -67,10 +67,10 @@ initialize "setup" {
       key_type    = "ec"
       ttl         = "87600h"
 
-      # Devices accept it also if this machine's clock was ahead at first, such as by the hours of its time zone.
+      # Backdated, so that devices accept the certificate even if this machine's clock was hours ahead during setup.
       not_before_duration = "24h"
 
-      # Devices trust the authority only for these names and addresses, and for names below them.
+      # Name constraints: devices trust the CA only for these names, their subdomains, and these addresses.
       permitted_dns_domains = [$domains]
       permitted_ip_ranges   = [$networks]
     }

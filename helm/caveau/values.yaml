@@ -6,8 +6,8 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Nodes of the cluster: 1, 3, 5 or 7. A cluster of three survives the failure of one node, and a cluster of five the
-# failure of two. A higher number adds nodes to a running cluster. They join by themselves and are unsealed like the others.
+# Number of nodes: 1, 3, 5 or 7. A cluster of three survives the failure of one node, and a cluster of five the failure
+# of two. Increasing it adds nodes to a running cluster. They join automatically and are unsealed like the others.
 replicas: 1
 
 nameOverride: ""
@@ -17,38 +17,38 @@ fullnameOverride: ""
 # service mesh encrypts the traffic, and then also set allowClearText.
 tls:
   enabled: true
-  # A Secret of type kubernetes.io/tls, with tls.crt and tls.key, as `kubectl create secret tls` makes it. If empty,
-  # the chart creates the Secret NAME-tls: a certificate for the names in the cluster, with its own CA in ca.crt.
+  # A Secret of type kubernetes.io/tls, with tls.crt and tls.key, as created by `kubectl create secret tls`. If empty,
+  # the chart creates the Secret NAME-tls: a certificate for the in-cluster names, with its own CA in ca.crt.
   secretName: ""
-  # Key of that Secret with the CA that `caveau` inside the pods, and nodes that join, trust. If empty, they trust
-  # every certificate in the Secret: its ca.crt if it has one, and what is in tls.crt.
+  # Key in that Secret that holds the CA trusted by joining nodes and by the `caveau` CLI inside the pods. If empty,
+  # they trust every certificate in the Secret: ca.crt, if present, and the contents of tls.crt.
   caKey: ""
-  # Name in the certificate, for `caveau` inside the pods and nodes that join; NAME.NAMESPACE.svc if empty.
+  # Server name that joining nodes and the `caveau` CLI inside the pods verify; NAME.NAMESPACE.svc if empty.
   serverName: ""
   allowClearText: false
 
-# How pods unseal after a start. Without a Secret, people unseal every pod with key shares.
+# How pods are unsealed after they start. Without a Secret, operators unseal every pod with key shares.
 seal:
-  # A Secret with the key that unseals them, unseal.key (32 bytes in hex). With one replica a new server also initializes
-  # itself: its first user is admin, with the password in admin.password of the same Secret.
+  # A Secret with the auto-unseal key in unseal.key (32 bytes in hex). With one replica, a new server is also
+  # initialized automatically: its first user is admin, with the password in admin.password of the same Secret.
   secretName: ""
   # Let the chart create this Secret, as NAME-keys. If null, a new installation does so if it also creates the
   # certificate, and an upgrade changes nothing.
   generate: null
-  # If there are several pods, unsealed ones unseal those that start again.
+  # With several pods, unsealed pods unseal their restarted peers.
   peer: false
 
-# Where the server listens in its pod; "[::]:8200" in a cluster with IPv6 only.
+# Listen address in the pod. Use "[::]:8200" in an IPv6-only cluster.
 listenAddress: 0.0.0.0:8200
 
-# URL that clients are told; https://NAME.NAMESPACE.svc:8200 if empty.
+# URL advertised to clients; https://NAME.NAMESPACE.svc:8200 if empty.
 apiAddr: ""
 
-# What key shares authorize without a token: a list with "generate-root", "rekey", both or neither. If null, a new
-# installation requires a token for both, and an upgrade of an older one leaves both open.
+# Operations that need only key shares and no token: a list with "generate-root", "rekey", both or neither. If null, a
+# new installation requires a token for both, and an upgrade of an older one leaves both unauthenticated.
 unauthenticatedAccess: null
 
-# More of the server's configuration, in HCL: docs/configuration.md. Without effect if server.*.config replaces all of it.
+# Additional server configuration in HCL: see docs/configuration.md. Ignored if server.*.config is set.
 extraConfig: |
   log_format = "json"
 
@@ -61,13 +61,13 @@ ingress:
   enabled: false
   className: ""
   host: ""
-  # Secret of the certificate that the ingress shows.
+  # Secret with the certificate that the ingress presents.
   tlsSecretName: ""
   # Tell the controller how to reach the server, such as
   # nginx.ingress.kubernetes.io/backend-protocol: HTTPS
   annotations: {}
 
-# Of each node.
+# Persistent storage for each node.
 storage:
   size: 10Gi
   # The cluster's default if empty.
@@ -83,7 +83,7 @@ resources:
 
 serviceAccount:
   create: true
-  # NAME of the release if empty.
+  # The release name if empty.
   name: ""
   annotations: {}
 
@@ -95,15 +95,15 @@ affinity: {}
 priorityClassName: ""
 terminationGracePeriodSeconds: 30
 
-# The values of the official Vault chart. They mean the same here: docs/helm.md lists the exceptions. Where one is
-# null or empty, its counterpart above applies.
+# Values of the official Vault chart. They have the same meaning here, with the exceptions listed in docs/helm.md. If
+# one is null or empty, its counterpart above applies.
 
 global:
   enabled: true
-  # Where to install everything; the namespace of the release if empty.
+  # Namespace to install into; the release namespace if empty.
   namespace: ""
   imagePullSecrets: []
-  # Whether clients use http. If null: tls.enabled decides, or the listener in server.*.config.
+  # Whether clients use plain HTTP. If null, this follows tls.enabled, or the listener in server.*.config.
   tlsDisable: null
   # A server outside the cluster, for the injector and the CSI provider. The chart then installs no server.
   externalVaultAddr: ""
@@ -113,7 +113,7 @@ global:
     prometheusOperator: false
 
 server:
-  # "-": as global.enabled.
+  # "-" follows global.enabled.
   enabled: "-"
   # Ignored if the repository is an image of Vault or OpenBao: then `image` applies.
   image:
@@ -121,11 +121,11 @@ server:
     tag: ""
     pullPolicy: ""
 
-  # One node. `config` replaces the whole configuration that the chart would write.
+  # A single node. `config` replaces the entire generated configuration.
   standalone:
     enabled: "-"
     config: ""
-  # Several nodes. They use storage "raft" unless `config` names another store.
+  # Several nodes. They use Raft storage unless `config` sets another storage backend.
   ha:
     enabled: false
     replicas: 3
@@ -134,14 +134,14 @@ server:
     config: ""
     raft:
       enabled: false
-      # Whether the name of a pod is the id of its node. If null, it is.
+      # Whether to use the pod name as the node ID. True if null.
       setNodeId: null
       config: ""
     disruptionBudget:
       enabled: true
       # If null: 1.
       maxUnavailable: null
-  # A server in memory that is ready at once, for trials.
+  # An in-memory dev server that is ready immediately, for evaluation.
   dev:
     enabled: false
     devRootToken: root
@@ -149,7 +149,7 @@ server:
   dataStorage:
     enabled: true
     size: ""
-    # If empty: /var/lib/caveau, or /vault/data with a configuration of your own.
+    # If empty: /var/lib/caveau, or /vault/data with a custom configuration.
     mountPath: ""
     storageClass: null
     accessMode: ReadWriteOnce
@@ -192,7 +192,7 @@ server:
 
   podManagementPolicy: Parallel
   updateStrategyType: OnDelete
-  # Note a hash of the configuration in the pods, which shows what still has to be restarted.
+  # Annotate pods with a hash of the configuration, to show which still need a restart.
   includeConfigAnnotation: false
   resources: {}
   annotations: null
@@ -206,7 +206,7 @@ server:
   gid: 65532
   statefulSet:
     annotations: null
-    # Each replaces what the chart would set.
+    # Each setting replaces the chart's default.
     securityContext:
       pod: null
       container: null
@@ -217,14 +217,14 @@ server:
     createSecret: false
     annotations: null
     extraLabels: {}
-    # Let several nodes label their own pods with vault-active and others, by which services find them.
+    # Let the nodes of a cluster set vault-active and other labels on their pods, for the service selectors.
     serviceDiscovery:
       enabled: true
-  # Let the server ask the API server about tokens, for logins from Kubernetes.
+  # Allow TokenReview calls to the API server, for the Kubernetes auth method.
   authDelegator:
     enabled: true
 
-  # The service NAME has every node. With several nodes, NAME-active has the active one, NAME-standby the others.
+  # The service NAME selects every node. In a cluster, NAME-active selects the active node and NAME-standby the others.
   service:
     enabled: true
     active:
@@ -245,7 +245,7 @@ server:
     externalTrafficPolicy: Cluster
     ipFamilyPolicy: ""
     ipFamilies: []
-    # Whether NAME also has sealed nodes. If null: only with a configuration of your own.
+    # Whether NAME also includes sealed nodes. If null: only with a custom configuration.
     publishNotReadyAddresses: null
     annotations: null
 
@@ -269,7 +269,7 @@ server:
     matches: []
     filters: []
     additionalRules: []
-  # More listeners for a gateway, to which httproute can refer.
+  # Additional gateway listeners that httproute can refer to.
   listenerset:
     enabled: false
     labels: {}
@@ -318,7 +318,7 @@ serverTelemetry:
     interval: 30s
     scrapeTimeout: 10s
     tlsConfig: {}
-    # Without it, the chart's configuration lets everybody in the cluster read the metrics.
+    # Without it, the generated configuration allows unauthenticated access to the metrics from within the cluster.
     authorization: {}
     metricRelabelings: []
   prometheusRules:
@@ -326,9 +326,9 @@ serverTelemetry:
     selectors: {}
     rules: []
 
-# HashiCorp's agent injector (vault-k8s), which gives secrets to pods with annotations.
+# HashiCorp's agent injector (vault-k8s), which delivers secrets to annotated pods.
 injector:
-  # "-": only if externalVaultAddr is set.
+  # "-" enables it only if externalVaultAddr is set.
   enabled: "-"
   externalVaultAddr: ""
   replicas: 1
@@ -341,7 +341,7 @@ injector:
     repository: hashicorp/vault-k8s
     tag: 1.7.0
     pullPolicy: IfNotPresent
-  # The agent in the pods. If empty: the image of the server, whose agent takes the same configuration.
+  # Image of the injected agent. Defaults to the server image, whose agent accepts the same configuration.
   agentImage:
     repository: ""
     tag: ""
@@ -366,7 +366,7 @@ injector:
     objectSelector: null
     annotations: null
   certs:
-    # If empty, the injector makes its own certificate.
+    # If empty, the injector generates its own certificate.
     secretName: null
     caBundle: ""
     certName: tls.crt
@@ -401,7 +401,7 @@ csi:
     repository: hashicorp/vault-csi-provider
     tag: 1.5.1
     pullPolicy: IfNotPresent
-  # The agent through which the provider asks. Without a repository: the image of the server.
+  # The sidecar agent through which the provider sends requests. Its repository defaults to the server image.
   agent:
     enabled: true
     image:

@@ -1,6 +1,7 @@
 {{/*
-The server's configuration. The chart adds enable_unauthenticated_access unless the user's own text sets it. An upgrade
-adds it only if the chart has written it before, so that nobody's way back to a root token changes unnoticed.
+The server configuration. The chart adds enable_unauthenticated_access unless the user's configuration sets it. An
+upgrade adds it only if the chart wrote it before, so that the procedure for generating a root token never changes
+silently.
 */}}
 {{- define "caveau.config" -}}
 {{- $config := include "caveau.baseConfig" . -}}
@@ -25,7 +26,7 @@ adds it only if the chart has written it before, so that nobody's way back to a 
 {{- define "caveau.baseConfig" -}}
 {{- $given := include "caveau.given" . -}}
 {{- if $given -}}
-{{/* The members of the cluster are found by DNS: this needs no right to list pods. */}}
+{{/* Cluster members are discovered through DNS, which needs no permission to list pods. */}}
 {{- regexReplaceAll "(auto_join\\s*=\\s*)\"provider=k8s(\\\\.|[^\"\\\\])*\"" (tpl $given .) (printf "${1}%q" (include "caveau.nodes" .)) }}
 {{- else -}}
 {{- $several := eq (include "caveau.mode" .) "ha" -}}

@@ -1,11 +1,11 @@
-{{/* The names of Vault's chart, if the configuration expects to find pods by them. */}}
+{{/* Use the names of the Vault chart if the configuration addresses pods by them. */}}
 {{- define "caveau.name" -}}
 {{- $vault := ternary .Release.Name (printf "%s-vault" .Release.Name) (contains "vault" .Release.Name) -}}
 {{- $default := ternary "vault" .Chart.Name (contains (printf "%s-internal" $vault) (include "caveau.given" .)) -}}
 {{- default $default .Values.nameOverride | trunc 63 | trimSuffix "-" }}
 {{- end }}
 
-{{/* At most 52 characters: Kubernetes adds 11 for a label of the pods, which can have 63. */}}
+{{/* At most 52 characters: Kubernetes appends 11 for a pod label, which is limited to 63. */}}
 {{- define "caveau.fullname" -}}
 {{- if .Values.fullnameOverride }}
 {{- .Values.fullnameOverride | trunc 52 | trimSuffix "-" }}
@@ -16,7 +16,7 @@
 {{- end }}
 {{- end }}
 
-{{/* The name of another object. Takes the root and a suffix. */}}
+{{/* The name of an additional resource. Arguments: the root context and a suffix. */}}
 {{- define "caveau.named" -}}
 {{- $suffix := index . 1 -}}
 {{- include "caveau.fullname" (index . 0) | trunc (int (sub 63 (len $suffix))) | trimSuffix "-" }}{{ $suffix }}
@@ -26,7 +26,7 @@
 {{- default .Release.Namespace .Values.global.namespace }}
 {{- end }}
 
-{{/* Names that the values of Vault's chart may use in their own templates. */}}
+{{/* Named templates that values written for the Vault chart may refer to. */}}
 {{- define "vault.name" }}{{ include "caveau.name" . }}{{ end }}
 {{- define "vault.fullname" }}{{ include "caveau.fullname" . }}{{ end }}
 {{- define "vault.namespace" }}{{ include "caveau.namespace" . }}{{ end }}
@@ -46,7 +46,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{- end }}
 {{- end }}
 
-{{/* The metadata of an object. Takes the root, the suffix of the name, and maps or text of annotations and labels. */}}
+{{/* Resource metadata. Arguments: the root context, the name suffix, and annotations and labels as maps or text. */}}
 {{- define "caveau.metadata" -}}
 {{- $root := index . 0 -}}
 name: {{ include "caveau.named" (list $root (index . 1)) }}
@@ -62,13 +62,13 @@ annotations:
 {{- end }}
 {{- end }}
 
-{{/* A value that is YAML, or text with a template of it. Takes the root and the value. */}}
+{{/* Renders a value that is either YAML or a template string. Arguments: the root context and the value. */}}
 {{- define "caveau.yaml" -}}
 {{- $value := index . 1 -}}
 {{- if kindIs "string" $value }}{{ tpl $value (index . 0) | trim }}{{ else }}{{ toYaml $value }}{{ end }}
 {{- end }}
 
-{{/* external (no server here), dev, ha or standalone. */}}
+{{/* The deployment mode: external (no server is installed), dev, ha or standalone. */}}
 {{- define "caveau.mode" -}}
 {{- $server := .Values.server -}}
 {{- $enabled := ternary .Values.global.enabled $server.enabled (eq (toString $server.enabled) "-") -}}
@@ -91,7 +91,7 @@ standalone
 {{- else }}{{ int .Values.replicas }}{{ end }}
 {{- end }}
 
-{{/* The server configuration from the values, as HCL or JSON. Empty if the chart writes it. */}}
+{{/* The server configuration from the values, as HCL or JSON. Empty if the chart generates it. */}}
 {{- define "caveau.given" -}}
 {{- $server := .Values.server -}}
 {{- $mode := include "caveau.mode" . -}}
@@ -106,14 +106,14 @@ standalone
 {{- if kindIs "map" $config }}{{ toPrettyJson $config }}{{ else }}{{ $config }}{{ end }}
 {{- end }}
 
-{{/* The store in a configuration from the values. */}}
+{{/* The storage backend of a user-supplied configuration. */}}
 {{- define "caveau.store" -}}
 {{- regexFind "(?m)(^\\s*(storage|backend)\\s+\"\\w+\"|\"(storage|backend)\"\\s*:\\s*[[{\\s]+\"\\w+\")" (include "caveau.given" .) | regexFind "\\w+\"$" | trimAll "\"" }}
 {{- end }}
 
 {{/*
-Whether each pod has a volume for data. A database needs none, but the volumes of a StatefulSet cannot change once it
-exists.
+Whether each pod has a data volume. Database storage needs none, but the volumes of an existing StatefulSet cannot be
+changed.
 */}}
 {{- define "caveau.claims" -}}
 {{- if and .Values.server.dataStorage.enabled (ne (include "caveau.mode" .) "dev") -}}
@@ -123,7 +123,7 @@ exists.
 {{- end }}
 {{- end }}
 
-{{/* The folder of the data volume. */}}
+{{/* The mount path of the data volume. */}}
 {{- define "caveau.data" -}}
 {{- default (ternary "/vault/data" "/var/lib/caveau" (ne (include "caveau.given" .) "")) .Values.server.dataStorage.mountPath }}
 {{- end }}
@@ -140,7 +140,7 @@ exists.
 
 {{/* Whether the server labels its pods. */}}
 {{- define "caveau.registers" -}}
-{{- /* A single server, too: the services of a cluster select by the labels as soon as it gets further nodes. */ -}}
+{{- /* Also for a single server: the services select by these labels as soon as nodes are added. */ -}}
 {{- $mode := include "caveau.mode" . -}}
 {{- $given := include "caveau.given" . -}}
 {{- $wanted := or (eq $mode "ha") (and (eq $mode "standalone") (not $given)) (contains "service_registration" $given) -}}
@@ -175,8 +175,8 @@ exists.
 {{- end }}
 
 {{/*
-The Secret with the unseal key, and whether the chart creates it. An upgrade keeps the seal that the data has, whatever
-happens to the certificate: with another one, the server could not open its data.
+The Secret with the unseal key, and whether the chart creates it. An upgrade keeps the existing seal even if the
+certificate settings change, because the server could not decrypt its data with a different seal.
 */}}
 {{- define "caveau.createsKeys" -}}
 {{- $kept := lookup "v1" "Secret" (include "caveau.namespace" .) (include "caveau.named" (list . "-keys")) -}}
@@ -223,7 +223,7 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* Kubernetes' settings of a probe. Takes those that are given, and the defaults. */}}
+{{/* The Kubernetes settings of a probe. Arguments: the user's settings and the defaults. */}}
 {{- define "caveau.timing" -}}
 {{- $given := index . 0 -}}
 {{- $defaults := index . 1 -}}
@@ -234,7 +234,7 @@ imagePullSecrets:
 {{- end }}
 {{- end }}
 
-{{/* A probe of the server. Takes the root, the given settings, the default path and the default timing. */}}
+{{/* A server probe. Arguments: the root context, the user's settings, the default path and the default timing. */}}
 {{- define "caveau.probe" -}}
 {{- $given := index . 1 -}}
 {{- if $given.execCommand -}}
@@ -264,7 +264,7 @@ httpGet:
 {{- end }}
 {{- end }}
 
-{{/* Values that have no effect: nobody else uses these names. */}}
+{{/* Lists values that have no effect because their names are unknown. */}}
 {{- define "caveau.ignored" -}}
 {{- $server := list "affinity" "annotations" "auditStorage" "authDelegator" "dataStorage" "dev" "enabled" "extraArgs" "extraContainers" "extraEnvironmentVars" "extraInitContainers" "extraLabels" "extraPorts" "extraSecretEnvironmentVars" "extraVolumes" "gid" "ha" "hostAliases" "hostNetwork" "httproute" "image" "includeConfigAnnotation" "ingress" "listenerset" "livenessProbe" "logFormat" "logLevel" "networkPolicy" "nodeSelector" "persistentVolumeClaimRetentionPolicy" "podManagementPolicy" "postStart" "preStop" "preStopSleepSeconds" "priorityClassName" "readinessProbe" "resources" "route" "service" "serviceAccount" "shareProcessNamespace" "standalone" "statefulSet" "terminationGracePeriodSeconds" "tolerations" "topologySpreadConstraints" "uid" "updateStrategyType" "volumeMounts" "volumes" }}
 {{- $global := list "commonLabels" "enabled" "externalVaultAddr" "imagePullSecrets" "namespace" "openshift" "serverTelemetry" "tlsDisable" }}

@@ -1,4 +1,4 @@
-{{/* The server's image. One of Vault or OpenBao in the values is not meant for this chart. */}}
+{{/* The server image. A Vault or OpenBao image in the values is ignored. */}}
 {{- define "caveau.image" -}}
 {{- $given := .Values.server.image -}}
 {{- $foreign := or (not $given.repository) (regexMatch "(^|/)(vault|openbao)[^/]*$" (toString $given.repository)) -}}
@@ -6,7 +6,7 @@
 {{ $image.repository }}:{{ default .Chart.AppVersion $image.tag }}
 {{- end }}
 
-{{/* The environment of the server, in an order in which later variables can refer to earlier ones. */}}
+{{/* The server's environment variables, ordered so that later ones can refer to earlier ones. */}}
 {{- define "caveau.environment" -}}
 {{- $server := .Values.server -}}
 {{- $given := include "caveau.given" . -}}
@@ -55,7 +55,7 @@
 {{- end }}
 {{- end }}
 
-{{/* A volume of each pod. Takes the root, its name and its settings. */}}
+{{/* A per-pod volume claim. Arguments: the root context, the volume's name and its settings. */}}
 {{- define "caveau.claim" -}}
 {{- $volume := index . 2 -}}
 - metadata:

@@ -1,6 +1,6 @@
 {{/*
-A service of the API. Takes the root, the suffix of its name, annotations, labels that select its pods beside the usual
-ones, the node port, and whether it has pods that are not ready.
+A Service for the API. Arguments: the root context, the name suffix, annotations, additional selector labels, the node
+port, and whether to include pods that are not ready.
 */}}
 {{- define "caveau.service" }}
 {{- $root := index . 0 }}
@@ -39,7 +39,7 @@ spec:
       {{- end }}
 {{- end }}
 
-{{/* Takes the type of a service, its policy for IP families, the families, and its policy for external traffic. */}}
+{{/* Arguments: the service type, IP family policy, IP families and external traffic policy. */}}
 {{- define "caveau.addresses" -}}
 {{- with index . 1 }}
 ipFamilyPolicy: {{ . }}
@@ -52,7 +52,9 @@ externalTrafficPolicy: {{ index . 3 }}
 {{- end }}
 {{- end }}
 
-{{/* The service behind an ingress or a route. Takes the root and whether it is to lead to the active node. */}}
+{{/*
+The backend service of an ingress or route. Arguments: the root context, and whether to target the active node.
+*/}}
 {{- define "caveau.behind" -}}
 {{- $active := and (eq (include "caveau.mode" (index . 0)) "ha") (eq (toString (index . 1)) "true") -}}
 {{- include "caveau.named" (list (index . 0) (ternary "-active" "" $active)) }}

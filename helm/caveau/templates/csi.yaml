@@ -1,6 +1,6 @@
 {{/*
-HashiCorp's provider for the Secrets Store CSI driver, which mounts secrets into pods. It asks through an agent beside it,
-which keeps tokens and leases, and renews them.
+HashiCorp's provider for the Secrets Store CSI driver, which mounts secrets into pods. It sends its requests through a
+sidecar agent, which caches and renews tokens and leases.
 */}}
 {{- $csi := .Values.csi }}
 {{- if and .Values.global.enabled (eq (toString $csi.enabled) "true") }}
@@ -180,7 +180,7 @@ kind: ServiceAccount
 metadata:
   {{- include "caveau.metadata" (list . "-csi-provider" $csi.serviceAccount.annotations $csi.serviceAccount.extraLabels) | nindent 2 }}
 ---
-# It logs in as the service accounts of the pods that mount secrets.
+# The provider logs in as the service accounts of the pods that mount secrets.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -210,7 +210,7 @@ subjects:
     name: {{ $name }}
     namespace: {{ $namespace | quote }}
 ---
-# The Secret with the key for the versions of mounted secrets. The provider creates it.
+# The Secret with the HMAC key that versions mounted secrets. The provider creates it.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -243,7 +243,9 @@ app.kubernetes.io/name: {{ include "caveau.name" . }}-csi-provider
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* What both containers mount. Takes the root, the Secret with the CA, and whether there is an agent. */}}
+{{/*
+Volume mounts of both containers. Arguments: the root context, the CA Secret, and whether the agent is enabled.
+*/}}
 {{- define "csi.mounts" }}
 {{- if index . 2 }}
 - name: agent-socket

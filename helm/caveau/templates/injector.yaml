@@ -1,6 +1,6 @@
 {{/*
-HashiCorp's agent injector (vault-k8s). It changes pods whose annotations ask for it: an agent beside the application logs
-in with the pod's service account, and writes secrets to files.
+HashiCorp's agent injector (vault-k8s). It adds a sidecar agent to annotated pods. The agent logs in with the pod's
+service account and writes secrets to files.
 */}}
 {{- $injector := .Values.injector }}
 {{- $outside := default .Values.global.externalVaultAddr $injector.externalVaultAddr }}
@@ -228,7 +228,7 @@ webhooks:
       {{- with default $injector.webhook.objectSelector $injector.objectSelector }}
       {{- include "caveau.yaml" (list $ .) | nindent 6 }}
       {{- else }}
-      # Else it would have to be there before it can start.
+      # Exclude the injector's own pods, which could otherwise not start without a running injector.
       matchExpressions:
         - key: app.kubernetes.io/name
           operator: NotIn
@@ -267,7 +267,7 @@ subjects:
     namespace: {{ $namespace | quote }}
 {{- if $elects }}
 ---
-# Of several injectors, one makes the certificate and keeps it in a Secret for the others.
+# With several injectors, the leader generates the certificate and shares it through a Secret.
 apiVersion: v1
 kind: Secret
 metadata:

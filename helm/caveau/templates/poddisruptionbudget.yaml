@@ -1,6 +1,6 @@
 {{- $budget := .Values.server.ha.disruptionBudget }}
 {{- if and (gt (int (include "caveau.replicas" .)) 1) (ne (toString $budget.enabled) "false") }}
-# Machines are emptied one at a time: the others are a majority.
+# Nodes are drained one at a time, so that the remaining pods keep a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,6 +1,6 @@
 {{/*
-Secrets that the chart creates. An upgrade finds them in the cluster and leaves them as they are. They are immutable, so
-that a program that renders the chart without the cluster cannot replace the unseal key, without which all data is lost.
+Secrets that the chart creates. An upgrade looks them up in the cluster and leaves them unchanged. They are immutable,
+so that a tool that renders the chart without cluster access cannot replace the unseal key, which would lose all data.
 */}}
 {{- $keep := dict "helm.sh/resource-policy" "keep" }}
 {{- if include "caveau.createsCertificate" . }}

@@ -21,7 +21,7 @@
 {{- end }}
 {{- end }}
 ---
-# Names of the pods, by which they find each other. Also of sealed ones: whoever unseals has to reach them.
+# Headless service through which pods find each other. It includes sealed pods, so that they can be unsealed.
 apiVersion: v1
 kind: Service
 metadata:

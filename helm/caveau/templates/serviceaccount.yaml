@@ -1,4 +1,4 @@
-{{/* A server outside the cluster uses this account to ask about the tokens of pods. */}}
+{{/* An external server uses this account to review the service account tokens of pods. */}}
 {{- if or (ne (include "caveau.mode" .) "external") .Values.global.externalVaultAddr .Values.injector.externalVaultAddr }}
 {{- $account := .Values.server.serviceAccount }}
 {{- $name := include "caveau.serviceAccount" . }}
@@ -29,7 +29,7 @@ type: kubernetes.io/service-account-token
 {{- end }}
 {{- if include "caveau.registers" . }}
 ---
-# Each node labels its own pod. It can change these pods only.
+# Each node labels its own pod. The role can modify only these pods.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -58,7 +58,7 @@ subjects:
 {{- end }}
 {{- if include "caveau.reviews" . }}
 ---
-# The server may ask whether a token is valid, which is how pods log in.
+# Allows the TokenReview calls that the Kubernetes auth method needs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata:

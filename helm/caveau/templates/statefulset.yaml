@@ -12,9 +12,9 @@ metadata:
 spec:
   replicas: {{ include "caveau.replicas" . }}
   serviceName: {{ include "caveau.internal" . }}
-  # None waits for another: a majority has to be there before any of them serves.
+  # Pods start in parallel, because none becomes ready until there is a quorum.
   podManagementPolicy: {{ $server.podManagementPolicy }}
-  # A new pod may be sealed, so it is for people to say when: kubectl delete pod, then unseal.
+  # A new pod may start sealed, so the operator decides when to replace each one: kubectl delete pod, then unseal.
   updateStrategy:
     type: {{ $server.updateStrategyType }}
   {{- with $server.persistentVolumeClaimRetentionPolicy }}
@@ -137,20 +137,20 @@ spec:
               drop: [ALL]
             {{- end }}
           {{- if ne (toString $server.livenessProbe.enabled) "false" }}
-          # Sealed, not initialized, removed from the cluster or on a bad disk is alive: a restart would not help, and
-          # would forget shares given so far.
+          # A node that is sealed, uninitialized, removed from the cluster or on a failing disk counts as alive. A
+          # restart would not help, and would discard the key shares submitted so far.
           startupProbe:
             {{- include "caveau.probe" (list . dict (include "caveau.alive" .) (dict "periodSeconds" 2 "failureThreshold" 60)) | nindent 12 }}
           livenessProbe:
             {{- include "caveau.probe" (list . $server.livenessProbe (include "caveau.alive" .) (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 6)) | nindent 12 }}
           {{- end }}
           {{- if ne (toString $server.readinessProbe.enabled) "false" }}
-          # It gets requests only while it is unsealed. Every node answers all of them.
+          # A node receives traffic only while it is unsealed. Every node can serve every request.
           readinessProbe:
             {{- include "caveau.probe" (list . $server.readinessProbe "/v1/sys/health?standbyok=true&perfstandbyok=true" (dict "periodSeconds" 5 "timeoutSeconds" 3 "failureThreshold" 2)) | nindent 12 }}
           {{- end }}
           lifecycle:
-            # Until the services have noticed that the pod ends, it goes on answering.
+            # Keep serving requests until the services have removed the terminating pod.
             preStop:
               exec:
                 command: {{ default (list "sleep" (toString $server.preStopSleepSeconds)) $server.preStop | toJson }}

@@ -1,13 +1,13 @@
 #!/bin/sh
-# The first process of a Machine (machine.py), in namespaces of its own: makes a root file system that shows this
-# machine's files, keeps all changes in $1, and starts systemd there.
+# PID 1 of a Machine (machine.py), in its own namespaces. Creates an overlay of the host's root file system that stores
+# all changes in $1, and starts systemd in it.
 set -eu
 changes=$1 root=$1/root
 mount --make-rprivate /
 mkdir -p "$changes/upper" "$changes/work" "$root"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$changes/upper,workdir=$changes/work" "$root"
 
-# Nothing of the kernel may be changed, and there are no devices to look after.
+# Kernel settings must not be changed, and there are no devices to manage.
 mount -t proc proc "$root/proc"
 mount --bind "$root/proc/sys" "$root/proc/sys"
 mount -o remount,bind,ro "$root/proc/sys"
@@ -25,14 +25,14 @@ mount -t devpts devpts "$root/dev/pts"
 mount -t tmpfs -o mode=755 tmpfs "$root/run"
 mount -t tmpfs -o mode=1777 tmpfs "$root/tmp"
 
-# The overlay does not show a clone that is below /tmp, or on another file system.
+# The overlay does not include a clone that is under /tmp or on another file system.
 clone=$(realpath "$(dirname "$0")/../../..")
 if [ ! -e "$root$clone/pyproject.toml" ]; then
     mkdir -p "$root$clone" "$changes/clone-upper" "$changes/clone-work"
     mount -t overlay overlay -o "lowerdir=$clone,upperdir=$changes/clone-upper,workdir=$changes/clone-work" "$root$clone"
 fi
 
-# Its network leads nowhere.
+# The network is isolated.
 ip link set lo up
 ip link add lan type veth peer name outside
 ip link set outside up
@@ -41,7 +41,7 @@ ip link set lan up
 ip route add default via 192.0.2.1
 
 cd "$root"
-if [ ! -e "$changes/booted" ]; then # none of this machine's services
+if [ ! -e "$changes/booted" ]; then # disable the host's services
     rm -rf etc/systemd/system etc/rc?.d etc/caveau var/lib/caveau
     mkdir -p etc/systemd/system
     ln -s /lib/systemd/system/multi-user.target etc/systemd/system/default.target

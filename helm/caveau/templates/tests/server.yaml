@@ -1,4 +1,6 @@
-{{/* helm test: the first node answers, by the name and the certificate that clients use. It may be sealed. */}}
+{{/*
+helm test: checks that the first node responds with the name and certificate that clients use. It may be sealed.
+*/}}
 {{- if ne (include "caveau.mode" .) "external" }}
 {{- $certificate := include "caveau.certificate" . }}
 apiVersion: v1
@@ -62,7 +64,7 @@ spec:
       secret:
         secretName: {{ $certificate }}
         defaultMode: 0440
-        # Without the key.
+        # The private key is not mounted.
         items:
           {{- range uniq (list "tls.crt" (default "tls.crt" .Values.tls.caKey)) }}
           - {key: {{ . }}, path: {{ . }}}
