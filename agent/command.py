@@ -37,6 +37,10 @@ def proxy(run: Invocation) -> int:
 
 
 def _run(run: Invocation, name: str) -> int:
+    """Load the configuration, run the agent or proxy (``name``), and return the exit status.
+
+    Raises CommandError if the configuration is missing or invalid.
+    """
     from ..server.config import ConfigError
     from .run import run as work
 

@@ -84,6 +84,7 @@ def load(paths: Iterable[str]) -> AgentConfig:
 
 
 def _decode(text: str, source: str) -> tuple[dict[str, Any], list[tuple[str, str]]]:
+    """Parse one configuration file, and return its values and notices. Raises ConfigError if it is invalid."""
     reader = _Reader(source)
     try:
         values = reader.read_document(with_lower_names(parse(text)))

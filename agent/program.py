@@ -91,6 +91,7 @@ class FieldsTarget:
         self._skipped: Mapping[str, str] = {}
 
     def put(self, text: str) -> None:
+        """Replace ``variables`` with the fields of the JSON secret ``text``. Raises OSError if a field is missing."""
         data: dict[str, Any] = json.loads(text or "{}")
         names = self._source.names or self._safe_names(data)
         if missing := sorted(field for field in names.values() if field not in data):
@@ -146,6 +147,7 @@ class ProgramAgent(Agent):
 
 
 def run_program(run: Invocation) -> int:
+    """Implement ``caveau run``: run a command with secrets in its environment, and return the exit status."""
     flags = run.flags
     words = tuple(run.args[1:] if run.args[:1] == ["--"] else run.args)
     if not words:

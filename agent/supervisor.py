@@ -116,6 +116,7 @@ class Supervisor:
             process.wait()
 
     def _signal(self, process: subprocess.Popen[bytes], number: int) -> None:
+        """Send a signal to the child, or to its process group if it runs in a shell. Do nothing if it has exited."""
         with contextlib.suppress(ProcessLookupError):
             if self._uses_shell:
                 os.killpg(process.pid, number)

@@ -14,6 +14,7 @@ _MAP_PREFIX = "struct/map/"
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``github`` auth method from Vault's storage (``old``) to ``new``."""
     await adopt_entry(old, new, "config", Config)
     for key in old.keys(_MAP_PREFIX):
         name = key.removeprefix(_MAP_PREFIX)  # teams/NAME or users/NAME

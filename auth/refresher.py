@@ -42,7 +42,7 @@ class Refresher:
             if usable and abs(self._clock.time() - self._last_attempt) <= self._min_interval:
                 return ""
             self._last_attempt = self._clock.time()
-            self._task = asyncio.create_task(self._attempt(fetch), name="fetch data for logins again")
+            self._task = asyncio.create_task(self._attempt(fetch), name="refresh login data")
         task, must_wait = self._task, needed or not usable
         if self._slow and not must_wait:
             return ""
@@ -53,6 +53,7 @@ class Refresher:
         return "the configuration has changed, please try again" if task.cancelled() else task.result()
 
     async def _attempt(self, fetch: Callable[[], Awaitable[None]]) -> str:
+        """Call ``fetch`` with a timeout. Return the error message, or "" on success."""
         try:
             async with asyncio.timeout(DEFAULT_TIMEOUT_SECONDS):
                 await fetch()

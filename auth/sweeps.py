@@ -42,6 +42,7 @@ class Sweeper:
         await tasks.cancel_and_wait(self.task)
 
     async def _run(self, work: Callable[[], Awaitable[int]]) -> None:
+        """Run a tidy operation, and log how many entries it removed or that it failed."""
         mount_point = self._context.mount_point
         try:
             removed = await work()

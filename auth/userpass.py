@@ -134,7 +134,7 @@ class Userpass(Engine):
 
     @update("login/{username}", auth=False, login="username")
     async def login(self, req: Request, p: Password) -> Response:
-        """Log in."""
+        """Log in with a username and password."""
         user = await self._authenticate(req, p)
         return Response(
             auth=user.settings.auth(

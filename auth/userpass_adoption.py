@@ -11,6 +11,7 @@ from .userpass import NewPassword, User, resolve_password_hash
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``userpass`` auth method from Vault's storage (``old``) to ``new``."""
     for key in old.keys("user/"):
         name = key.removeprefix("user/")
         with skip_on_error(new, f"users/{name}"):

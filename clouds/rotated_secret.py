@@ -107,6 +107,7 @@ class RotatedSecret(StoredConfig[S]):
             await self._complete_rotation(storage, id)
 
     async def _rotate_if_due(self, storage: View) -> None:
+        """Rotate the root credentials if they are due. On failure, log a warning and schedule a retry."""
         try:
             if await self.system.transact(self._is_due):
                 await self.rotate_secret()

@@ -155,6 +155,10 @@ class _Evaluator:
                 raise InvalidRequest("cannot read '.'")
 
     def _call(self, name: str, arguments: list[_Value]) -> _Value:
+        """Call a template function.
+
+        Raises InvalidRequest if it is unknown, the argument types are wrong, or the result is too long.
+        """
         if name not in self._functions:
             raise _undefined_function(name)
         parameter_types, call = self._functions[name]

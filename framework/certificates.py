@@ -80,6 +80,7 @@ def _key_usage(*, ca: bool) -> x509.KeyUsage:
 
 
 def alternative_names(names: Iterable[str]) -> x509.SubjectAlternativeName:
+    """Build a SAN extension from IP addresses and host names. Non-ASCII host names are IDNA-encoded."""
     general_names: list[x509.GeneralName] = []
     for name in names:
         try:

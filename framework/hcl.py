@@ -163,6 +163,7 @@ class _Parser:
         return self.text[self.position : self.position + 1]
 
     def expected_error(self, description: str) -> HclError:
+        """Return an HclError saying that ``description`` was expected at the current position."""
         next_char = self.peek()
         return self.error(
             f"expected {description}, found {next_char!r}"
@@ -188,6 +189,7 @@ class _Parser:
             raise self.error(f"nested deeper than {MAX_DEPTH} levels")
 
     def document(self) -> Block:
+        """Parse the whole input and return its top-level items as a block."""
         if self.json:
             return self.block()
         items: list[Item] = []
@@ -197,6 +199,7 @@ class _Parser:
         return Block(tuple(items), 1)
 
     def block(self) -> Block:
+        """Parse a block or object in braces."""
         line = self.line()
         self.expect("{")
         self.enter()
@@ -209,6 +212,7 @@ class _Parser:
         return Block(tuple(items), line)
 
     def item(self) -> Item:
+        """Parse an attribute (``key = value``, or ``"key": value`` in JSON) or a block with optional labels."""
         keys = [self.key()]
         line = self.line(self.position - 1)
         if self.json:
@@ -226,6 +230,7 @@ class _Parser:
             keys.append(self.key())
 
     def key(self) -> str:
+        """Parse an attribute name or block label, which is a quoted string or, in HCL, a bare word."""
         if self.peek() == '"':
             return self.string()
         word = None if self.json else _WORD.match(self.text, self.position)
@@ -235,6 +240,7 @@ class _Parser:
         return word.group()
 
     def value(self) -> Value:
+        """Parse a string, heredoc, number, boolean, list or block, or a JSON null."""
         char = self.peek()
         if char == '"':
             return self.string()
@@ -254,6 +260,7 @@ class _Parser:
         raise self.expected_error("a value")
 
     def values(self) -> list[Value]:
+        """Parse a list in square brackets."""
         self.expect("[")
         self.enter()
         values: list[Value] = []
@@ -265,6 +272,7 @@ class _Parser:
         return values
 
     def number(self, text: str) -> int | float:
+        """Convert the number literal ``text`` and advance past it. Raises HclError if it is invalid or too large."""
         if len(text) > _MAX_NUMBER_LENGTH:
             raise self.error(f"number {text[:40]}... is out of range")
         try:
@@ -288,6 +296,7 @@ class _Parser:
         return number
 
     def string(self) -> str:
+        """Parse a double-quoted string and decode its escape sequences."""
         start = self.position
         self.position += 1
         parts: list[str] = []
@@ -322,6 +331,7 @@ class _Parser:
         raise self.error("'${' is not closed", start)
 
     def escape(self) -> str:
+        """Decode the backslash escape at the current position and advance past it."""
         escapes = _JSON_ESCAPES if self.json else _ESCAPES
         if (char := escapes.get(self.text[self.position + 1 : self.position + 2])) is not None:
             self.position += 2

@@ -150,6 +150,7 @@ def _reject_constant(name: str) -> Any:
 
 
 def _check_depth(value: Any) -> None:
+    """Raise ValueError if ``value`` is nested more deeply than ``MAX_DEPTH``."""
     level: list[Any] = [[value]]
     for _ in range(MAX_DEPTH + 1):
         level = [

@@ -21,6 +21,7 @@ def system_memory() -> int:
 
 
 def _memory_limits() -> Iterator[int]:
+    """Yield each limit on this process's memory, in bytes: physical memory, cgroup limits and rlimits."""
     try:
         yield os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     except ValueError:  # some Python builds for macOS lack SC_PHYS_PAGES

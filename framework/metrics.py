@@ -261,6 +261,7 @@ class Metrics:
         return list(self._timings.values())
 
     def _counter(self, key: Key) -> Counter:
+        """Return the counter for ``key``, creating it if necessary."""
         counter = self._counters.get(key)
         if counter is None:
             counter = self._counters[key] = Counter(key)

@@ -57,6 +57,7 @@ class _Queue:
         self._delivery_scheduled = False  # whether _deliver_results has been scheduled
 
     def add(self, work: Callable[[], object]) -> asyncio.Future[Outcome]:
+        """Queue ``work`` for the cryptography thread pool, and return a future for its outcome."""
         future: asyncio.Future[Outcome] = self._loop.create_future()
         self._waiting.append((future, work))
         if len(self._waiting) == 1:

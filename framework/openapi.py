@@ -104,6 +104,7 @@ def _response_schema(spec: Spec) -> dict[str, Any]:
 
 
 def _path_item(route: Route, mounts: list[str], captured: list[str]) -> dict[str, Any]:
+    """Build an OpenAPI path item, with path parameters for the ``mounts`` and the ``captured`` segments."""
     item: dict[str, Any] = {"description": route.summary}
     specs = [(name, route.params.specs[name]) for name in captured]
     if mounts or specs:
@@ -160,6 +161,7 @@ def _add_operation(item: dict[str, Any], route: Route, captured: list[str], tag:
 
 
 def _schema(spec: Spec) -> dict[str, Any]:
+    """Return the JSON schema of a request field, including its choices and default."""
     schema = dict(spec.wire.schema)
     if spec.field.choices:
         schema["enum"] = list(spec.field.choices)

@@ -21,6 +21,10 @@ def resolve_owner(user: str, group: str, directive_prefix: str = "") -> tuple[in
 
 
 def _resolve_id(directive: str, name: str, look_up: Callable[[str], int]) -> int:
+    """Return the numeric ID of a user or group, or -1 if ``name`` is empty.
+
+    Raises ValueError, which names the setting ``directive``, if it does not exist.
+    """
     if not name:
         return -1
     try:

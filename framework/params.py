@@ -84,6 +84,11 @@ class Spec:
         return any(name in body for name in self.keys[: self.keys.index(key)])
 
     def parse(self, key: str, raw: Any) -> Any:
+        """Convert a raw request value to the field's type.
+
+        Raises InvalidRequest, which names ``key``, if the conversion fails, and also if the value is not one of the
+        field's choices.
+        """
         try:
             value = self.wire.zero() if raw is None else self.wire.parse(raw)
         except (TypeError, ValueError, OverflowError) as error:

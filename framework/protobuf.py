@@ -74,6 +74,7 @@ class Message:
 
     @classmethod
     def _from_library(cls, parsed: Any) -> Self:
+        """Convert a message object of the protobuf library to an instance of this class."""
         converters = _converters(cls)
         message = cls.__new__(cls)
         message.__dict__ = {

@@ -90,6 +90,7 @@ class Regex:
         return islice(self._iterate(text), limit if limit >= 0 else None)
 
     def _iterate(self, text: str) -> Iterator[Match]:
+        """Yield all matches in ``text``. As in Go, an empty match directly after another match is skipped."""
         group_numbers, previous_end = self._compiled.groupindex, -1
         for re2_match in self._compiled.finditer(_searchable(text)):
             match = Match(text, re2_match, group_numbers)

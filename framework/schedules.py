@@ -95,6 +95,7 @@ def normalize_schedule_changes(changes: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _check_expression(expression: str) -> None:
+    """Raise InvalidRequest unless ``expression`` is a valid cron expression with a known time zone."""
     try:
         cron.next_time(expression, time.time())
     except cron.UnknownTimeZone as error:

@@ -86,6 +86,7 @@ class TokenSettings:
         return new
 
     def _check(self) -> None:
+        """Raise InvalidRequest if a token setting is out of range or conflicts with another."""
         check_cidrs(self.token_bound_cidrs)
         if self.token_strictly_bind_ip and self.token_bound_cidrs:
             raise InvalidRequest("'token_strictly_bind_ip' conflicts with 'token_bound_cidrs'; set only one")
@@ -106,6 +107,7 @@ class TokenSettings:
             raise InvalidRequest(f"'alias_metadata' has more than {_MAX_METADATA_LENGTH} characters")
 
     def wire(self) -> dict[str, Any]:
+        """Return the token settings as response data, including the deprecated field names that have a value."""
         data: dict[str, Any] = {name: getattr(self, name) for name in TokenParams.specs}
         data["token_bound_cidrs"] = format_cidrs(self.token_bound_cidrs)
         for name in self.old_names:

@@ -79,6 +79,7 @@ def random_bytes(p: RandomParams) -> Response:
 
 
 def _encoder(form: str) -> Callable[[bytes], str]:
+    """Return the function that encodes bytes as "hex" or "base64". Raises InvalidRequest for other formats."""
     if form == "hex":
         return bytes.hex
     if form == "base64":

@@ -29,7 +29,8 @@ def certificates_in(text: str) -> list[str]:
 def diagnose_pem_file(path: str, expected: str = "") -> str:
     """Describe a common mistake in a PEM file, or return an empty string if none is found.
 
-    ``expected`` is what the file must contain: ``CERTIFICATE`` or ``PRIVATE KEY``.
+    ``expected`` is what the file must contain: ``CERTIFICATE`` or ``PRIVATE KEY``. Raises OSError if the file cannot be
+    read.
     """
     with open(path, "rb") as file:
         content = file.read()

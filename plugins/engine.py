@@ -216,6 +216,7 @@ class PluginEngine(HostedEngine):
             self._background_start = self._tasks.spawn(self._try_to_start(), "start a plugin after the unseal")
 
     async def _try_to_start(self) -> None:
+        """Try once to start the plugin. On failure, log the error if it is new, and wait before returning."""
         try:
             await self._instance.start()
         except CaveauError as error:

@@ -79,6 +79,10 @@ def _copy_to_file(spec: PluginSpec, path: str) -> int:
 
 
 def _copy_and_verify(spec: PluginSpec, destination: int) -> None:
+    """Copy the plugin binary to the file descriptor ``destination``.
+
+    Raises InvalidRequest if it cannot be read or its SHA-256 differs from the registered one.
+    """
     digest = hashlib.sha256()
     try:
         with open(spec.path, "rb", buffering=0) as source:

@@ -49,6 +49,7 @@ class Credentials:
 
     @classmethod
     def generate(cls) -> Credentials:
+        """Generate a key and a self-signed certificate for mutual TLS with plugins."""
         key, name = new_key(), common_name(TLS_SERVER_NAME)
         not_before = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=1)
         certificate = (
@@ -69,6 +70,7 @@ class Credentials:
         return self._tls_context(plugin_certificate, server=False), self._tls_context(plugin_certificate, server=True)
 
     def _tls_context(self, plugin_certificate: bytes, *, server: bool) -> ssl.SSLContext:
+        """Create a mutual TLS context for HTTP/2 that trusts only ``plugin_certificate``."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER if server else ssl.PROTOCOL_TLS_CLIENT)
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.verify_mode = ssl.CERT_REQUIRED

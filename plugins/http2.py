@@ -241,6 +241,7 @@ class Connection(asyncio.Protocol):
                 self._handle_goaway(event)
 
     def _accept_stream(self, event: events.RequestReceived) -> None:
+        """Create a stream for an incoming request and start its handler. Ignore the request if there is no handler."""
         if self._handler is None or self._transport is None:
             return
         stream = self._streams[event.stream_id] = Stream(self, event.stream_id)

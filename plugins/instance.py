@@ -124,6 +124,7 @@ class PluginInstance:
         await self._release_process()
 
     async def _start(self) -> None:
+        """Acquire a plugin process from the pool and set up this instance in it. Release the process on failure."""
         try:
             await self._release_process()
             self._process = await self._pool.acquire(self.spec)

@@ -141,6 +141,7 @@ class Service:
             connection.close()
 
     async def _serve_call(self, stream: Stream) -> None:
+        """Handle one gRPC call from a plugin. Exceptions are reported as the gRPC status in the trailers."""
         path = stream.headers.get(b":path", b"").decode(errors="replace")
         parent_call_id.set(stream.headers.get(_CALL_ID_HEADER, b"").decode(errors="replace"))
         response, status, details = b"", int(Status.OK), ""

@@ -37,6 +37,7 @@ class PluginStorage:
 
     @property
     def handlers(self) -> rpc.Handlers:
+        """The handlers of the gRPC storage service, by method."""
         return {
             host.STORAGE_LIST: self._list,
             host.STORAGE_GET: self._get,
@@ -73,6 +74,7 @@ class PluginStorage:
         return wal_keys
 
     async def _list(self, request: host.StorageListArgs) -> host.StorageListReply:
+        """List the keys under a prefix, omitting those whose deletion is deferred. Errors are returned in ``err``."""
         prefix = request.prefix
         try:
             names = await self._system.transact(lambda view: view.list(prefix))
@@ -81,6 +83,7 @@ class PluginStorage:
         return host.StorageListReply(keys=[name for name in names if prefix + name not in self._deferred_deletions])
 
     async def _get(self, request: host.StorageKeyArgs) -> host.StorageGetReply:
+        """Read an entry. One whose deletion is deferred counts as missing. Errors are returned in ``err``."""
         key = request.key
         if key in self._deferred_deletions:
             return host.StorageGetReply()
@@ -91,6 +94,8 @@ class PluginStorage:
         return host.StorageGetReply(entry=None if value is None else host.StorageEntry(key=key, value=value))
 
     async def _put(self, request: host.StoragePutArgs) -> host.StorageWriteReply:
+        """Write an entry and cancel any deferred deletion of it. Errors are returned in ``err``."""
+
         async def put(view: View) -> None:
             view.put(request.entry.key, request.entry.value)
 
@@ -102,6 +107,11 @@ class PluginStorage:
         return host.StorageWriteReply()
 
     async def _delete(self, request: host.StorageKeyArgs) -> host.StorageWriteReply:
+        """Delete an entry. Errors are returned in ``err``.
+
+        Deleting a WAL entry is deferred while the request that caused it is active, and fails if that request was
+        cancelled.
+        """
         key, call_id = request.key, rpc.parent_call_id.get()
         if key.startswith(_WAL_PREFIX) and call_id in self._active_call_ids:
             self._deferred_deletions[key] = call_id

@@ -38,6 +38,7 @@ class SystemView:
 
     @property
     def handlers(self) -> Handlers:
+        """The handlers of the gRPC services through which a plugin queries the server, by method."""
         return {
             host.DEFAULT_LEASE_TTL: self._default_lease_ttl,
             host.MAX_LEASE_TTL: self._max_lease_ttl,
@@ -118,6 +119,7 @@ class SystemView:
         )
 
     async def _wrap_data(self, request: host.ResponseWrapDataArgs) -> host.ResponseWrapDataReply:
+        """Wrap a plugin's data in a response-wrapping token. Errors are returned in ``err``."""
         try:
             wrapped = await self._system.wrap(orjson.loads(request.data), to_seconds(request.ttl))
         except CaveauError as error:

@@ -480,6 +480,7 @@ class Core:
             self.metrics.observe("core.pre_seal", perf_counter() - began)
 
     async def _stop_background(self) -> None:
+        """Stop the schedules, the maintenance task and anomaly detection, and wait for them to finish."""
         await self.schedules.close()
         await tasks.cancel_and_wait(self._maintenance)
         self._maintenance = None

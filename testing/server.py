@@ -130,6 +130,7 @@ class Server:
         return self._send("POST", path, data)
 
     def _send(self, method: str, path: str, data: Any = None) -> Any:
+        """Send an API request with ``self.token`` and return the decoded body. Raises RuntimeError for 4xx and 5xx."""
         host = self.address.partition("://")[2]
         connection = http.client.HTTPConnection(host, timeout=60)
         if self._ca_file:

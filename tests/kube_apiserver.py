@@ -74,8 +74,8 @@ class Cluster:
 @contextlib.contextmanager
 def kube_apiserver() -> Iterator[Cluster]:
     """Run the control plane. Raises FileNotFoundError if one of its binaries is not installed."""
-    if missing := [program for program in _BINARIES if shutil.which(program) is None]:
-        raise FileNotFoundError(", ".join(f"{program} is not installed" for program in missing))
+    if missing := [binary for binary in _BINARIES if shutil.which(binary) is None]:
+        raise FileNotFoundError(", ".join(f"{binary} is not installed" for binary in missing))
     with tempfile.TemporaryDirectory(prefix="caveau-kubernetes-") as name, contextlib.ExitStack() as stack:
         home, store, port = Path(name), free_port(), free_port()
         pair, account_key = CertificateAuthority(home).issue("server"), home / "accounts.key"
@@ -84,10 +84,10 @@ def kube_apiserver() -> Iterator[Cluster]:
         ))  # fmt: skip
         (home / "tokens.csv").write_text(f"{_ADMIN_TOKEN},admin,1,system:masters\n")
 
-        def start(program: str, port: int, **flags: object) -> None:
-            argv = [program, *(f"--{name.replace('_', '-')}={value}" for name, value in flags.items())]
-            (home / program).mkdir()
-            stack.enter_context(run_process(argv, home / program, port))
+        def start(binary: str, port: int, **flags: object) -> None:
+            argv = [binary, *(f"--{name.replace('_', '-')}={value}" for name, value in flags.items())]
+            (home / binary).mkdir()
+            stack.enter_context(run_process(argv, home / binary, port))
 
         client, peer = f"http://127.0.0.1:{store}", f"http://127.0.0.1:{store + 1}"
         start("etcd", store, data_dir=home / "data", unsafe_no_fsync="true", listen_client_urls=client,

@@ -125,7 +125,7 @@ class Proxy:
     # These run in the thread of the event loop.
 
     def run(self) -> None:
-        """Serve until ``stop``."""
+        """Serve proxy requests until ``stop`` is called."""
         try:
             with asyncio.Runner(loop_factory=loop_factory()) as runner:
                 self._loop = runner.get_loop()
@@ -136,6 +136,7 @@ class Proxy:
                 listener.close()
 
     async def _serve(self) -> None:
+        """Start the listeners and background tasks, wait for ``stop``, and then shut them down."""
         for listener, config in zip(self.listeners, self._config.listeners, strict=True):
             await listener.serve(self._build_handler(config))
             _log.info("listening", extra=values(address=listener.url))
@@ -150,6 +151,7 @@ class Proxy:
         await self._upstream.close()
 
     async def _reload(self) -> None:
+        """Reload the TLS certificate of each listener. Failures are only logged."""
         for listener in self.listeners:
             try:
                 await listener.reload()

@@ -67,6 +67,7 @@ class StaticSecretCache:
         self._semaphores = {failed: asyncio.Semaphore(_CONCURRENT_REFRESHES) for failed in (False, True)}
 
     def get(self, key: bytes) -> Reply | None:
+        """Return the cached response, or None if there is none. A stale one is returned only in optimistic mode."""
         entry = self._entries.get(key)
         if entry is None or entry.reply is None:
             return None

@@ -22,6 +22,7 @@ _ROTATION_STATE_FIELDS = (
 
 
 async def adopt(engine: AzureLogins, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``azure`` auth method from Vault's storage (``old``) to ``new``."""
     await adopt_entry(
         old,
         new,

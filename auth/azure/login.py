@@ -39,7 +39,7 @@ class AzureLogins(Roles):
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in."""
+        """Log in with an Azure access token."""
         for name in ("jwt", "role"):
             if not getattr(p, name):
                 raise InvalidRequest(f"{name} is required")

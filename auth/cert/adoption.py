@@ -25,6 +25,7 @@ _RENAMED = {
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``cert`` auth method from Vault's storage (``old``) to ``new``."""
     await adopt_entry(
         old, new, "config", Config,
         convert=lambda config: {"ocsp_cache_size": config.get("ocsp_cache_size") or Config().ocsp_cache_size},

@@ -42,7 +42,7 @@ class CertLogins(Crls):
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in."""
+        """Log in with the TLS client certificate of the connection."""
         certificates = _client_certificates(req)
         name, entry = await self._find_matching_entry(req, certificates, p.name)
         if not entry.settings.allows(req.remote_address):

@@ -24,6 +24,7 @@ _LEGACY_SINGULAR_FIELDS = {
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``gcp`` auth method from Vault's storage (``old``) to ``new``."""
     endpoints = [f"{service}_custom_endpoint" for service in SERVICES]
     await adopt_entry(old, new, "config", Config, ignored=(*_METADATA_HANDLERS, *endpoints), convert=_convert_config)
     for key in old.keys("role/"):

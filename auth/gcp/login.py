@@ -35,7 +35,7 @@ class GcpLogins(Roles):
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in."""
+        """Log in with a JWT of a Google Cloud service account or Compute Engine instance."""
         for name in ("role", "jwt"):
             if not getattr(p, name):
                 raise InvalidRequest(f"{name} is required")

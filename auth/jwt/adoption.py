@@ -17,6 +17,7 @@ _CEL_ROLES = "cel/role/"
 
 
 async def adopt(engine: CelEngine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``jwt`` auth method from Vault's storage (``old``) to ``new``."""
     await adopt_entry(old, new, "config", Config)
     for key in old.keys("role/"):
         await adopt_entry(

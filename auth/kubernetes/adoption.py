@@ -12,6 +12,7 @@ _RENAMED = {"host": "kubernetes_host", "ca_cert": "kubernetes_ca_cert"}
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``kubernetes`` auth method from Vault's storage (``old``) to ``new``."""
     await adopt_entry(
         old, new, "config", Config,
         renamed=_RENAMED,

@@ -30,7 +30,7 @@ class Kubernetes(Roles):
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in."""
+        """Log in with a Kubernetes service account token."""
         if not p.role:
             raise InvalidRequest("missing role")
         if not p.jwt:

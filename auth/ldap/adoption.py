@@ -16,6 +16,7 @@ _RENAMED = {
 
 
 async def adopt(engine: ConfigRoutes, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``ldap`` auth method from Vault's storage (``old``) to ``new``."""
     await adopt_entry(
         old, new, "config", Config,
         renamed=_RENAMED,

@@ -38,7 +38,7 @@ class LoginRoutes(Members):
 
     @update("login/{username:some}", auth=False, login="username")
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in."""
+        """Log in with an LDAP username and password."""
         if not p.password:
             raise InvalidRequest("password cannot be of zero length when passwordless binds are being denied")
         config = await self.config(req.storage)

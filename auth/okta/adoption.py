@@ -12,6 +12,7 @@ from .config import PREVIEW_DOMAIN, Config
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``okta`` auth method from Vault's storage (``old``) to ``new``."""
     await adopt_entry(
         old,
         new,

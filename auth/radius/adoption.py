@@ -9,6 +9,7 @@ from .config import Config
 
 
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
+    """Migrate the data of the ``radius`` auth method from Vault's storage (``old``) to ``new``."""
     if old.get("config") is not None:
         new.retire(
             "config",

@@ -78,6 +78,7 @@ class _Exchange(asyncio.DatagramProtocol):
         self.discard_reason = ""
 
     def datagram_received(self, data: bytes, address: Any) -> None:
+        """Resolve ``response`` with the first authentic reply. For any other packet, set ``discard_reason``."""
         if self.response.done():
             return
         try:

@@ -36,7 +36,7 @@ class RadiusLogins(Users, ConfigRoutes):
 
     @update("login[/{username:some}]", auth=False, login="username")
     async def login(self, req: Request, p: LoginParams) -> Response:
-        """Log in."""
+        """Log in with a RADIUS username and password."""
         for name, value in (("username", p.username), ("password", p.password)):
             if not value:
                 raise InvalidRequest(f"{name} cannot be empty")

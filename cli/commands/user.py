@@ -186,6 +186,7 @@ def _call_entity_action(run: Invocation, action: str, body: dict[str, Any], desc
 
 
 def _sessions_path(run: Invocation) -> str:
+    """Return the API path of the named user's sessions, or of the caller's if no user was specified."""
     return (
         f"identity/entity/id/{_lookup_id(run, 'entity', run.args[0])}/sessions"
         if run.args

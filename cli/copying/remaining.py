@@ -58,6 +58,7 @@ async def _report_audit_devices(servers: ServerPair) -> None:
 
 
 async def _copy_cors(servers: ServerPair) -> None:
+    """Copy the CORS settings. The target's allowed headers are kept if they include all of the source's."""
     cors, existing = await servers.read_source("sys/config/cors"), await servers.read_target("sys/config/cors")
     target_headers = existing.get("allowed_headers") or []  # each server adds its own
     if set(cors.get("allowed_headers") or []) <= set(target_headers):

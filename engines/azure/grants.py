@@ -65,6 +65,10 @@ def assignment_id(name: str, role: Grant) -> str:
 
 
 async def _resolve_role(azure: AzureClient, role: Grant) -> Grant:
+    """Look up an Azure role by ID or name, and return the grant with both filled in.
+
+    Raises InvalidRequest if the grant is incomplete or does not match exactly one role.
+    """
     id, name, scope = role.get("role_id", ""), role.get("role_name", ""), role.get("scope", "")
     if not scope or not (id or name):
         raise InvalidRequest("each entry of azure_roles needs a scope, and role_name or role_id")
@@ -87,6 +91,10 @@ async def _resolve_role(azure: AzureClient, role: Grant) -> Grant:
 
 
 async def _resolve_group(azure: AzureClient, group: Grant) -> Grant:
+    """Look up an Azure group by ID or name, and return the grant with both filled in.
+
+    Raises InvalidRequest if the grant is incomplete or does not match exactly one group.
+    """
     id, name = group.get("object_id", ""), group.get("group_name", "")
     if not (id or name):
         raise InvalidRequest("each entry of azure_groups needs group_name or object_id")

@@ -106,6 +106,10 @@ class Principals:
                 )
 
     async def _assign(self, assignment: str, role: Grant, id: str) -> None:
+        """Assign ``role`` to the service principal ``id``, retrying until Azure has propagated the principal.
+
+        ``assignment`` is the path of the new role assignment. An existing assignment counts as success.
+        """
         properties = {"roleDefinitionId": role["role_id"], "principalId": id, "principalType": "ServicePrincipal"}
         try:
             await self._azure.request(
@@ -117,6 +121,7 @@ class Principals:
                 raise
 
     async def _add_to_group(self, group: str, id: str) -> None:
+        """Add the service principal ``id`` to a group. An existing membership counts as success."""
         member = {"@odata.id": f"{self._graph}/v1.0/directoryObjects/{id}"}
         try:
             await self._azure.request(

@@ -72,6 +72,7 @@ def distribution_points(urls: Iterable[str]) -> list[x509.DistributionPoint]:
 
 
 def _expand_template(template: str, variables: Mapping[str, str]) -> str:
+    """Substitute the ``{{name}}`` placeholders in a URL. Raises InvalidRequest if a used variable is empty."""
     for name, value in variables.items():
         placeholder = "{{" + name + "}}"
         if placeholder in template and not value:

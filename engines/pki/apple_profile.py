@@ -35,6 +35,7 @@ def build_profile(chain: Sequence[bytes]) -> bytes:
 
 
 def _certificate_payload(der: bytes, kind: str) -> dict[str, Any]:
+    """Build the configuration profile payload of type ``com.apple.security.<kind>`` for a certificate."""
     subject = x509.load_der_x509_certificate(der).subject
     common = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     name = str(common[-1].value) if common else subject.rfc4514_string()

@@ -119,6 +119,10 @@ def compute_validity(requested: ValidityRequest, limits: ValidityLimits, mount: 
 
 
 def _compute_not_before(requested: ValidityRequest, limits: ValidityLimits, now: float) -> float:
+    """Return a certificate's notBefore: the role's, else the requested one, else ``now`` backdated.
+
+    Raises InvalidRequest if the time is malformed or violates ``not_before_bound``.
+    """
     default_start = now - limits.not_before_duration
     if requested.not_before and limits.not_before_bound == "forbid":
         raise InvalidRequest("not_before_bound is set to forbid. not_before cannot be provided.")

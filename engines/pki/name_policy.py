@@ -109,6 +109,7 @@ def _escape_glob(pattern: str) -> str:
 
 
 def _check_ip_sans(names: Names, role: RoleFields) -> None:
+    """Raise InvalidRequest if the role does not allow one of the requested IP SANs."""
     if names.addresses and not role.allow_ip_sans:
         raise InvalidRequest(
             f"IP Subject Alternative Names are not allowed in this role, but was provided via {names.source}"
@@ -119,6 +120,7 @@ def _check_ip_sans(names: Names, role: RoleFields) -> None:
 
 
 def _check_uris(names: Names, patterns: Sequence[str]) -> None:
+    """Raise InvalidRequest unless every requested URI SAN matches one of the glob ``patterns``."""
     if names.uris and not patterns:
         raise InvalidRequest(
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {names.source}"
@@ -131,6 +133,7 @@ def _check_uris(names: Names, patterns: Sequence[str]) -> None:
 
 
 def _check_other_sans(names: Names, role: RoleFields) -> None:
+    """Raise InvalidRequest unless ``allowed_other_sans`` allows the OID and value of every otherName SAN."""
     if "*" in role.allowed_other_sans:
         return
     allowed = parse_other_sans(role.allowed_other_sans, "allowed_other_sans")

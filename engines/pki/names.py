@@ -180,6 +180,7 @@ def parse_ip_sans(texts: Iterable[str]) -> tuple[Address, ...]:
 
 
 def validate_uris(texts: Iterable[str]) -> tuple[str, ...]:
+    """Return the URIs as a tuple. Raises InvalidRequest if one contains characters that must be percent-encoded."""
     for text in texts:
         if not _URI_TEXT.fullmatch(text):
             raise InvalidRequest(

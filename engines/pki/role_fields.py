@@ -200,6 +200,7 @@ def validate_and_fill_defaults(fields: dict[str, Any]) -> list[str]:
 
 
 def _check_cn_validations(names: list[str]) -> None:
+    """Raise InvalidRequest if ``cn_validations`` has an unknown type, or combines ``disabled`` with another."""
     if unknown := set(names) - {"email", "hostname", "disabled"}:
         raise InvalidRequest(f"cn_validations value incorrect: unknown type: `{min(unknown)[:64]}`")
     if "disabled" in names and len(names) > 1:

@@ -156,6 +156,10 @@ class SigningRoutes(Store):
         return split_names(",".join(filled))
 
     async def _expand_template(self, template: str, client: Client | None, *, wildcards: bool) -> str | None:
+        """Substitute the client's identity into ``template``, or return None if it cannot be resolved.
+
+        Raises PermissionDenied if a value contains a slash, or a wildcard character unless ``wildcards`` is set.
+        """
         system = self.context.system
         assert system is not None
         return await system.fill_template(template, client, wildcards=wildcards)

@@ -96,6 +96,7 @@ class SymmetricCipher:
         return nonce + self.encrypt(nonce, data, associated_data)
 
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
+        """Decrypt a ciphertext that starts with its nonce. Raises InvalidRequest if authentication fails."""
         size = self.nonce_size
         if len(sealed) < size:
             raise InvalidRequest("invalid ciphertext length")

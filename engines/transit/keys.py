@@ -213,6 +213,7 @@ class KeyRoutes(KeyStore):
             await self.rotate(storage, key)
 
     async def _set_soft_deleted(self, storage: View, name: str, *, deleted: bool) -> Response | None:
+        """Soft-delete or restore a key and return its description, or None if the key does not exist."""
         key = await self.find(storage, name)
         if key is None:
             return None

@@ -140,6 +140,7 @@ class Version:
         return Ed25519PrivateKey.from_private_bytes(self.derive(context, 32))
 
     def dump(self) -> list[Any]:
+        """Return the key version as the JSON-compatible list that is stored. It includes the key material."""
         return [
             *map(_base64, (self.material, self.public_bytes, self.hmac_key)),
             self.created, self.convergent, [*map(_base64, self.certificates)], self.kdf,
@@ -148,6 +149,7 @@ class Version:
 
     @classmethod
     def load(cls, type_: KeyType, stored: list[Any]) -> Self:
+        """Create a key version from the list that ``dump`` returned."""
         material, public, hmac_key = map(base64.b64decode, stored[:3])
         created, convergent, certificates, kdf, *optional = stored[3:]
         external = optional[0] if optional else ""

@@ -85,6 +85,7 @@ class SignRoutes(KeyStore):
         )
 
     async def _sign(self, key: Key, signature_scheme: Scheme, p: Sign) -> Response | dict[str, Any]:
+        """Sign the request's input or batch with a local key. Slow or large operations run in a thread."""
         if p.batch_input is not None:
             if not signature_scheme.jws and (
                 batch_data := await batch_fast_path.sign(key, p.key_version, p.batch_input)

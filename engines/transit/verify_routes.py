@@ -107,6 +107,7 @@ def _signature_verifier(key: Key, p: Verify) -> Verifier:
 
 
 def _hmac_verifier(key: Key, p: Verify) -> Verifier:
+    """Return a function that checks the ``hmac`` field of a batch item against the given data."""
     name = p.hash_name
     compute_hmac(b"", b"", name)  # reject an invalid algorithm once for the whole batch
 
@@ -119,6 +120,7 @@ def _hmac_verifier(key: Key, p: Verify) -> Verifier:
 
 
 def _cmac_verifier(key: Key, p: Verify) -> Verifier:
+    """Return a function that checks the ``cmac`` field of a batch item against the given data."""
     check_cmac(key)
 
     def check(item: batch.Item, data: bytes) -> bool:

@@ -138,6 +138,7 @@ class Evaluator:
         return None
 
     def _start(self) -> subprocess.Popen[bytes]:
+        """Start and return the worker process. Raises MissingExtra if the CEL library is not installed."""
         with extra("cel", "CEL"):
             if importlib.util.find_spec("cel_expr_python") is None:
                 raise ImportError

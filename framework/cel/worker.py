@@ -117,6 +117,7 @@ def _compile(schema: str, names: tuple[str, ...], text: str) -> Any:
 
 @lru_cache(8)
 def _environment(schema: str, names: tuple[str, ...]) -> Any:
+    """Return the CEL environment for a JSON-encoded schema, with the variables ``names`` and ``now``."""
     stored = json.loads(schema)
     variables = dict.fromkeys(names, cel.Type.DYN) | {"now": cel.Type.TIMESTAMP}
     return cel.NewEnv(

@@ -86,6 +86,7 @@ class DirectoryConnection:
                 self.connection.unbind()
 
     def _connect(self, url: str, tls: Tls) -> None:
+        """Open ``self.connection`` to ``url`` without binding, and upgrade it with StartTLS if configured."""
         settings, parts = self.settings, urlsplit(url)
         server = ldap3.Server(
             str(parts.hostname), port=parts.port, use_ssl=parts.scheme == "ldaps", tls=tls, get_info=ldap3.NONE,

@@ -132,6 +132,11 @@ def _check_url(url: str) -> None:
 def _context(
     lowest: ssl.TLSVersion, highest: ssl.TLSVersion, trusted: str, certificate: str, key: str, insecure: bool
 ) -> ssl.SSLContext:
+    """Return a cached TLS client context.
+
+    ``lowest`` and ``highest`` are protocol versions, and ``trusted`` holds the CA certificates in PEM. Raises
+    InvalidRequest if a certificate or the key is invalid.
+    """
     try:
         context = client_context(trusted, insecure=insecure)
     except (ssl.SSLError, ValueError):

@@ -221,6 +221,9 @@ class Servers:
                 await asyncio.sleep(writers.pause)
 
     async def _read(self, number: int, node: int, readers: Readers, generation: object) -> None:
+        """Run one reader: read the writers' keys in turn from ``node`` and record each result, until the clients are
+        replaced.
+        """
         count = 0
         while generation is self._generation:
             writer = readers.writers[(number + count) % len(readers.writers)]

@@ -117,7 +117,7 @@ def main(delay: str, *command: str) -> None:
         delay_syncs(notify_fd, sys.stdin.fileno(), float(delay))
     else:
         os.dup2(os.open(os.devnull, os.O_RDONLY), sys.stdin.fileno())
-        os.execvp(command[0], command)  # noqa: S606  # the user names the program
+        os.execvp(command[0], command)  # noqa: S606  # the user chooses the command
 
 
 if __name__ == "__main__":

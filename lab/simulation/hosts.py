@@ -84,6 +84,7 @@ class SimulatedWorker(Worker):
         return future
 
     def _run_next(self) -> None:
+        """Run the first queued task once the worker is ready, and deliver its result after the simulated disk time."""
         if not self._ready():
             self._loop.call_later(_POLL_INTERVAL_SECONDS, self._run_next)
             return
@@ -96,6 +97,7 @@ class SimulatedWorker(Worker):
         self._disk.took = before
 
     def _finish_task(self, result: object) -> None:
+        """Resolve the first queued task's future with ``result``, and start the next task."""
         _, future = self._waiting.popleft()
         if not future.cancelled():
             future.set_result(result)
@@ -167,6 +169,7 @@ class SimulatedHost:
         return Node(self._name, engine, record, clock)
 
     async def call(self, method: str, **arguments: Any) -> Any:
+        """Call a method of the node within its simulated process. Raises RuntimeError if the process is killed."""
         loop = asyncio.get_running_loop()
         result = loop.create_future()
         task = loop.create_task(getattr(self._node, method)(**arguments), context=self._processes[-1].context)
@@ -187,6 +190,7 @@ class SimulatedHost:
         self._processes[-1].resume()
 
     async def kill(self) -> None:
+        """Simulate a process crash without power loss, and fail all pending calls."""
         self._processes[-1].kill()
         self._wires.retire(self._names.index(self._name))
         self._state.crash(power=False)

@@ -67,6 +67,7 @@ class Wires:
     async def register_process(self, node: int, process: int) -> None: ...
 
     async def set_links(self, links: Mapping[Pair, Link]) -> None:
+        """Change the conditions of the given links, and resend the data buffered on those that are unblocked."""
         self._links |= links
         for pair, link in links.items():
             wire, acks_blocked = self._wires.get(pair), self._links[pair[::-1]].cut
@@ -107,6 +108,10 @@ class Wires:
         return wire is not None and sum(map(len, wire.buffered)) < _MAX_BUFFERED_BYTES
 
     def send(self, source: int, target: int, data: bytes) -> None:
+        """Schedule the delivery of ``data``, or buffer it while the link is blocked.
+
+        Drop it if there is no connection.
+        """
         pair = source, target
         wire = self._wires.get(pair)
         if wire is None:

@@ -27,6 +27,7 @@ def simulate_run(experiment: Experiment, seed: int) -> Run:
 
 
 async def _perform(experiment: Experiment, seed: int) -> Run:
+    """Start a simulated cluster with the random ``seed``, and run the experiment on it."""
     rng = random.Random(seed)
     names = experiment.nodes
     wires = Wires(len(names), rng)

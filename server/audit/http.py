@@ -41,6 +41,7 @@ class HttpDevice:
 
     @classmethod
     def from_options(cls, options: Options) -> Self:
+        """Create a device from its audit options, without connecting. Raises InvalidRequest if one is invalid."""
         uri = urllib.parse.urlsplit(options.text("uri", None))
         headers = _parse_headers(options.text("headers"))
         body = options.text("body", "json", choices=tuple(_BATCH_FORMATS))
@@ -130,6 +131,7 @@ class HttpDevice:
         return response.status, float(retry_after) if retry_after.isdigit() else 0.0, text
 
     def _connect(self) -> http.client.HTTPConnection:
+        """Create, store and return an HTTP connection object. The socket is opened by the first request."""
         host, port = self._uri.hostname or "", self._uri.port
         if self._context is not None:
             self._connection = http.client.HTTPSConnection(host, port, timeout=self._timeout, context=self._context)

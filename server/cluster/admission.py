@@ -90,6 +90,11 @@ class Admission:
             return await self._admit(request)
 
     async def _admit(self, request: JoinRequest) -> dict[str, Any]:
+        """Verify a joining node's proof, add it as a non-voter, and return its certificate, the CA and a counter-proof.
+
+        Must run on the leader. Replaces a non-voter with the same ID. Raises InvalidRequest if the proof is wrong, a
+        voter has the ID, or another node has the address.
+        """
         self._cluster.require_leader()
         cluster = self._cluster
         secret, changes = await self._consume_secret(request)

@@ -231,7 +231,7 @@ class Leadership(Role):
         while the node is being unsealed or restored from a snapshot.
         """
         if self._role_change_task is None:
-            self._role_change_task = asyncio.create_task(self._apply_role_change(), name="change parts in the cluster")
+            self._role_change_task = asyncio.create_task(self._apply_role_change(), name="change cluster role")
 
     async def _apply_role_change(self) -> None:
         """Reload the server's state until it matches the Raft role, retrying after errors."""

@@ -90,9 +90,7 @@ class PeerUnseal:
             return
         await self._cluster.set_credentials(credentials)
         await self._cluster.start_networking()
-        self._request_task = asyncio.create_task(
-            self._retry_until_unsealed(), name="ask other members for the root key"
-        )
+        self._request_task = asyncio.create_task(self._retry_until_unsealed(), name="request the root key from peers")
 
     async def close(self) -> None:
         await tasks.cancel_and_wait(*self._response_tasks, self._request_task)

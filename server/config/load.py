@@ -251,6 +251,7 @@ def check(config: ServerConfig, *, check_addresses: bool = True) -> ServerConfig
 
 
 def _seal_problems(config: ServerConfig) -> Iterable[str]:
+    """Yield an error message for each invalid combination of seal blocks."""
     active = config.active_seals
     if len(active) > 1 and not all(seal.is_auto_unseal for seal in active):
         yield (
@@ -283,6 +284,7 @@ def unresolved_templates(config: ServerConfig) -> Iterable[str]:
 
 
 def _audit_problems(config: ServerConfig) -> Iterable[str]:
+    """Yield an error message for each audit device with an empty or duplicate path."""
     seen: dict[str, str] = {}
     for audit in config.audits:
         path = audit.path.strip("/")

@@ -40,6 +40,7 @@ def kind_name(raw: Value) -> str:
 
 
 def _text(raw: Value) -> str:
+    """Return a string or a number as a string. Raises ValueError for any other type."""
     if isinstance(raw, str):
         return raw
     if isinstance(raw, int | float) and not isinstance(raw, bool):

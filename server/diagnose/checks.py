@@ -105,6 +105,7 @@ def _check_configuration(result: Check, paths: Collection[str], thorough: bool) 
 
 
 def _check_telemetry(result: Check, config: ServerConfig) -> None:
+    """Record in ``result`` which metrics formats are served and whether the tracing settings are valid."""
     if not config.telemetry.prometheus_retention_time:
         result.status, result.message = WARNING, "prometheus_retention_time is 0: metrics are served as JSON only."
         result.advice = "Remove this setting if you use Prometheus."
@@ -180,6 +181,7 @@ async def _probe_seal(seal: SealGroup) -> Mapping[str, str]:
 
 
 def _check_unauthenticated_access(result: Check, config: ServerConfig) -> None:
+    """Record a warning in ``result`` if generate-root or rekey is allowed without a token."""
     if warning := unauthenticated_access_warning(config):
         # This is the server's default, so it must not fail the scripts that run diagnose before each start.
         result.status, result.message, result.advisory = WARNING, f"{warning[0].upper()}{warning[1:]}.", True
@@ -200,6 +202,7 @@ def _check_output_files(result: Check, config: ServerConfig) -> None:
 
 
 def _check_redirect_address(root: Check, config: ServerConfig) -> None:
+    """Add a check to ``root`` that reports ``api_addr``, or warns if it is not set."""
     if config.api_addr:
         root.add("Determine Redirect Address", message=f"Clients are redirected to {config.api_addr}.")
     else:

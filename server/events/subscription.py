@@ -49,6 +49,7 @@ class EventSelector:
         self._predicate = compile_filter(filter, _SELECTORS, untrusted=True) if filter else None
 
     def matches(self, event: Event) -> bool:
+        """Return whether the event matches the type patterns, the namespace patterns and the filter expression."""
         return (
             matches(event.type, self._types)
             and matches(event.namespace.strip("/"), self._namespaces)
@@ -112,6 +113,7 @@ class Subscription:
         self._close_reason = ""  # empty while the subscription is open
 
     def offer(self, event: Event) -> None:
+        """Queue the event if it matches the selector. Abort the subscription if the queue is full."""
         if not self._selector.matches(event):
             return
         if len(self._queue) >= _MAX_QUEUED_EVENTS:

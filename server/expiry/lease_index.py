@@ -245,6 +245,8 @@ class LeaseIndex:
         return [unescape(name) for name in await self._store.list(self._irrevocable_prefix, limit=limit)]
 
     def _adjust_irrevocable_count(self, view: View, change: int) -> None:
+        """Add ``change`` to the in-memory count of irrevocable leases when ``view`` commits, if counting is enabled."""
+
         def count() -> None:
             if self._counting:
                 self.irrevocable += change

@@ -108,6 +108,10 @@ class ClientCertificateConnection:
             self._flush_output()
 
     def read(self, length: int = 1024, buffer: Any = None) -> Any:
+        """Read up to ``length`` decrypted bytes, like ``ssl.SSLObject.read``.
+
+        Raises SSLWantReadError if more input is needed.
+        """
         length = min(length, _MAX_RECORD_BYTES)
         if not (self._tls.pending() or self._feed_record()):
             raise ssl.SSLWantReadError

@@ -145,6 +145,7 @@ class Revocations:
         self._expiry.wake()
 
     async def _make_due(self, txn: Transaction, id_: str) -> None:
+        """Revoke the token ``id_``, or mark the lease ``id_`` as expired now and reset its failure count."""
         entry = await self._leases.get(txn, id_)
         if isinstance(entry, TokenEntry):
             await self._tokens.trees.revoke(txn, entry.key)

@@ -143,6 +143,7 @@ class ServerLogFilter(logging.Filter):
     """Drops the records that were emitted only for a watcher or another logger's override from the server log."""
 
     def filter(self, record: logging.LogRecord) -> bool:
+        """Drop records of Caveau's loggers that are below their effective level, while overrides or watchers exist."""
         return (
             not (_watcher_levels or _overrides)
             or record.levelno >= effective_level(record.name)

@@ -304,6 +304,7 @@ class InFlightCounter:
         self._counts[resource] = self._counts.get(resource, 0) + 1
 
     def end(self, resource: str) -> None:
+        """Decrement the count for ``resource``, and wake up its waiters if that was the last request."""
         self._counts[resource] -= 1
         if not self._counts[resource]:
             del self._counts[resource]

@@ -11,7 +11,7 @@ from .mounts import MountConfig, MountEntry
 
 _LIST_SETTINGS = ("audit_non_hmac_request_keys", "audit_non_hmac_response_keys", "passthrough_request_headers",
           "allowed_response_headers", "allowed_managed_keys", "delegated_auth_accessors")  # fmt: skip
-_SUPPORTED_SETTINGS = {"plugin_name", *(each.name for each in fields(MountConfig))}
+_SUPPORTED_SETTINGS = {"plugin_name", *(field.name for field in fields(MountConfig))}
 _TOKEN_TYPES = ("", "service", "batch", "default-service", "default-batch")
 
 

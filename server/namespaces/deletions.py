@@ -117,6 +117,7 @@ class Deletions(Folder[Deletion]):
             await self._wakeup.wait()
 
     async def _delete_all(self) -> None:
+        """Delete the data of every pending deletion whose retention period is over."""
         for deletion in await self.all(self._store):
             if deletion.until > self._clock.time():
                 continue

@@ -135,7 +135,7 @@ class Namespaces:
         if not self.active:
             return
         self.reaper.task = asyncio.create_task(self.reaper.run(), name="expiry")
-        self._revoker = asyncio.create_task(self.tokens.trees.work(self.store), name="end token trees")
+        self._revoker = asyncio.create_task(self.tokens.trees.work(self.store), name="revoke token trees")
         self._deleter = asyncio.create_task(self.deletions.work(), name="delete data")
         for namespace in [namespace for namespace in self._by_path.values() if namespace.tainted]:
             self._begin_deletion(namespace)

@@ -42,6 +42,7 @@ class Reaper:
         self.task: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
+        """Process due entries of the expiry index periodically and on every wakeup, until cancelled."""
         while True:
             await wait_at_most(_INTERVAL_SECONDS, self._expiry_index.wakeup)
             self._expiry_index.wakeup.clear()

@@ -80,8 +80,10 @@ class RegisteredPlugins:
         return Mount(entry, engine, prefix, version=version, sha256=spec.sha256)
 
     def _denial_reason(self, namespace: str, name: str) -> str:
-        """Return why a namespace may not use the plugin ``name``, or "" if it may. A plugin runs as the server's user
-        on the server's machine, so nothing keeps it from using the server's cloud identity for whoever configures it.
+        """Return why a namespace may not use the plugin ``name``, or "" if it may.
+
+        A plugin runs as the server's user on the server's machine, so anyone who configures it can make it use the
+        server's cloud identity.
         """
         if self._config.allows_server_credentials(namespace) or name in self._config.plugins_for_all_namespaces:
             return ""

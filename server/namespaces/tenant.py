@@ -147,6 +147,7 @@ class Tenant:
         return True
 
     async def _tidy(self, target: str) -> None:
+        """Tidy the leases if ``target`` is "leases", and otherwise the tokens. Log the outcome instead of raising."""
         try:
             if target == "leases":
                 summary = f"{await self.revocations.tidy()} had no token"

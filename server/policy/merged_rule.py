@@ -75,6 +75,7 @@ class MergedRule:
         return {operation: self._decision(operation) for operation in OPERATIONS}
 
     def _decision(self, operation: str) -> Decision:
+        """Return whether the rule's capabilities allow ``operation``, with the deciding policies and constraints."""
         rule, is_listing = self.rule, operation in ("list", "scan")
         allowed = operation in rule.capabilities
         decisive, sources = operation if allowed else "deny", self.sources()

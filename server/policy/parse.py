@@ -183,6 +183,7 @@ class _StanzaParser:
         return rule
 
     def check_path(self) -> None:
+        """Raise HclError if the path has ``+*`` or an invalid template, and warn about likely mistakes in it."""
         if "+*" in self.path:
             raise HclError("invalid use of wildcards ('+*' is forbidden)", self.line)
         try:
@@ -280,6 +281,7 @@ def _as_list(item: Item) -> list[hcl.Value]:
 
 
 def _to_pattern(value: hcl.Value) -> Pattern:
+    """Convert an HCL value to plain dicts, lists and scalars, recursively."""
     if isinstance(value, Block):
         return {item.key: _to_pattern(item.value) for item in value.items}
     if isinstance(value, list):

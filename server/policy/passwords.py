@@ -109,6 +109,7 @@ class PasswordPolicies:
         return (await view.get(self._sources + name) or b"").decode()
 
     def put(self, view: View, name: str, text: str, source: str = "") -> None:
+        """Validate and store a password policy. An empty ``source`` removes the previously stored source."""
         parse_password_policy(text)
         view.put(self._prefix + name, orjson.dumps(text))
         if source:

@@ -183,6 +183,7 @@ class PolicyStore:
             self._expiry_index.add(view, self._namespace, policy.expiration, POLICY_KIND, escape(policy.name))
 
     async def delete(self, view: View, name: str) -> None:
+        """Delete a policy and cancel its expiry. Raises InvalidRequest for default, root and reserved policies."""
         if name == "default":
             raise InvalidRequest("cannot delete default policy")
         if name in ("root", *RESERVED_POLICIES):
@@ -271,6 +272,11 @@ def _decode(name: str, raw: bytes) -> StoredPolicy:
 
 
 def _check_version(stored: StoredPolicy | None, cas: int | None, cas_required: bool) -> None:
+    """Enforce check-and-set for a policy write.
+
+    Raises InvalidRequest if ``cas`` is required but missing, or does not match the stored version. A ``cas`` of -1
+    requires that the policy does not exist.
+    """
     if cas is None:
         if cas_required or (stored is not None and stored.cas_required):
             raise InvalidRequest("check-and-set parameter required for this call")

@@ -94,6 +94,7 @@ def _resolve_template(name: str, identity: Profile) -> str | None:
 
 
 def _field(owner: Profile | Alias | Group, field: list[str]) -> str | None:
+    """Return the ID, name or metadata value that the template path ``field`` selects, or None if there is none."""
     match field:
         case ["id"]:
             return owner.id

@@ -48,7 +48,11 @@ def omitted_value(modified: float, history: History) -> bool | None:
 
 
 async def upgrade_policies(store: Store, namespaces: Iterable[Namespace], history: History) -> None:
-    """Store the missing field, or a marker, for all policies. ``history`` must not contain the running version."""
+    """Add ``template_slashes`` to every stored policy that lacks it, with the value that its writer implied.
+
+    If the version ``history`` does not determine the value, a policy with affected templates gets an ambiguity marker
+    instead. ``history`` must not contain the running version.
+    """
     for namespace in namespaces:
         names = await store.list(f"{namespace.prefix}sys/policy/")
         for start in range(0, len(names), _BATCH_SIZE):
@@ -56,7 +60,7 @@ async def upgrade_policies(store: Store, namespaces: Iterable[Namespace], histor
 
 
 async def _upgrade(namespace: Namespace, names: Sequence[str], history: History, txn: Transaction) -> None:
-    """Store the missing field, or an ambiguity marker, for a batch of policies."""
+    """Store the missing ``template_slashes`` field, or an ambiguity marker, for a batch of policies."""
     for name in names:
         key = f"{namespace.prefix}sys/policy/{name}"
         record = await _without_field(txn, key)

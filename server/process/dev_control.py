@@ -59,7 +59,7 @@ class _ParentPipe(asyncio.Protocol):
 async def watch_parent_exit(ended: asyncio.Event) -> asyncio.ReadTransport | None:
     """Set ``ended`` when standard input, a pipe from the parent process, is closed. The caller closes the transport."""
     kind = os.fstat(0).st_mode
-    if not (stat.S_ISFIFO(kind) or stat.S_ISSOCK(kind)):  # a file is not closed when the parent process ends
+    if not (stat.S_ISFIFO(kind) or stat.S_ISSOCK(kind)):  # a file is not closed when the parent process exits
         return None
     transport, _ = await asyncio.get_running_loop().connect_read_pipe(lambda: _ParentPipe(ended), sys.stdin)
     return transport

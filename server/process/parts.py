@@ -112,6 +112,7 @@ def _check_store(store: StorageConfig | None) -> None:
 
 
 def _check_audit(audit: AuditConfig, config: ServerConfig) -> None:
+    """Validate the type and options of a configured audit device. Raises ConfigError if they are invalid."""
     from ..audit.entry import Formatter
     from ..audit.options import Options
 

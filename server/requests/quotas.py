@@ -169,6 +169,7 @@ class QuotaIndex(Generic[Q]):
         self._rebuild(quota for quota in self._by_name.values() if quota.name != name)
 
     def _rebuild(self, quotas: Iterable[Q]) -> None:
+        """Replace all lookup tables with ones built from ``quotas``. Exact paths precede globs, longest first."""
         self._by_name = {quota.name: quota for quota in quotas}
         self._by_scope = {quota.scope: quota for quota in self._by_name.values()}
         globs = [quota for quota in self._by_name.values() if quota.suffix.endswith("*")]

@@ -139,6 +139,7 @@ def to_openbao_format(status: Mapping[str, Any], *, update: bool) -> dict[str, A
 
 
 def _xor(left: bytes, right: bytes) -> bytes:
+    """Return the bytewise XOR. Raises InvalidRequest if the lengths differ."""
     if len(left) != len(right):
         raise InvalidRequest(
             f"error xoring token: length of byte slices is not equivalent: {len(left)} != {len(right)}"

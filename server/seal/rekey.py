@@ -313,6 +313,7 @@ def rotate_status(status: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _verify_status(operation: _Operation) -> dict[str, Any]:
+    """Return the response data that reports the progress of a rekey verification."""
     return {
         "nonce": operation.verify_nonce,
         "started": bool(operation.secret),

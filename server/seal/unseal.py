@@ -253,7 +253,7 @@ class SealCore:
             retry_unseal = tasks.retry_until_success(
                 self.auto_unseal, "the server could not be unsealed", *_UNSEAL_BACKOFF_SECONDS
             )
-            self._auto_unseal_task = asyncio.create_task(retry_unseal, name="unseal again")
+            self._auto_unseal_task = asyncio.create_task(retry_unseal, name="retry unseal")
 
     def cancel_operations(self) -> None:
         """Cancel any rekey or root token generation in progress. They can be started again on another node."""

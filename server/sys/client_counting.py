@@ -281,6 +281,7 @@ async def _as_json(rows: AsyncIterator[Row]) -> AsyncIterator[bytes]:
 
 
 async def _as_csv(rows: AsyncIterator[Row]) -> AsyncIterator[bytes]:
+    """Stream ``rows`` as CSV with a header. Names that a spreadsheet would treat as formulas are escaped."""
     text = io.StringIO()
     table = csv.DictWriter(text, _CSV_COLUMNS, extrasaction="ignore", lineterminator="\n")
     table.writeheader()

@@ -209,6 +209,7 @@ class _Transfer:
             self._memory.release()
 
     def response(self) -> Response:
+        """Build the response with the number of transferred secrets and a limited number of warnings."""
         extra_count = len(self._warnings) - _MAX_WARNINGS
         warnings = self._warnings[:_MAX_WARNINGS] + (
             [f"The same is true for {extra_count} more secrets."] if extra_count > 0 else []

@@ -29,6 +29,7 @@ def describe() -> dict[str, Any]:
 
 
 def _cpus() -> list[dict[str, Any]]:
+    """Return the model, speed and flags of each logical CPU, in the format of ``sys/host-info``."""
     cpus = []
     text = _read_linux_file("/proc/cpuinfo").strip()
     for number, block in enumerate(text.split("\n\n") if text else [""] * (psutil.cpu_count() or 1)):
@@ -57,6 +58,7 @@ def _parse_leading_int(text: str) -> int:
 
 
 def _cpu_times() -> list[dict[str, Any]]:
+    """Return the time that each CPU has spent in each mode, in the format of ``sys/host-info``."""
     rename = {"guest_nice": "guestNice"}
     return [
         {"cpu": f"cpu{number}", **{rename.get(name, name): value for name, value in times._asdict().items()}}
@@ -65,6 +67,7 @@ def _cpu_times() -> list[dict[str, Any]]:
 
 
 def _disks() -> list[dict[str, Any]]:
+    """Return the space and inode usage of each accessible partition, in the format of ``sys/host-info``."""
     disks = []
     for partition in psutil.disk_partitions():
         try:
@@ -90,6 +93,7 @@ def _disks() -> list[dict[str, Any]]:
 
 
 def _host() -> dict[str, Any]:
+    """Return the host name, uptime and operating system details, in the format of ``sys/host-info``."""
     boot = int(psutil.boot_time())
     try:
         release = platform.freedesktop_os_release()
@@ -113,6 +117,7 @@ def _host() -> dict[str, Any]:
 
 
 def _memory() -> dict[str, Any]:
+    """Return the host's memory usage, in the format of ``sys/host-info``."""
     meminfo = {}
     for line in _read_linux_file("/proc/meminfo").splitlines():
         name, _, value = line.partition(":")

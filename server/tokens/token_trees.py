@@ -214,6 +214,7 @@ class DisabledMounts:
         return bool(self._cutoffs_ms)
 
     async def load(self, view: ReadView) -> None:
+        """Replace the in-memory cutoff times of disabled mounts with those in storage."""
         cutoffs: dict[str, dict[str, int]] = {}
         for name in await view.list(DISABLED_MOUNTS_PREFIX):
             if (raw := await view.get(DISABLED_MOUNTS_PREFIX + name)) is not None:

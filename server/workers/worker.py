@@ -116,11 +116,11 @@ async def _serve(
         listener.on_lost = shutdown.on_connection_lost
         listener.start_handling(build_handler(Edge(node, listener.config), listener.config, config, hello["node"]))
     upstream.send("ready", os.getpid())
-    metrics_task = asyncio.create_task(_report_metrics(node, upstream), name="tell the server")
+    metrics_task = asyncio.create_task(_report_metrics(node, upstream), name="report metrics")
     requests_task = None
     if tally is not None:
         requests_task = asyncio.create_task(
-            _report_requests(node.clock, upstream, tally), name="tell what was answered"
+            _report_requests(node.clock, upstream, tally), name="report completed requests"
         )
     await shutdown.due.wait()
     await tasks.cancel_and_wait(metrics_task, requests_task)

@@ -35,7 +35,7 @@ class AwsKmsError(StoreError):
     """AWS KMS returned an error. ``code`` is the error's name."""
 
     def __init__(self, code: str, reason: str) -> None:
-        super().__init__(f"AWS KMS answered {code}: {reason}")
+        super().__init__(f"AWS KMS returned {code}: {reason}")
         self.code = code
 
 

@@ -28,7 +28,7 @@ class VaultApiError(StoreError):
     """The other server returned an error, with the HTTP status ``response_status``."""
 
     def __init__(self, url: str, status: int, reason: str) -> None:
-        super().__init__(f"{url} answered {status}: {reason}")
+        super().__init__(f"{url} returned {status}: {reason}")
         self.response_status = status
 
 

@@ -115,6 +115,7 @@ def remove_entry(path: Path, key: str) -> None:
 
 
 def _get(path: Path, reader: sqlite3.Connection, key: str) -> bytes | None:
+    """Return the value of ``key`` in a SQLite database, or None. ``path`` is only used in error messages."""
     try:
         row = reader.execute("SELECT v FROM entries WHERE k = ?", (key,)).fetchone()
     except sqlite3.Error as error:

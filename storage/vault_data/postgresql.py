@@ -37,6 +37,10 @@ def fill(copy: EntryCopy, url: str, table: str, progress: Callable[[int], None])
 
 
 async def _fill(copy: EntryCopy, url: Url, table: str, progress: Callable[[int], None]) -> None:
+    """Copy all entries from a consistent snapshot of Vault's PostgreSQL table into ``copy``.
+
+    Raises Unreadable if the table is missing or in use.
+    """
     connection = await url.connect()
     try:
         # One transaction, so that the copy is a consistent snapshot.

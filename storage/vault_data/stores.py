@@ -44,6 +44,10 @@ class FileSource:
     path: Path
 
     def fill(self, copy: EntryCopy, progress: ProgressCallback) -> None:
+        """Copy the entries of a snapshot, a Raft directory or a file storage directory into ``copy``.
+
+        Raises Unreadable if a running server uses the file storage.
+        """
         path = self._data_path
         if not path.is_dir():
             copy.fill(read_old_entries(path), progress)

@@ -318,14 +318,14 @@ def active_directory(port: int, tls: ssl.SSLContext | None = None) -> Iterator[s
 
         def handle(self) -> None:
             with socket.create_connection(("127.0.0.1", port)) as server:
-                back = threading.Thread(target=self.answer, args=(server,))
+                back = threading.Thread(target=self.relay_responses, args=(server,))
                 back.start()
                 while raw := self.request.recv(1 << 16):
                     server.sendall(translate(raw))
                 server.shutdown(socket.SHUT_WR)
                 back.join()
 
-        def answer(self, server: socket.socket) -> None:
+        def relay_responses(self, server: socket.socket) -> None:
             with contextlib.suppress(OSError):
                 while raw := server.recv(1 << 16):
                     self.request.sendall(raw)

@@ -62,9 +62,9 @@ def address(home):
 
 @pytest.mark.peer
 @pytest.mark.slow
-@pytest.mark.parametrize("program", ["bao", "caveau"])
-def test_login_with_a_client_certificate(home, address, program, tmp_path):
-    command = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
+@pytest.mark.parametrize("cli", ["bao", "caveau"])
+def test_login_with_a_client_certificate(home, address, cli, tmp_path):
+    command = [bao_binary()] if cli == "bao" else [sys.executable, "-m", "caveau"]
 
     def login(name: str) -> subprocess.CompletedProcess[str]:
         flags = [f"-address={address}", f"-ca-cert={home}/ca.pem", f"-client-cert={home}/{name}.pem",

@@ -40,15 +40,15 @@ def mount(root: hvac.Client, dev_server, name: str) -> tuple[str, hvac.Client]:
     user.adapter.close()
 
 
-@pytest.mark.parametrize("program", ["bao", "caveau"])
+@pytest.mark.parametrize("cli", ["bao", "caveau"])
 @pytest.mark.parametrize("mode", ["query", "form_post"])
-def test_callback_to_the_command(mount, root: hvac.Client, dev_server, mode, program, tmp_path: Path):
+def test_callback_to_the_command(mount, root: hvac.Client, dev_server, mode, cli, tmp_path: Path):
     """In ``form_post`` mode the browser posts a form, which bao forwards to the server before it requests the token."""
     name, user = mount
     config = root.read(f"auth/{name}/config")["data"]
     secret = root.read(f"identity/oidc/client/{name}")["data"]["client_secret"]
     root.write_data(f"auth/{name}/config", data=config | {"oidc_client_secret": secret, "oidc_response_mode": mode})
-    command = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
+    command = [bao_binary()] if cli == "bao" else [sys.executable, "-m", "caveau"]
     environment = clean_environment(tmp_path) | {"BAO_ADDR": dev_server.address, "VAULT_ADDR": dev_server.address}
     port = free_port()
     process = subprocess.Popen(

@@ -168,7 +168,7 @@ class RecordedServer:
         if request.setup:
             return Response(204, {}, b"")
         line, status, headers, body = next(self._responses)
-        assert line == request.line, "the transcripts have changed: record the answers again"
+        assert line == request.line, "the transcripts have changed: record the responses again"
         if isinstance(body, dict) and TEXT_BODY_KEY in body:
             return Response(status, headers, body[TEXT_BODY_KEY].encode())
         return Response(status, headers, b"" if body is None else orjson.dumps(body))

@@ -60,7 +60,7 @@ def test_caveau_agrees_with_vault(
     if RECORDING:
         share = 1
     elif new := [f"{case.area}: {case.name}" for case in cases if vault.digest(case) not in recording.responses]:
-        pytest.fail(f"record Vault's answers, as tests/differential/vault.py says, to {new}")
+        pytest.fail(f"record Vault's responses, as tests/differential/vault.py says, to {new}")
     if share == 1:
         variables |= rabbitmq_variables(request.getfixturevalue("rabbitmq")) | cluster_variables(request)
         compared = cases

@@ -37,7 +37,7 @@ async def test_work_goes_on_after_a_request_was_cancelled():
     assert await run_in_thread(lambda: "next") == "next"
 
 
-@pytest.mark.skipif((os.cpu_count() or 1) < 2, reason="there is one thread for each processor")
+@pytest.mark.skipif((os.cpu_count() or 1) < 2, reason="there is one thread for each CPU")
 async def test_slow_work_does_not_block_later_work():
     passed = threading.Event()
     assert await asyncio.gather(run_in_thread(passed.wait, 10), run_in_thread(passed.set)) == [True, None]

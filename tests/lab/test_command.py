@@ -172,7 +172,7 @@ def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
     assert [file.name for file in tmp_path.iterdir()] == [failover.name]
 
 
-@pytest.mark.skipif(sys.platform != "linux", reason="paused processes end with their parent only on Linux")
+@pytest.mark.skipif(sys.platform != "linux", reason="paused processes exit with their parent only on Linux")
 def test_no_node_is_left_when_the_lab_is_killed(failover, tmp_path):
     require("ps")
     failover.write_text("nodes = 1\nat 0s: pause n1\nat 60s: end\n")

@@ -272,7 +272,7 @@ async def test_a_commit_with_an_unknown_outcome_raises_an_error(url: str, postgr
 
 
 @pytest.mark.parametrize(
-    ("ends", "mended", "message"),
+    ("break_sql", "repair_sql", "message"),
     [
         (
             "CREATE TABLE kept AS TABLE caveau_leader; DELETE FROM caveau_leader",
@@ -288,16 +288,16 @@ async def test_a_commit_with_an_unknown_outcome_raises_an_error(url: str, postgr
     ids=["empty", "read-only"],
 )
 async def test_reconnects_once_the_database_is_fixed(
-    url: str, psql: Psql, database: str, caplog: pytest.LogCaptureFixture, ends: str, mended: str, message: str
+    url: str, psql: Psql, database: str, caplog: pytest.LogCaptureFixture, break_sql: str, repair_sql: str, message: str
 ) -> None:
     async with open_store(url, patience=0.2) as store:
-        await psql(ends.format(database))
+        await psql(break_sql.format(database))
         await psql(KILL)
         while message not in caplog.text:  # noqa: ASYNC110
             await asyncio.sleep(0.01)
         with pytest.raises(StoreUnreachable, match=message):
             await store.commit({"k": b"lost"})
-        await psql(mended.format(database))
+        await psql(repair_sql.format(database))
         while True:
             with contextlib.suppress(StoreUnreachable):
                 await store.commit({"k": b"v"})

@@ -54,6 +54,7 @@ class Okta(ProviderHandler):
         self._api = Api(self.client, f"https://{org_url.netloc}", options.api_token)
 
     def _compile_filter(self, pattern: str) -> None:
+        """Compile ``groups_filter``, falling back to the legacy regex syntax. Raises InvalidRequest if both fail."""
         try:
             self._group_matches = Regex(pattern).matches
         except RegexError as error:

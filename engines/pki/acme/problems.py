@@ -24,6 +24,7 @@ class Problem(InvalidRequest):
 
     @property
     def document(self) -> dict[str, Any]:
+        """The problem document (RFC 7807) that is sent to the ACME client."""
         return {
             "type": _ERROR_TYPE_PREFIX + self.type,
             "detail": str(self),

@@ -92,6 +92,7 @@ def override_extensions(base: Extensions, overrides: Extensions) -> Extensions:
 
 
 def _extended_key_usages(template: Values) -> list[x509.ObjectIdentifier]:
+    """Return the OIDs of the template's standard and custom extended key usages, without duplicates."""
     standard = tuple(x509_extensions.EXTENDED_KEY_USAGES.values())
     numbers = template.get("ExtKeyUsage", ())
     if any(not 0 <= number < len(standard) for number in numbers):

@@ -25,11 +25,11 @@ class FakeVault(Client):
 
     def __init__(self, responses, new=None):
         super().__init__(Settings(parse_address(f"http://{REFUSING_ADDRESS}")))
-        self.answers = responses
+        self.responses = responses
         self.request_data = new and new.response
 
     def read(self, path, query=None):
-        return {"data": self.answers[path]} if path in self.answers else None
+        return {"data": self.responses[path]} if path in self.responses else None
 
     list = read
 
@@ -61,10 +61,10 @@ class MaxTtlDroppingVault(FakeVault):
     """A fake server that describes no fields, and stores everything except ``max_ttl``."""
 
     def write(self, path, data, **_):
-        self.answers[path] = {name: value for name, value in data.items() if name != "max_ttl"}
+        self.responses[path] = {name: value for name, value in data.items() if name != "max_ttl"}
 
     def delete(self, path):
-        del self.answers[path]
+        del self.responses[path]
 
 
 @pytest.mark.parametrize("before", [{}, {"roles/web": {"policies": ["reader"]}}])
@@ -76,7 +76,7 @@ def test_a_write_is_undone_if_reading_it_back_shows_a_lost_restriction(before):
                 "roles/web", {"policies": ["admin"], "max_ttl": 60}
             )
         )
-    assert new.answers == before
+    assert new.responses == before
 
 
 def test_the_max_ttl_of_the_token_mount_is_copied():
@@ -87,7 +87,7 @@ def test_the_max_ttl_of_the_token_mount_is_copied():
     class New(FakeVault):
         def write(self, path, data, **_):
             written.append((path, data))
-            self.answers[path] |= data
+            self.responses[path] |= data
             return {}
 
     servers = ServerPair(

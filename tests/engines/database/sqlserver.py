@@ -149,7 +149,7 @@ class Session(socketserver.BaseRequestHandler):
         Root users have no database-level permissions in master.
         """
         in_scope = self.database != _MASTER or permission not in _DATABASE_PERMISSIONS
-        return in_scope and permission in self.server.rights.get(self.user, ())
+        return in_scope and permission in self.server.permissions.get(self.user, ())
 
     def sees_users(self) -> bool:
         return self.has_permission("ALTER ANY USER") or self.has_permission("VIEW ANY DEFINITION")
@@ -278,7 +278,7 @@ class SqlServer(socketserver.ThreadingTCPServer):
         # The permissions that the documentation grants to root users. Without them, the real server hides other users
         # or denies access.
         on_server = {"ALTER ANY LOGIN", "ALTER ANY CONNECTION", "VIEW SERVER STATE"}
-        self.rights = {"root": on_server | _DATABASE_PERMISSIONS, "owner": _DATABASE_PERMISSIONS}
+        self.permissions = {"root": on_server | _DATABASE_PERMISSIONS, "owner": _DATABASE_PERMISSIONS}
         self.sessions: dict[int, Session] = {}
         self.batches: list[str] = []
         self.attempts: list[str] = []  # the users who tried to log in

@@ -62,7 +62,7 @@ def test_a_duplicate_document_counts_as_delivered():
     assert not batch.pending
 
 
-@pytest.mark.parametrize("answer", [b"", b"<html>", b'{"errors": true}', b'{"errors": true, "items": []}', b"[]"])
-def test_an_unclear_response_does_not_count_as_success(answer):
+@pytest.mark.parametrize("response", [b"", b"<html>", b'{"errors": true}', b'{"errors": true, "items": []}', b"[]"])
+def test_an_unclear_response_does_not_count_as_success(response):
     with pytest.raises(EntryRejected, match="does not show which"):
-        ElasticsearchBatch([ENTRY]).handle_response(answer)
+        ElasticsearchBatch([ENTRY]).handle_response(response)

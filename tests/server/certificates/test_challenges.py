@@ -11,20 +11,20 @@ from caveau.server.http.listeners import Listener
 
 
 @pytest.mark.parametrize(
-    ("request_line", "answer"),
+    ("request_line", "expected"),
     [
         (b"GET /.well-known/acme-challenge/abc HTTP/1.1", b"\r\n\r\nabc.print"),
         (b"GET /.well-known/acme-challenge/other HTTP/1.1", b"404 Not Found"),
         (b"GET", b"404 Not Found"), (b"", b"404 Not Found"),
     ],
 )  # fmt: skip
-async def test_http_01(request_line, answer):
+async def test_http_01(request_line, expected):
     challenges = ChallengeSolver(Listener(ListenerConfig(address="127.0.0.1:0")), http=True)
     assert await challenges.provision({"http-01": "abc"}, "a.example", "print") == "http-01"
     async with await asyncio.start_server(challenges._serve_http_challenge, "127.0.0.1", 0) as server:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
         writer.write(request_line + b"\r\n\r\n")
         try:
-            assert answer in await asyncio.wait_for(reader.read(), 60)
+            assert expected in await asyncio.wait_for(reader.read(), 60)
         finally:
             writer.close()

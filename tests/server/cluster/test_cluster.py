@@ -154,19 +154,19 @@ async def test_challenges_are_single_use_expire_and_are_bound_to_a_node(tmp_path
     async with members(tmp_path, "a") as (a,):
         await a.initialize()
         admission = a.cluster.admission
-        answer = JoinRequest("b", "127.0.0.1:1", False, "", "", "")
+        join_request = JoinRequest("b", "127.0.0.1:1", False, "", "", "")
         with pytest.raises(InvalidRequest, match="no expected answer"):
-            await admission.admit(answer)
+            await admission.admit(join_request)
         for after, expected in ((0, "invalid answer"), (0, "no expected answer")):
             if expected == "invalid answer":
                 await admission.create_challenge("b")
             a.clock.advance(after)
             with pytest.raises(InvalidRequest, match=expected):
-                await admission.admit(answer)
+                await admission.admit(join_request)
         await admission.create_challenge("b")
         a.clock.advance(601)
         with pytest.raises(InvalidRequest, match="no expected answer"):
-            await admission.admit(answer)
+            await admission.admit(join_request)
         for bad in ("", "a b", "x" * 65, "-"):
             with pytest.raises(InvalidRequest, match="server_id"):
                 await admission.create_challenge(bad)

@@ -144,8 +144,8 @@ async def test_a_broken_idle_connection_is_replaced(two):
 class BrokenLeader:
     """A fake leader that reads a request, sends the given raw bytes and closes the connection."""
 
-    def __init__(self, answer: bytes) -> None:
-        self.response = answer
+    def __init__(self, raw_response: bytes) -> None:
+        self.response = raw_response
 
     async def serve(self, reader, writer):
         await reader.readuntil(b"\r\n\r\n")
@@ -167,11 +167,11 @@ class BrokenLeader:
 
 
 @pytest.mark.parametrize(
-    "answer", [b"", b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx", b"?\r\n\r\n"]
+    "raw_response", [b"", b"HTTP/1.1 200 OK\r\n", b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nx", b"?\r\n\r\n"]
 )
-async def test_a_truncated_response_returns_503(two, answer):
+async def test_a_truncated_response_returns_503(two, raw_response):
     _, standby = two.nodes
-    standby.core.role._forwarder = RequestForwarder(BrokenLeader(answer))
+    standby.core.role._forwarder = RequestForwarder(BrokenLeader(raw_response))
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     assert response.status == 503
     assert "may or may not have been stored" in response.errors[0]

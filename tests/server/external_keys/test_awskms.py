@@ -95,13 +95,13 @@ async def test_transit(aws, kms):
     await aws.transit_key("signs", kms_key_id=kms.p256)
     signature = (await aws.post("transit/sign/signs", input=INPUT))["signature"]
     assert (await aws.post("transit/verify/signs", input=INPUT, signature=signature))["valid"]
-    with pytest.raises(InvalidRequest, match="AWS KMS answered ValidationException"):
+    with pytest.raises(InvalidRequest, match="AWS KMS returned ValidationException"):
         await aws.post("transit/sign/signs/sha2-512", input=INPUT)
     await aws.transit_key("encrypts", kms_key_id=kms.aes)
     body = {"associated_data": INPUT}
     sealed = (await aws.post("transit/encrypt/encrypts", plaintext=INPUT, **body))["ciphertext"]
     assert (await aws.post("transit/decrypt/encrypts", ciphertext=sealed, **body))["plaintext"] == INPUT
-    with pytest.raises(InvalidRequest, match="AWS KMS answered InvalidCiphertextException"):
+    with pytest.raises(InvalidRequest, match="AWS KMS returned InvalidCiphertextException"):
         await aws.post("transit/decrypt/encrypts", ciphertext=sealed)
 
 
@@ -141,7 +141,7 @@ async def test_the_servers_own_credentials_are_not_sent_elsewhere(aws, config):
 @pytest.mark.parametrize(
     ("path", "body", "problem"),
     [
-        ("keys/keys/a", {"kms_key_id": "alias/none"}, "AWS KMS answered NotFoundException"),
+        ("keys/keys/a", {"kms_key_id": "alias/none"}, "AWS KMS returned NotFoundException"),
         ("keys/keys/a", {}, "missing required parameter 'kms_key_id'"),
         ("a", {"plugin": "awskms", "access_key": "AKIAEXAMPLE"}, "access_key and secret_key must be set together"),
         ("a", {"plugin": "awskms", "colour": "red"}, "unknown setting 'colour'"),

@@ -145,11 +145,11 @@ def pass_time(listener: Listener, seconds: float) -> None:
 
 
 @pytest.mark.parametrize(
-    ("data", "answer"),
+    ("data", "expected"),
     [(b"", b""), (b"GET / HT", b"HTTP/1.1 408"), (GET[:-2], b"HTTP/1.1 408"), (b"L", b"HTTP/1.1 408")],
 )
 @both_loops
-async def test_slow_headers_are_cut_off(data, answer):
+async def test_slow_headers_are_cut_off(data, expected):
     """Only a client that has started a request gets a 408. Others might mistake it for the response to their next
     request.
     """
@@ -158,7 +158,7 @@ async def test_slow_headers_are_cut_off(data, answer):
         writer.write(data)
         await until(lambda: has_received(listener, part=bool(data)))
         pass_time(listener, 11)
-        assert (await reader.read())[:12] == answer
+        assert (await reader.read())[:12] == expected
         writer.close()
 
 

@@ -33,14 +33,14 @@ class Posted:
 class Receiver:
     """A fake webhook receiver, which queues the requests it gets in ``posted``.
 
-    It responds with the statuses in ``answers``, and then with 204. While it is ``down``, it returns 503, queues
+    It responds with the statuses in ``statuses``, and then with 204. While it is ``down``, it returns 503, queues
     nothing, and counts the requests in ``refused``.
     """
 
     url: str = ""
     down: bool = False
     refused: int = 0
-    answers: list[int] = field(default_factory=list)
+    statuses: list[int] = field(default_factory=list)
     posted: asyncio.Queue[Posted] = field(default_factory=asyncio.Queue)
 
     async def receive(self, request: web.Request) -> web.Response:
@@ -48,7 +48,7 @@ class Receiver:
             self.refused += 1
             return web.Response(status=503)
         self.posted.put_nowait(Posted(dict(request.headers), await request.read()))
-        return web.Response(status=self.answers.pop(0) if self.answers else 204)
+        return web.Response(status=self.statuses.pop(0) if self.statuses else 204)
 
     async def next(self) -> Posted:
         async with asyncio.timeout(30):

@@ -216,7 +216,7 @@ async def test_a_webhook_stored_by_an_older_version_keeps_working(server, receiv
 async def test_the_audit_log_shows_who_gets_events_and_what_fails(server, receiver):
     audited = AuditedServer(server)
     await audited.enable()
-    receiver.answers = [500, 500]
+    receiver.statuses = [500, 500]
     await server.policy("user", POLICY)
     token = await server.token(["user"])
     hook = {"url": f"{receiver.url}?key=hunter2", "event_types": "kv-v2/data-*"}

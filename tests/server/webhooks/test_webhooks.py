@@ -56,7 +56,7 @@ async def test_a_negative_limit_lists_all_as_in_other_lists(server, receiver):
 
 
 async def test_a_failed_delivery_is_retried_and_blocks_nothing_else(server, receiver):
-    receiver.answers = [500]
+    receiver.statuses = [500]
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*", "secret": SECRET})
     await write(server, "a", "b")
     assert await receiver.paths(2) == ["kv-v2/data/a", "kv-v2/data/b"]
@@ -66,7 +66,7 @@ async def test_a_failed_delivery_is_retried_and_blocks_nothing_else(server, rece
         return hook["pending"] == 1 and hook["last_success"] and hook["last_failure"]
 
     await until(is_pending)
-    receiver.answers = [503]
+    receiver.statuses = [503]
     server.clock.advance(6)
     retry = await receiver.next()
     assert retry.event["event"]["metadata"]["path"] == "kv-v2/data/a"
@@ -135,7 +135,7 @@ async def test_namespaces_have_webhooks_of_their_own(server, receiver):
 
 
 async def test_a_410_response_disables_the_webhook(server, receiver, caplog):
-    receiver.answers = [410]
+    receiver.statuses = [410]
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"})
     await write(server, "a")
     await receiver.next()

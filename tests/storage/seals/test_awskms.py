@@ -49,7 +49,7 @@ def kms() -> Iterator[KmsFixture]:
             },
             other_key={"kms_key_id": new_key()},
             failures={
-                "AWS KMS answered ExpiredTokenException: The security token is expired$": {
+                "AWS KMS returned ExpiredTokenException: The security token is expired$": {
                     "endpoint": f"http://{rejecting}"
                 },
                 "AWS KMS cannot be reached: Connection refused": {"endpoint": f"http://{REFUSING_ADDRESS}"},

@@ -39,7 +39,7 @@ def kms() -> Iterator[KmsFixture]:
             },
             other_key={},
             failures={
-                "answered 403: (?s:.*)permission denied": {"token": revoked},
+                "returned 403: (?s:.*)permission denied": {"token": revoked},
                 "the response is truncated": {"address": f"http://{truncating}"},
                 "cannot be reached: .*refused": {"address": f"http://{REFUSING_ADDRESS}"},
             },
@@ -86,5 +86,5 @@ class TestTransit(Conformance):
             return token
 
         transit_seal = await create_seal(kms, token=await asyncio.to_thread(create_token))
-        with pytest.raises(StoreError, match="transit/decrypt/unseal answered 403"):
+        with pytest.raises(StoreError, match="transit/decrypt/unseal returned 403"):
             await transit_seal.wrap(ROOT_KEY)

@@ -34,7 +34,7 @@ class FakeSearchServer:
         self.meeting: asyncio.Barrier | None = None  # makes the next changes overlap
         self.busy = 0  # the number of upcoming requests that get a 429
 
-    async def answer(self, request: web.BaseRequest) -> web.Response:
+    async def handle(self, request: web.BaseRequest) -> web.Response:
         return await self.reply(request)
 
     async def reply(self, request: web.BaseRequest) -> web.Response:
@@ -120,7 +120,7 @@ class FakeSearchServer:
 @pytest.fixture(params=["Elasticsearch", "OpenSearch"])
 async def database(request):
     fake = FakeSearchServer(request.param)
-    server = web.Server(fake.answer)
+    server = web.Server(fake.handle)
     listener = await asyncio.get_running_loop().create_server(server, "127.0.0.1", 0)
     fake.url = f"http://127.0.0.1:{listener.sockets[0].getsockname()[1]}"
     yield fake

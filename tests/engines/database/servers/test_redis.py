@@ -51,9 +51,9 @@ class TestRedis(Conformance):
     impossible = frozenset({"a b"})
 
 
-@pytest.mark.parametrize("rights", [["+acl"], ["+acl|setuser", "+acl|deluser"]])
-async def test_root_user_with_minimal_permissions(database, server, create, rights):
-    await server.create([json.dumps(rights)], "keeper", Credential("first"), 0)
+@pytest.mark.parametrize("permissions", [["+acl"], ["+acl|setuser", "+acl|deluser"]])
+async def test_root_user_with_minimal_permissions(database, server, create, permissions):
+    await server.create([json.dumps(permissions)], "keeper", Credential("first"), 0)
     limited_root = Redis(database.settings | {"username": "keeper", "password": "first"})
     await limited_root.verify()
     await limited_root.create(create, "till", Credential("old"), 0)

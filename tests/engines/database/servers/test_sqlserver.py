@@ -91,7 +91,7 @@ async def test_connected_user_is_revoked(database):
 
 async def test_a_root_user_that_sees_more_users_than_it_may_remove(database):
     """Vault's documentation grants the root user VIEW ANY DEFINITION."""
-    database.rights["root"].add("VIEW ANY DEFINITION")
+    database.permissions["root"].add("VIEW ANY DEFINITION")
     server = SqlServer(database.settings("encrypt=disable"))
     await server.create([CREATE], "someone", Credential("Password-1"), 0)
     database.users["master", "someone"] = ""  # added by someone else

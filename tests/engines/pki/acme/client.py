@@ -83,7 +83,7 @@ class Client:
         """Send a request, and keep the nonce of the response."""
         response = await self.transport(method, url, body)
         self.nonce = response.headers.get("Replay-Nonce", "")
-        assert self.nonce, "every answer has a nonce"
+        assert self.nonce, "every response has a nonce"
         return response
 
     async def start(self) -> Client:

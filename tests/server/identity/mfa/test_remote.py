@@ -225,7 +225,7 @@ async def test_okta_denies(server, provider, result):
     assert "Okta denied access" in await denial_message(server)
 
 
-@pytest.mark.parametrize(("answers", "settings", "why"), [
+@pytest.mark.parametrize(("responses", "settings", "why"), [
     ({"factors": ({"id": "f1", "factorType": "push", "status": "PENDING_ACTIVATION"},)}, {}, "no Okta Verify push"),
     ({"poll": "https://evil.example/t1"}, {}, "points to a different address"),
     ({"poll": "https://acme.okta.com/api/v1/users/00u1/factors/f1.evil"}, {}, "points to a different address"),
@@ -234,8 +234,8 @@ async def test_okta_denies(server, provider, result):
     ({}, {"username_format": "{{identity.entity.metadata.none}}"}, "has no value for this entity"),
     ({}, {"api_token": "hush-wrong"}, "Okta returned an error: status 401"),
 ])  # fmt: skip
-async def test_okta_login_is_denied_when_the_push_cannot_be_sent_or_polled(server, provider, answers, settings, why):
-    provider.respond = okta_handler("WAITING", **answers)
+async def test_okta_login_is_denied_when_the_push_cannot_be_sent_or_polled(server, provider, responses, settings, why):
+    provider.respond = okta_handler("WAITING", **responses)
     await enforce_method(server, "okta", **OKTA | settings)
     assert why in await denial_message(server)
 
@@ -276,12 +276,12 @@ async def test_pingid_confirms(server, provider):
     assert captured["reqHeader"]["secretKey"] == "hush-token"
 
 
-@pytest.mark.parametrize(("answers", "why"), [
+@pytest.mark.parametrize(("responses", "why"), [
     ({"error": 30001}, "PingID denied access"),
     ({"key": b"the key of somebody else " * 2}, "PingID returned an error: status 200"),
 ])  # fmt: skip
-async def test_pingid_denies(server, provider, answers, why):
-    provider.respond = pingid_handler(**answers)
+async def test_pingid_denies(server, provider, responses, why):
+    provider.respond = pingid_handler(**responses)
     await enforce_method(server, "pingid", **PINGID)
     assert why in await denial_message(server)
 
@@ -299,11 +299,11 @@ async def test_pingid_requires_https_and_a_valid_key(server, provider, old, new)
 # All providers
 
 
-@pytest.mark.parametrize("answer", ["no JSON", None, [], "{}", {"stat": "OK"}, {"stat": "OK", "response": []}])
+@pytest.mark.parametrize("reply", ["no JSON", None, [], "{}", {"stat": "OK"}, {"stat": "OK", "response": []}])
 @pytest.mark.parametrize(("kind", "settings"), [("duo", DUO), ("okta", OKTA), ("pingid", PINGID)])
-async def test_malformed_provider_responses_deny_the_login(server, provider, kind, settings, answer):
+async def test_malformed_provider_responses_deny_the_login(server, provider, kind, settings, reply):
     elsewhere = {"Location": "https://evil.example/"}
-    provider.respond = lambda request, body: web.Response(status=302, headers=elsewhere) if answer is None else answer
+    provider.respond = lambda request, body: web.Response(status=302, headers=elsewhere) if reply is None else reply
     await enforce_method(server, kind, **settings)
     assert "login MFA validation failed" in await denial_message(server)
     assert len(provider.requests) == 1
