@@ -219,8 +219,8 @@ class ServerConfig:
     disable_clustering: bool = directive(FLAG, False)
     """If true, the server accepts no connections from other nodes."""
     disable_standby_reads: bool = directive(ANY_FLAG, False)
-    """If true, a [standby node](cluster.md#performance-standbys-request-forwarding-and-consistency) forwards reads to the active node, as it does
-    writes."""
+    """If true, a [standby node](cluster.md#performance-standbys-request-forwarding-and-consistency) forwards reads to
+    the active node, as it does writes."""
 
     default_lease_ttl: float = directive(MAX_SECONDS, 768 * HOURS, example='"24h"')
     """Default TTL of tokens and leases."""
@@ -303,8 +303,8 @@ class ServerConfig:
     enable_unauthenticated_access: tuple[str, ...] | None = directive(
         STRINGS, None, example='["generate-root"]', reloads=True
     )
-    """Operations that [require only key shares and no token](seal.md#require-a-token-for-rekey-and-generate-root): `"rekey"` and
-    `"generate-root"`. Defaults to both. Set `[]` to always require a token."""
+    """Operations that [require only key shares and no token](seal.md#require-a-token-for-rekey-and-generate-root):
+    `"rekey"` and `"generate-root"`. Defaults to both. Set `[]` to always require a token."""
 
     @property
     def active_seals(self) -> tuple[SealConfig, ...]:

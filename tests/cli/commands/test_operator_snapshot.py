@@ -123,7 +123,7 @@ def test_other_files_are_rejected(caveau, tmp_path, content):
     result = caveau("operator", "raft", "snapshot", "inspect", str(file))
     assert (result.code, result.out) == (1, "")
     assert str(file) in result.err
-    assert ("no snapshot" if content is not None else "No such file") in result.err
+    assert ("not a snapshot" if content is not None else "No such file") in result.err
 
 
 def test_diff(caveau, files):
@@ -292,7 +292,7 @@ def test_an_incomplete_download_does_not_replace_the_file(caveau, tmp_path):
     with serving(StubResponse(200, {"not": "a snapshot"})) as stub:
         result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(file))
     assert result.code == 1
-    assert "no snapshot" in result.err
+    assert "not a snapshot" in result.err
     assert file.read_bytes() == b"the one before"
 
 
