@@ -236,7 +236,7 @@ def test_a_release_has_checksums_and_an_sbom(release):
     components = {item["name"]: item for item in contents["components"]}
     assert {"aiohttp", "ldap3", "preact"} <= components.keys()
     assert components["aiohttp"]["scope"] == "required"
-    assert components["ldap3"]["scope"] == "optional"
+    assert components["pymongo"]["scope"] == "optional"
     (uses,) = (item["dependsOn"] for item in contents["dependencies"] if item["ref"].startswith("pkg:pypi/aiohttp@"))
     assert components["yarl"]["purl"] in uses
     assert "](" not in re.sub(r"\]\(https?:", "", (release.files / "upgrading.md").read_text())

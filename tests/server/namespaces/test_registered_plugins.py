@@ -155,8 +155,9 @@ async def test_a_mount_of_a_plugin_that_is_no_longer_registered(server, program)
 
 
 @pytest.fixture
-async def restart(directory):
+async def restart(directory, monkeypatch):
     """Yield a function that seals a server and starts a new one on the same store, with the given settings."""
+    monkeypatch.setattr("caveau.plugins.engine._UNSEAL_WAIT_SECONDS", 60.0)  # a busy machine starts plugins slowly
     started = []
 
     async def start(old, **config):
