@@ -72,7 +72,7 @@ def screenshot_election(page: Browser, directory: Path) -> Image.Image:
         elected_at - 0.02,
         elected_at + 0.02,
     )
-    page.run("choose(list.findIndex((event) => event.rule === 'lead'))")
+    page.run("selectEvent(listedEvents.findIndex((event) => event.rule === 'lead'))")
     page.run("return new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
     return Image.open(io.BytesIO(base64.b64decode(page.screenshot()))).convert("RGB")
 

@@ -710,9 +710,9 @@ def test_an_invitation_of_an_earlier_release_shows_the_real_account(chromium, se
 
 
 def test_policy_tester_suggests_the_kv_v2_data_path(chromium, server, client):
-    client.sys.enable_secrets_engine("kv", path="verified", options={"version": "2"})
-    client.sys.create_or_update_policy("verified", 'path "tested/data/app" { capabilities = ["read"] }')
-    token = client.auth.token.create(policies=["verified"])["auth"]["client_token"]
+    client.sys.enable_secrets_engine("kv", path="tested", options={"version": "2"})
+    client.sys.create_or_update_policy("tested", 'path "tested/data/app" { capabilities = ["read"] }')
+    token = client.auth.token.create(policies=["tested"])["auth"]["client_token"]
     open_secrets(chromium, server)
     chromium.click("Policies")
     chromium.fill("Token or accessor", token)
