@@ -228,11 +228,10 @@ def _secret_files() -> Iterator[Callable[[dict[str, str]], dict[str, str]]]:
 RUN = Command(
     "run",
     run_program,
-    "Runs a command with secrets as environment variables, and restarts it when they change. Each field "
-    "of a secret\n"
-    "becomes a variable of the same name. Names that affect a shell, the dynamic loader or a language "
-    "runtime are\n"
-    "skipped. Use it instead of an agent when you do not want a configuration file.\n\n"
+    "Runs PROGRAM with secrets as environment variables. PROGRAM is restarted when a secret changes. Unlike\n"
+    '"caveau agent", this command needs no configuration file.\n\n'
+    "Each field of a secret becomes a variable of the same name. Fields are skipped if their names could change\n"
+    "how a shell, the dynamic loader or a language runtime behaves, such as PATH, LD_PRELOAD or PYTHONPATH.\n\n"
     "    $ caveau run -secret=secret/shop -- ./server\n"
     "    $ caveau run -env=DB_PASSWORD=secret/db#password -- psql",
     summary="Run a command with secrets in its environment",
@@ -245,8 +244,8 @@ RUN = Command(
         Flag(
             "files",
             "bool",
-            "Write the values to in-memory files. For a variable PASSWORD, PASSWORD_FILE contains the path "
-            "of the file.",
+            "Write the values to in-memory files. Each variable is replaced by a variable with the suffix _FILE that "
+            "contains the file's path. For example, PASSWORD_FILE is set instead of PASSWORD.",
         ),
         Flag(
             "signal",

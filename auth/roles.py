@@ -91,7 +91,7 @@ class StoredRoles(Generic[R], Engine):
         """Return the role that a token was issued for. Raises InvalidRequest if the role has been deleted."""
         role = await self.get_role(storage, auth.internal.get("role", ""))
         if role is None:
-            raise InvalidRequest("the role of this token has been deleted; it cannot be renewed")
+            raise InvalidRequest("the role of this token has been deleted, so the token cannot be renewed")
         return role
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:

@@ -59,38 +59,56 @@ _FLAGS = (
     Flag(
         "initialize-again",
         "strings",
-        "Run this request from the initialize blocks again, for example to reset a password. May be repeated.",
+        "Name of a request in the configuration's initialize blocks to run again, for example to reset a "
+        "password. May be repeated.",
         placeholder="block/request",
     ),
     Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", env="LOG_LEVEL"),
     Flag("log-format", "string", "Log format: standard or json.", env="LOG_FORMAT"),
-    Flag("log-file", "string", "Also write the log to this file, or to files in this directory if it ends in /."),
+    Flag(
+        "log-file",
+        "string",
+        "Also write the log to this file. If the path ends in /, log files are created in that directory.",
+    ),
     Flag("log-rotate-bytes", "int", "Start a new log file after this many bytes. The default is no limit."),
     Flag("log-rotate-duration", "string", "Start a new log file after this time. The default is 24h."),
-    Flag("log-rotate-max-files", "int", "How many old log files to keep; 0 keeps all, -1 none."),
-    Flag("dev", "bool", "Run a server for development: in memory, unsealed, with a root token."),
-    Flag("dev-root-token-id", "string", "The root token of a dev server.", env="DEV_ROOT_TOKEN_ID"),
+    Flag(
+        "log-rotate-max-files",
+        "int",
+        "Maximum number of rotated log files to keep. Use 0 to keep all files, or -1 to keep none.",
+    ),
+    Flag(
+        "dev",
+        "bool",
+        "Run a development (dev) server, which stores data in memory and starts unsealed with a root token.",
+    ),
+    Flag("dev-root-token-id", "string", "Value to use as the root token of the dev server.", env="DEV_ROOT_TOKEN_ID"),
     Flag(
         "dev-listen-address",
         "string",
-        f"The address of a dev server. The default is {_DEV_ADDRESS}.",
+        f"Address on which the dev server listens. The default is {_DEV_ADDRESS}.",
         env="DEV_LISTEN_ADDRESS",
     ),
-    Flag("dev-no-store-token", "bool", "Do not store the root token for later commands."),
+    Flag("dev-no-store-token", "bool", "Do not store the dev server's root token for later CLI commands."),
     Flag("dev-tls", "bool", "Run a dev server with TLS and a generated CA."),
     Flag(
         "dev-tls-cert-dir",
         "string",
-        "Where to write vault-ca.pem, vault-cert.pem and vault-key.pem. The default is a temporary directory.",
+        "Directory in which to write vault-ca.pem, vault-cert.pem and vault-key.pem. The default is a "
+        "temporary directory.",
     ),
-    Flag("dev-tls-san", "strings", "An additional name or address for the certificate. May be repeated."),
+    Flag(
+        "dev-tls-san",
+        "strings",
+        "Additional host name or IP address for the dev server's TLS certificate. May be repeated.",
+    ),
     Flag(
         "dev-persist",
         "string",
         "Run a dev server that keeps its data, root token and unseal key in this directory.",
         placeholder="directory",
     ),
-    Flag("dev-cluster-json", "string", "Write the server's address, CA and root token to this file."),
+    Flag("dev-cluster-json", "string", "Write the dev server's address, CA and root token to this JSON file."),
     Flag("dev-skip-init", "bool", "Leave the dev server uninitialized."),
     Flag("dev-kv-v1", "bool", "Mount KV version 1 at secret/."),
     Flag(
@@ -109,7 +127,7 @@ _FLAGS = (
     Flag(
         "dev-plugin-dir",
         "string",
-        "Directory of external Vault plugins. The dev server registers all of them.",
+        "Directory of external Vault plugins. The dev server registers every plugin in the directory.",
         placeholder="folder",
     ),
     Flag("dev-transactional", "bool", "Ignored. All storage backends are transactional.", hidden=True),
@@ -263,7 +281,7 @@ def _store_token(token: str) -> None:
 
 COMMAND = Command(
     "server", server,
-    "Runs a server. It starts sealed, unless auto-unseal is configured.\n\n"
+    "Runs a server. The server starts sealed, unless auto-unseal is configured.\n\n"
     "    $ caveau server -config=/etc/caveau/caveau.hcl\n\n"
     "For development, start an in-memory server that is already initialized and unsealed:\n\n"
     "    $ caveau server -dev -dev-root-token-id=root",

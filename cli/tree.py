@@ -6,7 +6,7 @@ from .command import Group, Lazy
 
 ROOT = Group(
     "caveau",
-    "Manages a Caveau or Vault server through its API, or runs a server.",
+    "Manages a Caveau or Vault server through its API. Can also run a Caveau server.",
     (
         Lazy("read", "Read data and retrieve secrets", ".commands.data:READ", common=True),
         Lazy("write", "Write data, configuration and secrets", ".commands.data:WRITE", common=True),
@@ -22,8 +22,8 @@ ROOT = Group(
         Lazy("auth", "Manage auth methods", ".commands.mounts:AUTH"),
         Lazy("debug", "Collect information for troubleshooting", ".commands.debug:DEBUG"),
         Lazy("events", "Subscribe to event notifications", ".commands.events:EVENTS"),
-        Lazy("export", "Export a server as declarative configuration", ".commands.export:EXPORT"),
-        Lazy("grant", "Share secrets and folders", ".commands.grant:GRANT"),
+        Lazy("export", "Export a server's configuration as declarative configuration files", ".commands.export:EXPORT"),
+        Lazy("grant", "Share KV secrets and folders with users and groups", ".commands.grant:GRANT"),
         Lazy("kv", "Manage key-value secrets", ".commands.kv:KV"),
         Lazy("lab", "Measure the write latency of a cluster", "..lab.command:LAB"),
         Lazy("lease", "Manage leases", ".commands.lease:LEASE"),
@@ -34,7 +34,7 @@ ROOT = Group(
         Lazy("patch", "Update part of the data at a path", ".commands.data:PATCH"),
         Lazy("path-help", "Show the server's help for a path", ".commands.path_help:PATH_HELP"),
         Lazy("pki", "Manage certificate authorities", ".commands.pki:PKI"),
-        Lazy("plan", "Show what apply would change", ".commands.apply:PLAN"),
+        Lazy("plan", 'Preview the changes that "caveau apply" would make', ".commands.apply:PLAN"),
         Lazy("plugin", "Manage plugins", ".commands.plugin:PLUGIN"),
         Lazy("policy", "Manage policies", ".commands.policy:POLICY"),
         Lazy("print", "Print the CLI's current settings", ".commands.local:PRINT"),
@@ -49,7 +49,7 @@ ROOT = Group(
         Lazy("transit", "Import keys into transit engines", ".commands.transit:TRANSIT"),
         Lazy("user", "Add, invite and offboard users, and manage their sessions", ".commands.user:USER"),
         Lazy("version", "Print the CLI version", ".commands.local:VERSION"),
-        Lazy("version-history", "Show which versions a server has run", ".commands.status:VERSION_HISTORY"),
+        Lazy("version-history", "Show the server's software version history", ".commands.status:VERSION_HISTORY"),
         Lazy("who-can", "Show who can access a path", ".commands.who_can:WHO_CAN"),
     ),
 )

@@ -93,7 +93,7 @@ class AppRole(RoleSettings, SecretIds):
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         role = await self.get_role(req.storage, auth.internal.get("role_name", ""))
         if role is None:
-            raise InvalidRequest("the role of this token has been deleted; it cannot be renewed")
+            raise InvalidRequest("the role of this token has been deleted, so the token cannot be renewed")
         return role.settings.renewed(auth, whatever_policies=True)
 
     @update("tidy/secret-id", writes=False, node="active")

@@ -108,7 +108,7 @@ def _parse_sts_host(url: str, config: Client) -> str:
     if parts.scheme not in ("https", "http") or parts.path not in ("", "/") or parts.query or parts.fragment:
         raise InvalidRequest("iam_request_url must be the URL of STS, without a path or a query")
     if not is_service_host("sts", host) and host != urlsplit(url_of(config.sts_endpoint)).netloc.lower():
-        raise InvalidRequest("iam_request_url is not the URL of STS")
+        raise InvalidRequest("iam_request_url is not an AWS STS endpoint or the configured sts_endpoint")
     return host
 
 

@@ -79,7 +79,7 @@ class CertLogins(Crls):
             await self._find_matching_entry(req, certificates, auth.internal["name"])
         entry = await self.get_entry(req.storage, auth.internal["name"])
         if entry is None:
-            raise InvalidRequest("the certificate role of this token has been deleted; it cannot be renewed")
+            raise InvalidRequest("the certificate role of this token has been deleted, so the token cannot be renewed")
         return entry.settings.renewed(auth)
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:

@@ -134,7 +134,7 @@ class CelLogins(CelEngine, OidcLogins):
         if "cel_role" not in auth.internal:
             return await super().renew_login(req, auth)
         if await self.cel_role(req.storage, auth.internal["cel_role"]) is None:
-            raise InvalidRequest("the role of this token has been deleted; it cannot be renewed")
+            raise InvalidRequest("the role of this token has been deleted, so the token cannot be renewed")
         ttl, max_ttl = (auth.internal.get(name, 0) for name in ("ttl", "max_ttl"))  # Older tokens lack these fields.
         return replace(auth, ttl=ttl, max_ttl=max_ttl)
 

@@ -151,12 +151,12 @@ FLAGS = (
 
 APPLY = Command(
     "apply", apply,
-    "Reconciles a server with the declarative configuration in a directory: mounts, policies, users, "
-    "roles, secrets,\n"
-    "and anything else that 'caveau write' can write. The command is idempotent. Objects that are not in "
-    "the\nconfiguration are left unchanged, except under paths that the configuration owns. On a "
-    "terminal, the command\n"
-    "prompts for confirmation before it deletes anything that contains data.\n\n"
+    "Reconciles a server with the declarative configuration in a directory. The configuration can define "
+    "mounts,\npolicies, users, roles, secrets, and anything else that 'caveau write' can write. The "
+    "command is idempotent.\n\n"
+    "Objects that are not in the configuration are left unchanged, unless they are under a path that "
+    "the\nconfiguration declares as owned. On a terminal, the command prompts for confirmation before it "
+    "deletes\nanything that contains data.\n\n"
     "    $ caveau plan home/\n"
     "    $ caveau apply home/\n\n"
     "For the file format, see docs/apply.md.",
@@ -169,7 +169,7 @@ PLAN = Command(
     plan,
     "Shows the changes that 'caveau apply' would make, without making them. Secret values are not "
     "shown.\n\n    $ caveau plan -var domain=example.com home/",
-    summary="Show what apply would change",
+    summary='Preview the changes that "caveau apply" would make',
     usage="[options] DIR",
     arity=ONE,
     formats=True,

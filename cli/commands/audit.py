@@ -65,28 +65,41 @@ def _device_output(device: dict[str, Any]) -> dict[str, Any]:
 
 AUDIT = Group(
     "audit",
-    "Manages audit devices, which log every request and response, and analyzes their logs.",
+    "Manages audit devices and analyzes audit logs. An audit device logs every request and response.",
     (
         Command(
-            "disable", disable,
-            "Disables an audit device. Its log is not deleted.\n\n    $ caveau audit disable file",
-            summary="Disable an audit device", usage="[options] PATH", arity=ONE,
+            "disable",
+            disable,
+            "Disables an audit device. The existing audit log is not deleted.\n\n    $ caveau audit disable file",
+            summary="Disable an audit device",
+            usage="[options] PATH",
+            arity=ONE,
         ),
         Command(
-            "enable", enable,
+            "enable",
+            enable,
             "Enables an audit device.\n\n    $ caveau audit enable file file_path=/var/log/caveau/audit.log",
-            summary="Enable an audit device", usage="[options] TYPE [CONFIG K=V...]", arity=None,
+            summary="Enable an audit device",
+            usage="[options] TYPE [CONFIG K=V...]",
+            arity=None,
             flags=(
                 Flag("description", "string", "Description of the device."),
                 Flag("local", "bool", "For Vault Enterprise: do not replicate the device to other clusters."),
-                Flag("path", "string", "Path at which to enable the device. The default is its type."),
+                Flag(
+                    "path",
+                    "string",
+                    'Path at which to enable the audit device. The default is the device type, such as "file".',
+                ),
             ),
         ),
         Command(
-            "list", list_,
+            "list",
+            list_,
             "Lists the audit devices. The exit code is 2 if there are none.\n\n    $ caveau audit list",
-            summary="List audit devices", flags=(global_flags.DETAILED,), formats=True,
+            summary="List audit devices",
+            flags=(global_flags.DETAILED,),
+            formats=True,
         ),
-        Lazy("report", "Report anomalies in an audit log, or who read a secret", ".commands.audit_report:REPORT"),
+        Lazy("report", "Report anomalies in an audit log, or list who read a secret", ".commands.audit_report:REPORT"),
     ),
-)  # fmt: skip
+)

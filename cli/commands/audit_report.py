@@ -96,12 +96,13 @@ REPORT = Command(
     report,
     "Reports anomalies in a Caveau, OpenBao or Vault audit log: unusual request rates, paths that a "
     "client has never\n"
-    "read before, bursts of denied requests, and new networks. Each client is compared with its own "
+    "read before, bursts of denied requests, and requests from new networks. Each client is compared "
+    "with its own\n"
     "history.\n\n    $ caveau audit report /var/log/caveau/audit*.log\n\n"
-    "With -path, lists who has read a secret, most recent first:\n\n"
+    "With -path, the command lists who has read a secret, most recent first:\n\n"
     "    $ caveau audit report -path=secret/data/db /var/log/caveau/audit.log\n\n"
-    "The files may be compressed with gzip, bzip2 or xz. Use - to read from standard input.",
-    summary="Report anomalies in an audit log, or who read a secret",
+    'The log files may be compressed with gzip, bzip2 or xz. Use "-" to read from standard input.',
+    summary="Report anomalies in an audit log, or list who read a secret",
     usage="[options] FILE...",
     arity=Arity(1, None),
     flags=(

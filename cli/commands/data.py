@@ -13,10 +13,10 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-AFTER = Flag("after", "string", "Start after this key; the key itself need not exist.")
-LIMIT = Flag("limit", "int", "List at most this many keys. The default is all.")
-SNAPSHOT = Flag("snapshot-id", "string", "For Vault Enterprise: read from this loaded snapshot.")
-FORCE = Flag("force", "bool", "Write without key=value pairs.", aliases=("f",))
+AFTER = Flag("after", "string", "Start after this key in the listing. The key does not need to exist.")
+LIMIT = Flag("limit", "int", "Maximum number of keys to list. The default is no limit.")
+SNAPSHOT = Flag("snapshot-id", "string", "For Vault Enterprise: ID of the loaded snapshot to read from.")
+FORCE = Flag("force", "bool", "Allow a write request without key=value pairs.", aliases=("f",))
 
 
 def path_argument(text: str) -> str:
@@ -177,9 +177,9 @@ READ = Command(
 
 WRITE = Command(
     "write", write,
-    "Writes data to a path. A value of @FILE is read from that file, and a value of - from standard "
-    "input.\nIf @FILE or - is the only data argument, it is read as a JSON object.\n\n"
-    "    $ caveau write auth/userpass/users/ann password=-\n"
+    'Writes data to a path. A value of the form @FILE is read from that file. The value "-" is read from '
+    'standard\ninput. If @FILE or "-" is the only data argument, the input is parsed as a JSON '
+    "object.\n\n    $ caveau write auth/userpass/users/ann password=-\n"
     "    $ caveau write -f transit/keys/orders",
     usage="[options] PATH [DATA K=V...]", arity=Arity(1, None), flags=(FORCE,), formats=True, field=True,
 )  # fmt: skip
@@ -212,9 +212,9 @@ SCAN = Command(
 
 UNWRAP = Command(
     "unwrap", unwrap,
-    "Unwraps a wrapping token and prints the response. A wrapping token can be used only once. Without "
-    "TOKEN, the\n"
-    "current token is unwrapped.\n\n"
+    "Unwraps a wrapping token and prints the wrapped response. A wrapping token can be used only once. "
+    "If TOKEN is\n"
+    "omitted, the CLI's current token is used as the wrapping token.\n\n"
     "    $ caveau unwrap hvs.CAESIJ...",
     usage="[options] [TOKEN]", arity=Arity(0, 1), formats=True, field=True,
 )  # fmt: skip

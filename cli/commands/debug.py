@@ -214,20 +214,30 @@ def _encode_json(value: Any) -> bytes:
 
 
 DEBUG = Command(
-    "debug", debug,
+    "debug",
+    debug,
     "Collects a server's configuration, state, metrics, profiles and logs into a debug bundle for "
-    "troubleshooting.\nData that the token is not allowed to read is omitted and listed in index.json. "
-    "The bundle contains names and\n"
-    "addresses, but no secrets.\n\n"
+    "troubleshooting.\nData that your token is not allowed to read is omitted. The file index.json lists "
+    "the omissions. The bundle\n"
+    "contains names and addresses, but no secrets.\n\n"
     "    $ caveau debug -duration=1m -output=found.tar.gz",
     flags=(
         Flag("compress", "bool", "Write a .tar.gz file instead of a directory. The default is true.", default=True),
         Flag("duration", "duration", "How long to collect data. The default is 2m.", default=120 * durations.SECOND),
-        Flag("interval", "duration", "How often to poll. The default is 30s.", default=30 * durations.SECOND),
+        Flag(
+            "interval",
+            "duration",
+            "How often to collect data other than metrics. The default is 30s.",
+            default=30 * durations.SECOND,
+        ),
         Flag("log-format", "string", "Log format: standard or json.", default="standard"),
-        Flag("metrics-interval", "duration", "How often to poll metrics. The default is 10s.",
-             default=10 * durations.SECOND),
-        Flag("output", "string", "Path of the debug bundle. The default is a name with the current time."),
+        Flag(
+            "metrics-interval",
+            "duration",
+            "How often to poll metrics. The default is 10s.",
+            default=10 * durations.SECOND,
+        ),
+        Flag("output", "string", "Path of the debug bundle. The default file name contains the current time."),
         Flag("target", "strings", f"What to collect: {', '.join(_TARGETS)}. May be repeated. The default is all."),
     ),
-)  # fmt: skip
+)

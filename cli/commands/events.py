@@ -63,7 +63,7 @@ EVENTS = Group(
             subscribe,
             "Streams events, each as one line of JSON. The event type may contain * as a wildcard:\n\n"
             "    $ caveau events subscribe 'kv-v2/data-*'\n\n"
-            "The token only receives events for paths on which it has the list and subscribe "
+            "You receive events only for paths on which your token has the list and subscribe "
             "capabilities.",
             summary="Stream events",
             usage="[options] TYPE",
@@ -75,7 +75,7 @@ EVENTS = Group(
                     "strings",
                     "Also show events from this child namespace. Use * as a wildcard. May be repeated.",
                 ),
-                Flag("timeout", "duration", "Stop after this time."),
+                Flag("timeout", "duration", "Stop streaming after this duration."),
             ),
         ),
     ),

@@ -58,16 +58,23 @@ async def _fetch_files(run: Invocation, *, secrets: bool) -> tuple[Files, Files]
 
 
 EXPORT = Command(
-    "export", export,
+    "export",
+    export,
     "Exports the server's configuration to a new directory, as declarative configuration for 'caveau "
     "apply'. KV\n"
     "secrets are included only with -secrets or -sops. Passwords and keys that the API does not return "
     "cannot be\n"
     "exported.\n\n    $ caveau export home",
-    summary="Export a server as declarative configuration", usage="[options] DIR", arity=ONE,
+    summary="Export a server's configuration as declarative configuration files",
+    usage="[options] DIR",
+    arity=ONE,
     flags=(
         Flag("secrets", "bool", "Also export KV secrets, to files that only you can read."),
-        Flag("sops", "bool", "Also export KV secrets, encrypted with SOPS for the keys in .sops.yaml or in the SOPS "
-                             "environment variables."),
+        Flag(
+            "sops",
+            "bool",
+            "Also export KV secrets, encrypted with SOPS. The SOPS encryption keys are taken from .sops.yaml "
+            "or from the SOPS environment variables.",
+        ),
     ),
-)  # fmt: skip
+)

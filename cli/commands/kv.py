@@ -19,8 +19,8 @@ from .kv_mount import MOUNT, VERSIONS, KvLocation, is_mistaken_api_path, locate,
 CAS = Flag(
     "cas",
     "int",
-    "Check-and-set: write only if the current version matches this number. With 0, write only if the key "
-    "does not exist.",
+    "Check-and-set: write only if the secret's current version matches this number. With 0, write only "
+    "if the secret does not exist.",
     default=-1,
 )
 
@@ -246,81 +246,138 @@ KV = Group(
     "    $ caveau kv get -mount=secret db/prod",
     (
         Command(
-            "copy", copy,
-            "Copies a secret or a folder with all versions and metadata, within a mount or to another "
-            "one. Read\n"
-            "permission on the secret is required.\n\n"
+            "copy",
+            copy,
+            "Copies a secret or a folder, including all versions and metadata. The destination can be in "
+            "another mount.\n"
+            "Requires read permission on the source secrets.\n\n"
             "    $ caveau kv copy secret/web secret/web-test",
-            summary="Copy a secret or a folder", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
-            flags=(MOUNT,), formats=True,
-        ),
-        Command(
-            "delete", delete,
-            "Deletes the latest version, or those in -versions. They can be restored with undelete.\n\n"
-            "    $ caveau kv delete -mount=secret -versions=3,4 db/prod",
-            summary="Delete versions", usage="[options] PATH", arity=ONE, flags=(MOUNT, VERSIONS),
-            formats=True, field=True,
-        ),
-        Command(
-            "destroy", destroy,
-            "Deletes the data of versions permanently.\n\n    $ caveau kv destroy -mount=secret -versions=3 db/prod",
-            summary="Delete versions permanently", usage="[options] KEY", arity=ONE, flags=(MOUNT, VERSIONS),
+            summary="Copy a secret or a folder",
+            usage="[options] SOURCE DESTINATION",
+            arity=Arity(2, 2),
+            flags=(MOUNT,),
             formats=True,
         ),
         Command(
-            "enable-versioning", enable_versioning,
-            "Upgrades a mount to version 2, which keeps versions.\n\n    $ caveau kv enable-versioning secret",
-            summary="Enable versions in a mount", usage="[options] KEY", arity=ONE, formats=True,
+            "delete",
+            delete,
+            "Deletes the latest version of a secret, or the versions listed in -versions. In KV version "
+            "2, you can restore\n"
+            'deleted versions with "caveau kv undelete".\n\n'
+            "    $ caveau kv delete -mount=secret -versions=3,4 db/prod",
+            summary="Delete versions of a secret",
+            usage="[options] PATH",
+            arity=ONE,
+            flags=(MOUNT, VERSIONS),
+            formats=True,
+            field=True,
         ),
         Command(
-            "get", get,
-            "Shows a secret. The exit code is 2 if it does not exist.\n\n"
+            "destroy",
+            destroy,
+            "Permanently deletes the data of the specified versions of a secret.\n\n"
+            "    $ caveau kv destroy -mount=secret -versions=3 db/prod",
+            summary="Permanently delete versions of a secret",
+            usage="[options] KEY",
+            arity=ONE,
+            flags=(MOUNT, VERSIONS),
+            formats=True,
+        ),
+        Command(
+            "enable-versioning",
+            enable_versioning,
+            "Upgrades a KV version 1 mount to KV version 2, which keeps a history of each secret.\n\n"
+            "    $ caveau kv enable-versioning secret",
+            summary="Enable versioning for a KV mount",
+            usage="[options] KEY",
+            arity=ONE,
+            formats=True,
+        ),
+        Command(
+            "get",
+            get,
+            "Shows a secret. The exit code is 2 if the secret does not exist.\n\n"
             "    $ caveau kv get -mount=secret -field=password db/prod",
-            summary="Show a secret", usage="[options] KEY", arity=ONE, formats=True, field=True,
-            flags=(MOUNT, Flag("version", "int", "Show this version. The default is the latest.")),
+            summary="Show a secret",
+            usage="[options] KEY",
+            arity=ONE,
+            formats=True,
+            field=True,
+            flags=(MOUNT, Flag("version", "int", "Version of the secret to show. The default is the latest version.")),
         ),
         Command(
-            "list", list_,
-            "Lists keys. A key that ends with / is a folder.\n\n    $ caveau kv list -mount=secret db",
-            summary="List keys", usage="[options] PATH", arity=Arity(0, 1, "1"), flags=(MOUNT,), formats=True,
+            "list",
+            list_,
+            "Lists the secrets and folders under a path. A name that ends with / is a folder.\n\n"
+            "    $ caveau kv list -mount=secret db",
+            summary="List secrets and folders",
+            usage="[options] PATH",
+            arity=Arity(0, 1, "1"),
+            flags=(MOUNT,),
+            formats=True,
         ),
-        Lazy("metadata", "Manage the metadata of a key", ".commands.kv_metadata:METADATA"),
+        Lazy("metadata", "Manage the metadata of a secret", ".commands.kv_metadata:METADATA"),
         Command(
-            "move", move,
-            "Moves or renames a secret or a folder with all versions and metadata, within a mount or to "
-            "another\none. Read permission on the secret is required.\n\n"
+            "move",
+            move,
+            "Moves or renames a secret or a folder, including all versions and metadata. The destination "
+            "can be in\n"
+            "another mount. Requires read permission on the source secrets.\n\n"
             "    $ caveau kv move secret/web secret/shop/web",
-            summary="Move or rename a secret or a folder", usage="[options] SOURCE DESTINATION", arity=Arity(2, 2),
-            flags=(MOUNT,), formats=True,
+            summary="Move or rename a secret or a folder",
+            usage="[options] SOURCE DESTINATION",
+            arity=Arity(2, 2),
+            flags=(MOUNT,),
+            formats=True,
         ),
-        Lazy("patch", "Change some keys of a secret", ".commands.kv_patch:PATCH"),
+        Lazy("patch", "Update some fields of a secret", ".commands.kv_patch:PATCH"),
         Command(
-            "put", put,
-            "Writes a secret. The new version has only the given keys. To keep the others, use patch.\n\n"
+            "put",
+            put,
+            "Writes a secret. The new version contains only the fields that you specify. To keep the "
+            "existing fields, use\n"
+            '"caveau kv patch".\n\n'
             "    $ caveau kv put -mount=secret db/prod user=app password=-",
-            summary="Write a secret", usage="[options] KEY [DATA]", arity=Arity(1, None, ">1"), flags=(CAS, MOUNT),
-            formats=True, field=True,
+            summary="Write a secret",
+            usage="[options] KEY [DATA]",
+            arity=Arity(1, None, ">1"),
+            flags=(CAS, MOUNT),
+            formats=True,
+            field=True,
         ),
         Command(
-            "restore", restore,
-            "Restores a secret that was deleted together with its metadata. This is possible for the "
-            "period set by\n"
-            "the server's keep_deleted_for.\n\n"
+            "restore",
+            restore,
+            "Restores a secret that was deleted together with its metadata. The server's "
+            "keep_deleted_for setting\n"
+            "determines how long a deleted secret can be restored.\n\n"
             "    $ caveau kv restore -mount=secret db/prod",
-            summary="Restore a deleted secret", usage="[options] KEY", arity=ONE, flags=(MOUNT,), formats=True,
+            summary="Restore a deleted secret",
+            usage="[options] KEY",
+            arity=ONE,
+            flags=(MOUNT,),
+            formats=True,
         ),
         Lazy("rollback", "Restore an old version of a secret", ".commands.kv_patch:ROLLBACK"),
         Command(
-            "scan", scan,
-            "Lists keys recursively.\n\n    $ caveau kv scan -mount=secret",
-            summary="List keys recursively", usage="[options] PATH", arity=Arity(0, 1, "1"), flags=(MOUNT,),
+            "scan",
+            scan,
+            "Lists the secrets under a path recursively.\n\n    $ caveau kv scan -mount=secret",
+            summary="List secrets recursively",
+            usage="[options] PATH",
+            arity=Arity(0, 1, "1"),
+            flags=(MOUNT,),
             formats=True,
         ),
         Command(
-            "undelete", undelete,
-            "Restores deleted versions.\n\n    $ caveau kv undelete -mount=secret -versions=3 db/prod",
-            summary="Restore deleted versions", usage="[options] KEY", arity=ONE, flags=(MOUNT, VERSIONS),
+            "undelete",
+            undelete,
+            "Restores deleted versions of a secret.\n\n    $ caveau kv undelete -mount=secret -versions=3 db/prod",
+            summary="Restore deleted versions of a secret",
+            usage="[options] KEY",
+            arity=ONE,
+            flags=(MOUNT, VERSIONS),
             formats=True,
         ),
     ),
-)  # fmt: skip
+)

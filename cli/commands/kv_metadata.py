@@ -14,12 +14,17 @@ from .kv import print_section, print_titled_table
 from .kv_mount import MOUNT, KvLocation, is_mistaken_api_path, locate
 
 SETTINGS = (
-    Flag("cas-required", "*bool", "Require -cas on every write of the key."),
-    Flag("custom-metadata", "key=value", "Custom metadata of the key; may be repeated."),
-    Flag("delete-version-after", "duration", "Delete versions automatically after this time.", default=-1),
-    Flag("max-versions", "int", "How many versions to keep.", default=-1),
+    Flag("cas-required", "*bool", "Require check-and-set (-cas) for every write to the secret."),
+    Flag("custom-metadata", "key=value", "Custom metadata of the secret. May be repeated."),
+    Flag(
+        "delete-version-after",
+        "duration",
+        "Automatically delete each version of the secret after this duration.",
+        default=-1,
+    ),
+    Flag("max-versions", "int", "Maximum number of versions of the secret to keep.", default=-1),
     MOUNT,
-)  # fmt: skip
+)
 
 
 def get(run: Invocation) -> int:
@@ -103,31 +108,54 @@ def _write(run: Invocation, method: str, settings: dict[str, Any]) -> int:
 
 METADATA = Group(
     "metadata",
-    "Manages the metadata of a key: its settings, custom metadata and versions.",
+    "Manages the metadata of a KV secret: settings, custom metadata and version history.",
     (
         Command(
-            "delete", delete,
-            "Deletes a key with all its versions permanently.\n\n    $ caveau kv metadata delete -mount=secret db/prod",
-            summary="Delete a key and all its versions", usage="[options] PATH", arity=ONE, flags=(MOUNT,),
+            "delete",
+            delete,
+            "Permanently deletes a secret, including its metadata and all versions.\n\n"
+            "    $ caveau kv metadata delete -mount=secret db/prod",
+            summary="Delete a secret and all its versions",
+            usage="[options] PATH",
+            arity=ONE,
+            flags=(MOUNT,),
         ),
         Command(
-            "get", get,
-            "Shows a key's settings and versions.\n\n    $ caveau kv metadata get -mount=secret db/prod",
-            summary="Show a key's settings and versions", usage="[options] KEY", arity=ONE, flags=(MOUNT,),
+            "get",
+            get,
+            "Shows a secret's settings and version history.\n\n    $ caveau kv metadata get -mount=secret db/prod",
+            summary="Show a secret's settings and version history",
+            usage="[options] KEY",
+            arity=ONE,
+            flags=(MOUNT,),
             formats=True,
         ),
         Command(
-            "patch", patch,
-            "Changes the given settings of a key, and keeps the others.\n\n"
+            "patch",
+            patch,
+            "Updates the specified settings of a secret. Other settings are unchanged.\n\n"
             "    $ caveau kv metadata patch -mount=secret -custom-metadata=owner=ann db/prod",
-            summary="Change some settings of a key", usage="[options] KEY", arity=ONE, formats=True,
-            flags=(*SETTINGS, Flag("remove-custom-metadata", "strings", "Custom metadata to remove; may be repeated.")),
+            summary="Update some settings of a secret",
+            usage="[options] KEY",
+            arity=ONE,
+            formats=True,
+            flags=(
+                *SETTINGS,
+                Flag(
+                    "remove-custom-metadata", "strings", "Name of a custom metadata entry to remove. May be repeated."
+                ),
+            ),
         ),
         Command(
-            "put", put,
-            "Writes a key's settings. A missing key is created without data.\n\n"
+            "put",
+            put,
+            "Writes a secret's settings. If the secret does not exist, it is created without data.\n\n"
             "    $ caveau kv metadata put -mount=secret -max-versions=5 db/prod",
-            summary="Write a key's settings", usage="[options] KEY", arity=ONE, flags=SETTINGS, formats=True,
+            summary="Write a secret's settings",
+            usage="[options] KEY",
+            arity=ONE,
+            flags=SETTINGS,
+            formats=True,
         ),
     ),
-)  # fmt: skip
+)

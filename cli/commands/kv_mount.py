@@ -15,8 +15,8 @@ from .data import path_argument
 MOUNT = Flag(
     "mount",
     "string",
-    "Path of the KV mount. If set, the argument is relative to the mount. Otherwise, the argument must start "
-    "with the mount path.",
+    "Path of the KV mount. If set, the secret's path is relative to the mount. Otherwise, the secret's "
+    "path must start with the mount path.",
 )
 VERSIONS = Flag("versions", "strings", "Version numbers, separated by commas.")
 

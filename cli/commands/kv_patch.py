@@ -121,22 +121,31 @@ def _version_number(metadata: dict[str, Any], path: str) -> int:
 
 
 PATCH = Command(
-    "patch", patch,
-    "Updates the given keys of a secret, and keeps the others. If the token lacks the patch capability, "
-    "the\ncommand reads and rewrites the secret instead.\n\n"
+    "patch",
+    patch,
+    "Updates the specified fields of a secret. Other fields are unchanged. If your token lacks the "
+    "patch\ncapability, the command reads and rewrites the secret instead.\n\n"
     "    $ caveau kv patch -mount=secret db/prod password=-",
-    usage="[options] KEY [DATA]", arity=Arity(1, None, ">1"), formats=True, field=True,
+    usage="[options] KEY [DATA]",
+    arity=Arity(1, None, ">1"),
+    formats=True,
+    field=True,
     flags=(
-        Flag("cas", "int", "Change the secret only if this is its current version."), MOUNT,
-        Flag("method", "string", '"patch" or "rw" (read, then write). The default is patch, or rw if '
-             "patch is not allowed."),
-        Flag("remove-data", "strings", "Key to remove; may be repeated."),
+        Flag("cas", "int", "Check-and-set: update the secret only if its current version matches this number."),
+        MOUNT,
+        Flag(
+            "method",
+            "string",
+            'Update method: "patch" (HTTP PATCH) or "rw" (read, then write). The default is patch, with a '
+            "fallback to rw if your token lacks the patch capability.",
+        ),
+        Flag("remove-data", "strings", "Name of a field to remove from the secret. May be repeated."),
     ),
-)  # fmt: skip
+)
 
 ROLLBACK = Command(
     "rollback", rollback,
-    "Creates a new version with the data of an old one.\n\n"
+    "Creates a new version of a secret with the data of an earlier version.\n\n"
     "    $ caveau kv rollback -mount=secret -version=2 db/prod",
     usage="[options] KEY", arity=ONE, formats=True,
     flags=(MOUNT, Flag("version", "int", "The version to restore.")),

@@ -57,31 +57,52 @@ def _lease_id_argument(run: Invocation) -> str:
 
 LEASE = Group(
     "lease",
-    "Manages leases. When a lease expires, the server revokes its credentials or token.",
+    "Manages leases. When a lease expires, the server revokes the associated credentials or token.",
     (
         Command(
-            "lookup", lookup,
+            "lookup",
+            lookup,
             "Shows a lease and its remaining lifetime.\n\n    $ caveau lease lookup database/creds/readonly/2f6a614c",
-            summary="Show a lease", usage="ID", arity=Arity(0, None), formats=True,
+            summary="Show a lease",
+            usage="ID",
+            arity=Arity(0, None),
+            formats=True,
         ),
         Command(
-            "renew", renew,
+            "renew",
+            renew,
             "Renews a lease, if it is renewable.\n\n"
             "    $ caveau lease renew -increment=1h database/creds/readonly/2f6a614c",
-            summary="Renew a lease", usage="[options] ID", arity=Arity(0, None), formats=True,
-            flags=(Flag("increment", "duration", 'Requested lifetime from now ("30s", "5m"); the server may '
-                        "grant less.", aliases=("i",)),),
+            summary="Renew a lease",
+            usage="[options] ID",
+            arity=Arity(0, None),
+            formats=True,
+            flags=(
+                Flag(
+                    "increment",
+                    "duration",
+                    'Requested TTL, measured from now, such as "30s" or "5m". The server may grant a shorter TTL.',
+                    aliases=("i",),
+                ),
+            ),
         ),
         Command(
-            "revoke", revoke,
-            "Revokes a lease, or all leases under a prefix.\n\n"
-            "    $ caveau lease revoke -prefix database/creds",
-            summary="Revoke leases", usage="[options] ID", arity=ONE,
+            "revoke",
+            revoke,
+            "Revokes a lease, or all leases under a prefix.\n\n    $ caveau lease revoke -prefix database/creds",
+            summary="Revoke leases",
+            usage="[options] ID",
+            arity=ONE,
             flags=(
-                Flag("force", "bool", "Delete leases whose revocation fails; requires -prefix.", aliases=("f",)),
-                Flag("prefix", "bool", "Treat ID as a prefix, and revoke all leases under it."),
+                Flag(
+                    "force",
+                    "bool",
+                    "Delete the leases even if their revocation fails. Requires -prefix.",
+                    aliases=("f",),
+                ),
+                Flag("prefix", "bool", "Treat ID as a prefix, and revoke all leases that match the prefix."),
                 Flag("sync", "bool", "Wait until the revocation is complete."),
             ),
         ),
     ),
-)  # fmt: skip
+)

@@ -335,17 +335,18 @@ def _print_success(secret: Secret, stored: bool) -> None:
 
 LOGIN = Command(
     "login", login,
-    "Logs in, shows the token, and stores it for later commands. The default method is token.\n\n"
+    "Authenticates to the server and prints the resulting token. The token is stored for later commands. "
+    'The\ndefault auth method is "token".\n\n'
     "    $ caveau login -\n"
     "    $ caveau login -method=userpass username=ann\n"
     "    $ caveau login -method=approle role_id=... secret_id=@/run/secret-id\n\n"
-    'For the parameters of a method, see "caveau auth help TYPE".',
+    'For the parameters of an auth method, see "caveau auth help TYPE".',
     usage="[options] [AUTH K=V...]", arity=Arity(0, None), formats=True, field=True,
     flags=(
         Flag("method", "string", 'Type of the auth method. The default is "token".', default="token"),
         Flag("no-print", "bool", "Store the token, but do not show it."),
         Flag("no-store", "bool", "Show the token, but do not store it."),
-        Flag("path", "string", "Mount path of the auth method. The default is its type."),
-        Flag("token-only", "bool", "Print only the token, and do not store it (-field=token -no-store)."),
+        Flag("path", "string", "Mount path of the auth method. The default is the value of -method."),
+        Flag("token-only", "bool", "Print only the token, and do not store it. Equivalent to -field=token -no-store."),
     ),
 )  # fmt: skip

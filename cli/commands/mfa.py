@@ -92,42 +92,61 @@ def _show_recovery_codes(run: Invocation, data: dict[str, Any]) -> int:
 
 MFA = Group(
     "mfa",
-    "Manages two-factor authentication (2FA) with an authenticator app. The commands prompt for codes, or read\n"
-    "them from standard input, one per line.",
+    "Manages two-factor authentication (2FA) with a TOTP authenticator app. The subcommands prompt for "
+    "codes. If\n"
+    "standard input is not a terminal, codes are read from standard input, one per line.",
     (
         Command(
-            "disable", disable, "Disables 2FA for your logins. Requires a current code or a recovery code.",
+            "disable",
+            disable,
+            "Disables 2FA for your logins. Requires a code from your authenticator app, or a recovery code.",
             summary="Disable 2FA for your logins",
         ),
         Command(
-            "enable", enable,
-            "Prints a key for your authenticator app, enables 2FA once you enter a code from the app, "
-            "and prints\n"
-            "your recovery codes. If 2FA is already enabled, this replaces the authenticator, and also "
-            "requires a\n"
-            "code from the current one or a recovery code.",
-            summary="Enable 2FA, or replace your authenticator", formats=True,
+            "enable",
+            enable,
+            "Enables 2FA for your logins. The command prints a TOTP key for your authenticator app, and "
+            "prompts for a code\n"
+            "from the app. It then prints your recovery codes.\n\n"
+            "If 2FA is already enabled, the new TOTP key replaces the current key. In that case, you "
+            "must also enter a code\n"
+            "generated with the current key, or a recovery code.",
+            summary="Enable 2FA, or replace your TOTP key",
+            formats=True,
         ),
         Command(
-            "list", list_users, "Lists all entities, and whether 2FA is on for them.",
-            summary="Show who has 2FA", formats=True,
+            "list",
+            list_users,
+            "Lists all identity entities with their 2FA status.",
+            summary="List the 2FA status of all entities",
+            formats=True,
         ),
         Command(
-            "recovery-codes", recovery_codes,
-            "Replaces your recovery codes with new ones. This needs a current code or a recovery code.",
-            summary="Generate new recovery codes", formats=True,
+            "recovery-codes",
+            recovery_codes,
+            "Replaces your 2FA recovery codes. Requires a code from your authenticator app, or an unused "
+            "recovery code.",
+            summary="Generate new recovery codes",
+            formats=True,
         ),
         Command(
-            "require", require,
-            "Requires 2FA for all logins through an auth method. Users without an authenticator set one up during\n"
-            "their next login.\n\n"
+            "require",
+            require,
+            "Requires 2FA for all logins through an auth method. Users who have not set up an "
+            "authenticator app must do so\n"
+            "during their next login.\n\n"
             "    $ caveau mfa require oidc",
-            summary="Require 2FA for an auth method", usage="[options] PATH", arity=ONE,
+            summary="Require 2FA for an auth method",
+            usage="[options] PATH",
+            arity=ONE,
             flags=(Flag("off", "bool", "Stop requiring 2FA for the auth method."),),
         ),
         Command(
-            "status", status, "Shows whether 2FA is on for your logins.", summary="Show whether your 2FA is on",
+            "status",
+            status,
+            "Shows whether 2FA is enabled for your logins.",
+            summary="Show your 2FA status",
             formats=True,
         ),
     ),
-)  # fmt: skip
+)

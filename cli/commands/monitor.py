@@ -36,9 +36,9 @@ def monitor(run: Invocation) -> int:
 
 MONITOR = Command(
     "monitor", monitor,
-    "Streams a server's log until you interrupt the command or the server stops. The log level can be "
-    "more verbose\n"
-    "than the server's own:\n\n"
+    "Streams a server's log until you interrupt the command or the server stops. You can request a more "
+    "verbose log\n"
+    "level than the server is configured with:\n\n"
     "    $ caveau monitor -log-level=debug",
     flags=(
         Flag("log-format", "string", "Log format: standard or json.", default="standard", env="LOG_FORMAT"),

@@ -47,32 +47,52 @@ _TUNE_FLAGS = (
     Flag("allowed-response-headers", "strings", "Response header that the engine may set; may be repeated."),
     Flag("audit-non-hmac-request-keys", "strings", "Request field that audit devices do not hash; may be repeated."),
     Flag("audit-non-hmac-response-keys", "strings", "Response field that audit devices do not hash; may be repeated."),
-    Flag("default-lease-ttl", "duration", "Default lifetime of leases. The default is the server's."),
+    Flag(
+        "default-lease-ttl",
+        "duration",
+        "Default TTL of the mount's leases. If not set, the server's default lease TTL applies.",
+    ),
     Flag("description", "string", "Description of the mount."),
-    Flag("listing-visibility", "string", '"unauth" lists the mount to unauthenticated clients; "hidden" does not.'),
-    Flag("max-lease-ttl", "duration", "Maximum lifetime of leases. The default is the server's."),
-    Flag("options", "key=value", "Option of the engine; may be repeated."),
+    Flag(
+        "listing-visibility",
+        "string",
+        'Whether unauthenticated clients can see the mount in listings: "unauth" (visible) or "hidden".',
+    ),
+    Flag(
+        "max-lease-ttl",
+        "duration",
+        "Maximum TTL of the mount's leases. If not set, the server's maximum lease TTL applies.",
+    ),
+    Flag("options", "key=value", "Mount option to pass to the plugin. May be repeated."),
     Flag("passthrough-request-headers", "strings", "Request header to pass through to the engine; may be repeated."),
     Flag("plugin-version", "string", "Version of the plugin to run."),
     Flag(
         "trim-request-trailing-slashes", "bool", "Ignore trailing slashes in request paths, except for list requests."
     ),
     Flag("version", "int", "Version of the engine, such as 2 for kv."),
-    Flag("allowed-managed-keys", "strings", "For Vault Enterprise: key that the engine may use; may be repeated."),
+    Flag(
+        "allowed-managed-keys",
+        "strings",
+        "For Vault Enterprise: name of a managed key that the mount may use. May be repeated.",
+    ),
     Flag(
         "delegated-auth-accessors",
         "strings",
         "For Vault Enterprise: accessor of an auth method to which the engine may delegate authentication; "
         "may be repeated.",
     ),
-    Flag("override-pinned-version", "*bool", "For Vault Enterprise: use -plugin-version instead of the pinned one."),
-    Flag("identity-token-key", "string", "For Vault Enterprise: key that signs plugin identity tokens."),
+    Flag(
+        "override-pinned-version",
+        "*bool",
+        "For Vault Enterprise: use -plugin-version instead of the pinned plugin version.",
+    ),
+    Flag("identity-token-key", "string", "For Vault Enterprise: name of the key that signs plugin identity tokens."),
 )
 _ENABLE_FLAGS = (
     *_TUNE_FLAGS,
     Flag("external-entropy-access", "bool", "For Vault Enterprise: allow access to an external source of entropy."),
     Flag("local", "bool", "For Vault Enterprise: do not replicate the mount to other clusters."),
-    Flag("path", "string", "Mount path. The default is the type."),
+    Flag("path", "string", "Mount path. The default is the value of the TYPE argument."),
     Flag("plugin-name", "string", 'Name of the plugin, if the type is "plugin".'),
     Flag("seal-wrap", "bool", "For Vault Enterprise: also encrypt critical values with the seal."),
 )
@@ -81,7 +101,9 @@ _TOKEN_TYPE = Flag(
     "token-type", "string", 'Type of tokens issued at login: "default-service", "default-batch", "service" or "batch".'
 )
 _LOCKOUT_FLAGS = (
-    Flag("user-lockout-counter-reset-duration", "duration", "Reset the counter of failed logins after this time."),
+    Flag(
+        "user-lockout-counter-reset-duration", "duration", "Reset a user's count of failed logins after this duration."
+    ),
     Flag("user-lockout-disable", "bool", "Disable the lockout of users."),
     Flag("user-lockout-duration", "duration", "How long a user stays locked out."),
     Flag("user-lockout-threshold", "uint", "Number of failed logins before a user is locked out."),
@@ -353,8 +375,8 @@ def _shared_commands(
         Command(
             "move",
             lambda run: move(run, mount_kind),
-            f"Moves {mount_kind.title_with_article} to another path. Its leases and tokens are revoked.\n\n"
-            f"    $ caveau {word} move {'auth/' * (mount_kind is AUTH_METHOD)}{example}/ "
+            f"Moves {mount_kind.title_with_article} to another path. The mount's leases and tokens are "
+            f"revoked.\n\n    $ caveau {word} move {'auth/' * (mount_kind is AUTH_METHOD)}{example}/ "
             f"{'auth/' * (mount_kind is AUTH_METHOD)}my-{example}/",
             summary=f"Move {mount_kind.title_with_article}",
             usage="[options] SOURCE DESTINATION",
@@ -363,9 +385,11 @@ def _shared_commands(
         Command(
             "restore",
             lambda run: restore(run, mount_kind),
-            f"Restores a disabled {mount_kind.title} with its data, within the period set by the "
-            "server's\nkeep_deleted_for. To restore it at a different path, pass that path as the second "
-            f"argument.\n\n    $ caveau {word} restore {example}/",
+            f"Restores a disabled {mount_kind.title} with its data. The server's keep_deleted_for "
+            "setting determines how\n"
+            "long a disabled mount can be restored. To use a different mount path, pass that path as the "
+            "second argument.\n\n"
+            f"    $ caveau {word} restore {example}/",
             summary=f"Restore a disabled {mount_kind.title}",
             usage="[options] PATH [NEW-PATH]",
             arity=Arity(1, 2),
@@ -385,7 +409,7 @@ def _shared_commands(
 
 SECRETS = Group(
     "secrets",
-    "Manages secrets engines, which store, generate or encrypt secrets. Each is mounted at a path.",
+    "Manages secrets engines, which store, generate or encrypt secrets. Each engine is mounted at a path.",
     _shared_commands(SECRETS_ENGINE, "secrets", "database", (_NO_CACHE,), ()),
 )
 
@@ -396,8 +420,8 @@ AUTH = Group(
         *_shared_commands(AUTH_METHOD, "auth", "userpass", (_TOKEN_TYPE,), (_TOKEN_TYPE, *_LOCKOUT_FLAGS)),
         Command(
             "help", auth_help,
-            "Shows how to log in with an auth method, given its type or its path.\n\n"
-            "    $ caveau auth help userpass",
+            "Shows how to log in with an auth method. The argument is the method's type or mount "
+            "path.\n\n    $ caveau auth help userpass",
             summary="Show how to log in with an auth method", usage="[options] TYPE | PATH", arity=ONE,
         ),
     ),

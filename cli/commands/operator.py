@@ -64,18 +64,23 @@ def _format_rfc822(text: str) -> str:
 
 OPERATOR = Group(
     "operator",
-    "Administers a server: its seal, keys, storage and cluster.",
+    "Administers a server's seal, encryption keys, storage and cluster.",
     (
         Lazy("adopt", "Migrate the storage of a Vault or OpenBao server", ".commands.operator_adopt:ADOPT"),
         Lazy("copy", "Copy data from another server through its API", ".commands.operator_copy:COPY"),
         Lazy("diagnose", "Find problems that prevent a server from starting", ".commands.operator_diagnose:DIAGNOSE"),
-        Lazy("generate-root", "Generate a root token with key shares", ".commands.operator_root:GENERATE_ROOT"),
+        Lazy(
+            "generate-root",
+            "Generate a root token with unseal or recovery key shares",
+            ".commands.operator_root:GENERATE_ROOT",
+        ),
         Lazy("init", "Initialize a server", ".commands.operator_init:INIT"),
         Command(
             "key-status",
             key_status,
-            "Shows the encryption key in use.\n\n    $ caveau operator key-status",
-            summary="Show the encryption key in use",
+            "Shows the status of the active storage encryption key. The key itself is not shown.\n\n"
+            "    $ caveau operator key-status",
+            summary="Show the status of the storage encryption key",
             formats=True,
         ),
         Lazy("members", "List the nodes of the cluster", ".commands.operator_raft:MEMBERS"),
@@ -85,16 +90,22 @@ OPERATOR = Group(
         Command(
             "rotate",
             rotate,
-            "Creates a new encryption key for future writes. Existing data stays readable.\n\n"
-            "    $ caveau operator rotate",
+            "Rotates the storage encryption key. New writes use the new key. Existing data stays "
+            "readable.\n\n    $ caveau operator rotate",
             summary="Create a new encryption key",
             formats=True,
         ),
-        Lazy("rotate-keys", "Replace the unseal keys (requires a token)", ".commands.operator_rekey:ROTATE_KEYS"),
+        Lazy(
+            "rotate-keys",
+            "Replace the unseal keys through the authenticated API",
+            ".commands.operator_rekey:ROTATE_KEYS",
+        ),
         Command(
             "seal",
             seal,
-            "Seals the server: it discards its keys, and serves no secrets until it is unsealed.\n\n"
+            "Seals the server. A sealed server discards the encryption keys from memory, and serves no "
+            "secrets until it\n"
+            "is unsealed.\n\n"
             "    $ caveau operator seal",
             summary="Seal a server",
         ),
@@ -109,7 +120,7 @@ OPERATOR = Group(
         Lazy("usage", "Show client counts", ".commands.operator_usage:USAGE"),
         Lazy(
             "validate-config",
-            "Validate a configuration without starting a server",
+            "Validate a server configuration without starting the server",
             ".commands.operator_diagnose:VALIDATE",
         ),
     ),

@@ -196,14 +196,14 @@ ADOPT = Command(
     "Clients keep\n"
     "their existing tokens and credentials. SOURCE is a snapshot file, or the storage directory of a "
     "stopped server.\n"
-    "It is not modified.\n\n"
+    "SOURCE is not modified.\n\n"
     "    $ bao operator raft snapshot save old.snap\n"
     "    $ caveau operator adopt -config=/etc/caveau/caveau.hcl old.snap\n\n"
-    "-config is the configuration of the new server, whose storage must be empty. Run the command as the "
-    "same user\n"
-    "as that server. It prompts for the unseal keys of the old server, or reads them from standard input "
-    "if that is\n"
-    "not a terminal. The new server uses the same unseal keys.\n\n"
+    "-config specifies the configuration of the new server. The new server's storage must be empty. Run "
+    "the\ncommand as the same user as the new server.\n\n"
+    "The command prompts for the unseal keys of the old server. If standard input is not a terminal, the "
+    "keys are\n"
+    "read from standard input. The new server uses the same unseal keys.\n\n"
     "The final report lists anything that was not fully migrated, and compares the number of entries "
     "read and\n"
     "written. To preview the report, use -dry-run.",
@@ -222,7 +222,7 @@ ADOPT = Command(
         Flag(
             "old-config",
             "string",
-            "Configuration of the old server. Required if it uses auto-unseal or PostgreSQL storage.",
+            "Configuration file of the old server. Required if the old server uses auto-unseal or PostgreSQL storage.",
         ),
         Flag(
             "namespace-keys-file",

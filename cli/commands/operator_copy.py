@@ -99,25 +99,33 @@ class _ExportConsent:
 
 
 COPY = Command(
-    "copy", copy,
+    "copy",
+    copy,
     "Copies secrets, keys, roles, users, policies, groups and namespaces from a running Vault or OpenBao "
-    "server to\n"
-    "the server at VAULT_ADDR. If MOUNT is given, only that mount is copied.\n\n"
-    "    $ export VAULT_ADDR=https://new.example.com:8200 VAULT_TOKEN=...\n"
+    "server (the\n"
+    "old server) to the server at VAULT_ADDR (the new server). If MOUNT is given, only that mount is "
+    "copied.\n\n    $ export VAULT_ADDR=https://new.example.com:8200 VAULT_TOKEN=...\n"
     "    $ VAULT_FROM_TOKEN=... caveau operator copy -from=https://old.example.com:8200\n"
     "    $ VAULT_FROM_TOKEN=... caveau operator copy -from=https://old.example.com:8200 secret "
-    "auth/userpass\n\nBoth tokens need full permissions, like root tokens. Running the command again "
-    "copies only what has changed.\n"
-    "It never deletes anything. Copying transit keys may require making them exportable on the old "
-    "server, which\n"
-    "cannot be undone. The command warns about this first, and on a terminal prompts for "
-    "confirmation.\n\nIf objects could not be copied or the new server dropped fields, the command lists "
-    "them and exits with code 2.\n"
-    "It skips objects that would lose a restriction, such as the expiration of a policy.",
-    usage="[options] [MOUNT...]", arity=None,
+    "auth/userpass\n\nVAULT_TOKEN and VAULT_FROM_TOKEN must be root tokens or have equivalent "
+    "permissions. Running the command again\n"
+    "copies only what has changed. The command never deletes anything.\n\n"
+    "Copying transit keys may require making them exportable on the old server. That change cannot be "
+    "undone, so\n"
+    "the command prints a warning first. On a terminal, it also prompts for confirmation.\n\n"
+    "The command skips objects that would lose a restriction, such as the expiration of a policy. It "
+    "lists any\n"
+    "objects that were not copied and any fields that the new server dropped. In either case, the exit "
+    "code is 2.",
+    usage="[options] [MOUNT...]",
+    arity=None,
     flags=(
-        Flag("allow-lost-restrictions", "bool", "Also copy objects that would lose a restriction on the new server."),
+        Flag(
+            "allow-lost-restrictions",
+            "bool",
+            "Also copy objects that would lose a restriction on the new server, such as the expiration of a policy.",
+        ),
         Flag("from", "string", "Address of the old server."),
-        Flag("from-token-file", "string", "File with the token for the old server, instead of VAULT_FROM_TOKEN."),
+        Flag("from-token-file", "string", "File with the token for the old server. Overrides VAULT_FROM_TOKEN."),
     ),
-)  # fmt: skip
+)

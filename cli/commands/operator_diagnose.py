@@ -92,21 +92,29 @@ def _print_results(run: Invocation, result: Check) -> None:
 
 
 DIAGNOSE = Command(
-    "diagnose", diagnose,
+    "diagnose",
+    diagnose,
     "Finds problems that would prevent a server from starting or working well. Checks the configuration, "
-    "storage,\nTLS files, addresses and system limits. Run it as the same user as the server.\n\n"
-    "    $ caveau operator diagnose -config=/etc/caveau/caveau.hcl\n\n"
+    "storage,\nTLS files, addresses and system limits. Run the command as the same user as the "
+    "server.\n\n    $ caveau operator diagnose -config=/etc/caveau/caveau.hcl\n\n"
     "If the server is running, its address and storage are in use, so skip those checks:\n\n"
     "    $ caveau operator diagnose -config=/etc/caveau/caveau.hcl -skip=listener -skip=storage\n\n"
     "Exit code 0: no problems; 1: a check failed; 2: there are warnings; 3: no configuration was given;\n"
     "4: the configuration cannot be read.",
-    usage="", arity=None, http=False, formats=True,
+    usage="",
+    arity=None,
+    http=False,
+    formats=True,
     flags=(
         _CONFIG,
-        Flag("debug", "bool", "Also show settings that have no effect."),
+        Flag(
+            "debug",
+            "bool",
+            "Also list configuration settings that Caveau accepts for compatibility but that have no effect.",
+        ),
         Flag("skip", "strings", "Skip checks: listener, storage or autounseal. May be repeated."),
     ),
-)  # fmt: skip
+)
 
 VALIDATE = Command(
     "validate-config", validate,

@@ -111,28 +111,42 @@ def _print_keys(run: Invocation, result: dict[str, Any]) -> int:
 INIT = Command(
     "init",
     init,
-    "Initializes a server: creates its keys, splits the unseal key into shares, and creates the first root token.\n"
-    "This works only once.\n\n    $ caveau operator init -key-shares=3 -key-threshold=2",
+    "Initializes a server. The command generates the encryption keys, the unseal key shares and the "
+    "initial root\n"
+    "token. A server can be initialized only once.\n\n"
+    "    $ caveau operator init -key-shares=3 -key-threshold=2",
     formats=True,
     flags=(
         Flag("key-shares", "int", "Number of shares of the unseal key. The default is 5.", aliases=("n",)),
         Flag(
-            "key-threshold", "int", "Number of shares required to unseal the server. The default is 3.", aliases=("t",)
+            "key-threshold",
+            "int",
+            "Number of unseal key shares required to unseal the server. The default is 3.",
+            aliases=("t",),
         ),
         Flag(
             "pgp-keys",
             "string",
-            "Files with PGP keys that encrypt the shares, one per share, separated by commas.",
+            "Files with PGP public keys that encrypt the unseal key shares, separated by commas. Specify "
+            "one file per share.",
             placeholder="file,...",
         ),
         Flag(
             "recovery-pgp-keys",
             "string",
-            "Files with PGP keys that encrypt the recovery key shares, one per share, separated by commas.",
+            "Files with PGP public keys that encrypt the recovery key shares, separated by commas. "
+            "Specify one file per share.",
             placeholder="file,...",
         ),
-        Flag("recovery-shares", "int", "Number of shares of the recovery key, with auto-unseal. The default is 5."),
-        Flag("recovery-threshold", "int", "How many recovery shares are needed. The default is 3."),
+        Flag(
+            "recovery-shares", "int", "Number of recovery key shares. Applies only with auto-unseal. The default is 5."
+        ),
+        Flag(
+            "recovery-threshold",
+            "int",
+            "Number of recovery key shares required to authorize an operation, such as generating a root "
+            "token. The default is 3.",
+        ),
         Flag("root-token-pgp-key", "string", "File with a PGP key that encrypts the root token.", placeholder="file"),
         Flag("stored-shares", "int", "Ignored. Accepted for compatibility with Vault."),
         Flag("status", "bool", "Only show whether the server is initialized (exit code 0) or not (exit code 2)."),

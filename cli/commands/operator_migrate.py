@@ -54,12 +54,13 @@ def _log_progress(copied: int, last_key: str) -> None:
 MIGRATE = Command(
     "migrate",
     migrate,
-    "Copies all data from one storage backend to another, which must be empty. Entries stay encrypted, "
-    "so no keys are\n"
-    "needed and the unseal keys do not change. Stop all servers that use either backend first.\n\n"
+    "Copies all data from one storage backend to another. The destination must be empty. Stop all "
+    "servers that use\n"
+    "either backend first. Entries stay encrypted, so the command needs no unseal keys. After the "
+    "migration,\nthe unseal keys do not change.\n\n"
     "    $ caveau operator migrate -config=migrate.hcl\n\n"
-    "The file defines both backends, with the same settings as in a server configuration:\n\n"
-    '    storage_source "sqlite" {\n'
+    "The configuration file defines both backends, with the same settings as in a server "
+    'configuration:\n\n    storage_source "sqlite" {\n'
     '      path = "/var/lib/caveau"\n'
     "    }\n"
     '    storage_destination "postgresql" {\n'
@@ -79,7 +80,11 @@ MIGRATE = Command(
         ),
         Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", "info", env="LOG_LEVEL"),
         Flag("max-parallel", "int", "Maximum number of concurrent reads from the source.", 10),
-        Flag("reset", "bool", "Abandon an interrupted migration: empty its destination, and copy nothing."),
-        Flag("start", "string", "Copy only the keys that sort at or after this one."),
+        Flag("reset", "bool", "Abandon an interrupted migration and empty the destination storage. Nothing is copied."),
+        Flag(
+            "start",
+            "string",
+            "Storage key at which to start copying. Entries whose keys sort before this value are skipped.",
+        ),
     ),
 )

@@ -185,14 +185,35 @@ def members(run: Invocation) -> int:
 
 
 _DR_FLAGS = (
-    Flag("dr-token", "string", "DR operation token. Only Vault Enterprise secondary clusters require it.", hidden=True),
+    Flag(
+        "dr-token",
+        "string",
+        "Disaster recovery (DR) operation token. Required only for Vault Enterprise DR secondary clusters.",
+        hidden=True,
+    ),
 )
 _SETTING_FLAGS = (
     Flag("cleanup-dead-servers", "*bool", "Whether to remove dead nodes automatically."),
-    Flag("dead-server-last-contact-threshold", "duration", "Time without contact after which a node is removed."),
-    Flag("last-contact-threshold", "duration", "Time without contact after which a node is unhealthy."),
-    Flag("max-trailing-logs", "uint", "How many log entries a healthy node may be behind."),
-    Flag("min-quorum", "uint", "Minimum number of voters. Autopilot never removes nodes below this number."),
+    Flag(
+        "dead-server-last-contact-threshold",
+        "duration",
+        "Time without contact with the leader after which a node is considered dead and can be removed.",
+    ),
+    Flag(
+        "last-contact-threshold",
+        "duration",
+        "Time without contact with the leader after which a node is considered unhealthy.",
+    ),
+    Flag(
+        "max-trailing-logs",
+        "uint",
+        "Maximum number of Raft log entries by which a healthy node may lag behind the leader.",
+    ),
+    Flag(
+        "min-quorum",
+        "uint",
+        "Minimum number of voters. Autopilot never removes a voter if fewer than this number would remain.",
+    ),
     Flag("server-stabilization-time", "duration", "How long a new node must be healthy before it becomes a voter."),
 )
 
@@ -209,7 +230,8 @@ AUTOPILOT = Group(
                 "    $ caveau operator raft autopilot set-config -server-stabilization-time=30s",
                 summary="Change autopilot's settings", flags=_SETTING_FLAGS + _DR_FLAGS, formats=True),
         Command("state", state,
-                "Shows the health of all nodes, as the leader sees it.\n\n    $ caveau operator raft autopilot state",
+                "Shows the health of all nodes, as reported by the leader.\n\n"
+                "    $ caveau operator raft autopilot state",
                 summary="Show the health of the nodes", usage="", flags=_DR_FLAGS, formats=True),
     ),
     summary="Manage autopilot",
@@ -220,47 +242,108 @@ RAFT = Group(
     "Manages a cluster that uses Raft storage.",
     (
         AUTOPILOT,
-        Command("demote", _peer_handler("demote", "demoting server", "Server demoted successfully!"),
-                "Makes a voter a non-voter.\n\n    $ caveau operator raft demote node3",
-                summary="Make a node a non-voter", usage="<server_id>", arity=None, formats=True),
-        Command("join", join,
-                "Adds a new server to a cluster. The argument is the API address of any node, or a DNS name that\n"
-                "resolves to the addresses of all nodes.\n\n    $ caveau operator raft join https://10.0.0.1:8200",
-                summary="Join a cluster", usage="[options] <leader-api-addr|auto-join-configuration>", arity=None,
-                flags=(
-                    Flag("auto-join-port", "uint", "With a DNS name: the API port of the nodes. The default is 8200."),
-                    Flag("auto-join-scheme", "string", "With a DNS name: https (the default) or http."),
-                    Flag("join-token-file", "string", "A file with a join token from the cluster."),
-                    Flag("leader-ca-cert", "string", "The CA certificate for the other node, as PEM or @FILE."),
-                    Flag("leader-client-cert", "string", "The client certificate for the other node, as PEM or @FILE."),
-                    Flag("leader-client-key", "string", "The key of the client certificate, as PEM or @FILE."),
-                    Flag("non-voter", "bool", "Join as a non-voter."),
-                    Flag("retry", "bool", "Retry until the join succeeds."),
-                ), formats=True),
-        Command("join-token", join_token,
-                "Creates a single-use token that lets a new node join without the unseal keys.\n\n"
-                "    $ caveau operator raft join-token -ttl=15m -field=join_token >token",
-                summary="Create a join token",
-                flags=(Flag("ttl", "duration", "Lifetime of the token. The default is an hour."),),
-                formats=True, field=True),
-        Command("list-peers", list_peers,
-                "Lists the nodes of the cluster.\n\n    $ caveau operator raft list-peers",
-                summary="List the nodes", usage="", flags=_DR_FLAGS, formats=True),
-        Command("promote", _peer_handler("promote", "promoting server", "Server promoted successfully!"),
-                "Makes a non-voter a voter.\n\n    $ caveau operator raft promote node3",
-                summary="Make a node a voter", usage="<server_id>", arity=None, formats=True),
+        Command(
+            "demote",
+            _peer_handler("demote", "demoting server", "Server demoted successfully!"),
+            "Demotes a voter to a non-voter.\n\n    $ caveau operator raft demote node3",
+            summary="Demote a voter to a non-voter",
+            usage="<server_id>",
+            arity=None,
+            formats=True,
+        ),
+        Command(
+            "join",
+            join,
+            "Joins the server at -address to an existing cluster. The argument is the API address of "
+            "any cluster node, or\n"
+            "a DNS name that resolves to the addresses of all cluster nodes.\n\n"
+            "    $ caveau operator raft join https://10.0.0.1:8200",
+            summary="Join a cluster",
+            usage="[options] <leader-api-addr|auto-join-configuration>",
+            arity=None,
+            flags=(
+                Flag(
+                    "auto-join-port",
+                    "uint",
+                    "API port of the cluster nodes, if the argument is a DNS name. The default is 8200.",
+                ),
+                Flag(
+                    "auto-join-scheme",
+                    "string",
+                    "URL scheme of the cluster nodes, if the argument is a DNS name: https or http. The "
+                    "default is https.",
+                ),
+                Flag(
+                    "join-token-file", "string", 'File with a join token created by "caveau operator raft join-token".'
+                ),
+                Flag(
+                    "leader-ca-cert",
+                    "string",
+                    "CA certificate that is used to verify the existing cluster node, as PEM or @FILE.",
+                ),
+                Flag(
+                    "leader-client-cert",
+                    "string",
+                    "TLS client certificate to present to the existing cluster node, as PEM or @FILE.",
+                ),
+                Flag(
+                    "leader-client-key",
+                    "string",
+                    "Private key for the certificate in -leader-client-cert, as PEM or @FILE.",
+                ),
+                Flag("non-voter", "bool", "Join as a non-voter."),
+                Flag("retry", "bool", "Retry until the join succeeds."),
+            ),
+            formats=True,
+        ),
+        Command(
+            "join-token",
+            join_token,
+            "Creates a single-use join token, which lets a new node join the cluster without the "
+            "unseal keys.\n\n"
+            "    $ caveau operator raft join-token -ttl=15m -field=join_token >token",
+            summary="Create a join token",
+            flags=(Flag("ttl", "duration", "TTL of the join token. The default is 1h."),),
+            formats=True,
+            field=True,
+        ),
+        Command(
+            "list-peers",
+            list_peers,
+            "Lists the nodes of the cluster.\n\n    $ caveau operator raft list-peers",
+            summary="List the nodes",
+            usage="",
+            flags=_DR_FLAGS,
+            formats=True,
+        ),
+        Command(
+            "promote",
+            _peer_handler("promote", "promoting server", "Server promoted successfully!"),
+            "Promotes a non-voter to a voter.\n\n    $ caveau operator raft promote node3",
+            summary="Promote a non-voter to a voter",
+            usage="<server_id>",
+            arity=None,
+            formats=True,
+        ),
         Lazy("recover", "Form a new cluster from surviving nodes", ".commands.operator_recover:RECOVER"),
-        Command("remove-peer", _peer_handler("remove-peer", "removing the peer from raft cluster",
-                                       "Peer removed successfully!"),
-                "Removes a node from the cluster.\n\n    $ caveau operator raft remove-peer node3",
-                summary="Remove a node", usage="<server_id>", arity=None, flags=_DR_FLAGS, formats=True),
+        Command(
+            "remove-peer",
+            _peer_handler("remove-peer", "removing the peer from raft cluster", "Peer removed successfully!"),
+            "Removes a node from the cluster.\n\n    $ caveau operator raft remove-peer node3",
+            summary="Remove a node",
+            usage="<server_id>",
+            arity=None,
+            flags=_DR_FLAGS,
+            formats=True,
+        ),
         Lazy("snapshot", "Save, restore and inspect snapshots", ".commands.operator_snapshot:SNAPSHOT"),
     ),
     summary="Manage a Raft cluster",
-)  # fmt: skip
+)
 
 MEMBERS = Command(
     "members", members,
-    "Lists the reachable nodes of the cluster, and shows which one is active.\n\n    $ caveau operator members",
+    "Lists the reachable nodes of the cluster, and shows which node is active.\n\n"
+    "    $ caveau operator members",
     summary="List the nodes of the cluster", usage="", formats=True,
 )  # fmt: skip

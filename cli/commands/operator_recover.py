@@ -123,19 +123,26 @@ def _confirm(run: Invocation, node: str, address: str) -> None:
 
 
 RECOVER = Command(
-    "recover", recover,
-    "Forms a new single-node cluster after quorum is permanently lost. All nodes must be stopped. "
-    "Specify the data\n"
-    "directory of this node, followed by copies of the data directories of all other surviving nodes. If "
-    "one of them\n"
-    "has a newer log, nothing is changed, because its additional entries would be lost. If a majority of "
-    "the voters\n"
-    "survives, use remove-peer to remove the dead nodes instead.\n\n"
+    "recover",
+    recover,
+    "Forms a new single-node cluster after quorum is permanently lost. If a majority of the voters "
+    "survives, use\n"
+    '"caveau operator raft remove-peer" to remove the dead nodes instead.\n\n'
+    "All nodes must be stopped. Specify the data directory of this node, followed by copies of the data "
+    "directories\nof all other surviving nodes. If another surviving node has a newer Raft log, the "
+    "command changes nothing,\n"
+    "because the newer entries would be lost.\n\n"
     "    $ caveau operator raft recover /var/lib/caveau /mnt/node-b /mnt/node-c",
-    usage="[options] DIRECTORY [DIRECTORY...]", arity=Arity(1, None), http=False,
+    usage="[options] DIRECTORY [DIRECTORY...]",
+    arity=Arity(1, None),
+    http=False,
     flags=(
-        Flag("cluster-addr", "string", "New cluster address (host:port) of this node, if it has changed."),
-        Flag("node-id", "string", "ID of the node, if it is not stored in the data directory."),
-        Flag("yes", "bool", "Do not ask for confirmation."),
+        Flag(
+            "cluster-addr",
+            "string",
+            "New cluster address (host:port) of this node. Needed only if the address has changed.",
+        ),
+        Flag("node-id", "string", "ID of this node. Needed only if the ID is not stored in the data directory."),
+        Flag("yes", "bool", "Do not prompt for confirmation."),
     ),
-)  # fmt: skip
+)

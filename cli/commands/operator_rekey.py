@@ -214,35 +214,50 @@ def _print_verified(run: Invocation, result: dict[str, Any]) -> int:
 
 
 _FLAGS = (
-    Flag("backup", "bool", "Keep a copy of the PGP-encrypted keys on the server."),
-    Flag("backup-delete", "bool", "Delete the backup of the PGP-encrypted keys."),
-    Flag("backup-retrieve", "bool", "Show the backup of the PGP-encrypted keys."),
-    Flag("cancel", "bool", "Cancel, and discard the shares provided so far."),
+    Flag("backup", "bool", "Keep a backup of the new PGP-encrypted key shares on the server."),
+    Flag("backup-delete", "bool", "Delete the backup of the PGP-encrypted key shares."),
+    Flag("backup-retrieve", "bool", "Show the backup of the PGP-encrypted key shares."),
+    Flag("cancel", "bool", "Cancel the operation, and discard the key shares provided so far."),
     Flag("init", "bool", "Start."),
-    Flag("key-shares", "int", "Number of shares of the new key. The default is 5.", default=5, aliases=("n",)),
-    Flag("key-threshold", "int", "How many shares are needed. The default is 3.", default=3, aliases=("t",)),
-    Flag("nonce", "string", "The nonce shown at the start. Required if KEY is given."),
+    Flag(
+        "key-shares", "int", "Number of new unseal or recovery key shares. The default is 5.", default=5, aliases=("n",)
+    ),
+    Flag(
+        "key-threshold",
+        "int",
+        "Number of new key shares required to reconstruct the unseal or recovery key. The default is 3.",
+        default=3,
+        aliases=("t",),
+    ),
+    Flag("nonce", "string", "Nonce that was printed by -init. Required if KEY is given."),
     Flag(
         "pgp-keys",
         "string",
-        "Files with PGP keys that encrypt the new shares, separated by commas.",
+        "Files with PGP public keys that encrypt the new key shares, separated by commas.",
         placeholder="file,...",
     ),
-    Flag("status", "bool", "Show the progress."),
-    Flag("target", "string", 'Keys to replace: "barrier" or "recovery". The default is barrier.', default="barrier"),
+    Flag("status", "bool", "Show the progress of the current operation."),
+    Flag(
+        "target",
+        "string",
+        'Keys to replace: "barrier" (unseal keys) or "recovery" (recovery keys). The default is barrier.',
+        default="barrier",
+    ),
     Flag(
         "verify",
         "bool",
-        "With -init, require verification of the new shares before they replace the old ones. Without -init, "
-        "operate on the pending verification.",
+        "With -init, require verification of the new key shares before they replace the current shares. "
+        "Without -init, apply the command to the pending verification.",
     ),
 )
 
 REKEY = Command(
     "rekey", lambda run: run_operation(run, REKEY_API),
-    "Replaces the unseal keys. Requires a quorum of the current keys. Start with -init, then provide one "
-    "share at a\n"
-    "time. If KEY is omitted, the command prompts for it; - reads it from standard input.\n\n"
+    "Replaces the unseal keys. Requires a quorum of the current unseal key shares. Start with -init, "
+    "then run the\n"
+    'command once for each share. If KEY is omitted, the command prompts for the share. If KEY is "-", '
+    "the share is\n"
+    "read from standard input.\n\n"
     "    $ caveau operator rekey -init -key-shares=5 -key-threshold=3\n"
     "    $ caveau operator rekey",
     usage="[options] [KEY]", arity=Arity(0, 1), flags=_FLAGS, formats=True,
@@ -250,7 +265,8 @@ REKEY = Command(
 
 ROTATE_KEYS = Command(
     "rotate-keys", lambda run: run_operation(run, ROTATE_API),
-    "Replaces the unseal keys like rekey, with endpoints that require a token.\n\n"
+    'Replaces the unseal keys. This command works like "caveau operator rekey", but uses authenticated '
+    "API\nendpoints, so you must be logged in.\n\n"
     "    $ caveau operator rotate-keys -init -key-shares=5 -key-threshold=3\n"
     "    $ caveau operator rotate-keys",
     usage="[options] [KEY]", arity=Arity(0, 1), flags=_FLAGS, formats=True,

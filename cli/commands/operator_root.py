@@ -130,23 +130,31 @@ def _decode_token(run: Invocation) -> int:
 
 
 GENERATE_ROOT = Command(
-    "generate-root", generate_root,
-    "Generates a root token from a quorum of key shares. Start with -init, which prints a one-time "
-    "password (or use\n"
-    "-pgp-key). Provide one share at a time, then decode the result with the password.\n\n"
+    "generate-root",
+    generate_root,
+    "Generates a root token. Requires a quorum of unseal key shares, or recovery key shares with "
+    "auto-unseal.\n\nStart with -init, which prints a one-time password (OTP). Then run the command once "
+    "for each share. After the\n"
+    "last share, the command prints an encoded root token. Decode that token with -decode and -otp. To "
+    "encrypt the\n"
+    "root token with PGP instead of an OTP, use -pgp-key.\n\n"
     "    $ caveau operator generate-root -init\n"
     "    $ caveau operator generate-root\n"
     "    $ caveau operator generate-root -decode=... -otp=...",
-    usage="[options] [KEY]", arity=Arity(0, 1), formats=True,
+    usage="[options] [KEY]",
+    arity=Arity(0, 1),
+    formats=True,
     flags=(
-        Flag("cancel", "bool", "Cancel, and discard the shares provided so far."),
-        Flag("decode", "string", "The encoded token to decode; - reads it from standard input."),
-        Flag("generate-otp", "bool", "Only generate a one-time password, for -init."),
+        Flag("cancel", "bool", "Cancel the root token generation, and discard the key shares provided so far."),
+        Flag("decode", "string", 'Encoded root token to decode. Use "-" to read from standard input.'),
+        Flag("generate-otp", "bool", "Only generate and print a one-time password (OTP) for use with -init."),
         Flag("init", "bool", "Start."),
-        Flag("nonce", "string", "The nonce shown at the start. Required if KEY is given."),
-        Flag("otp", "string", "The one-time password, for -init and -decode."),
-        Flag("pgp-key", "string", "File with a PGP key that encrypts the token.", placeholder="file"),
-        Flag("recovery-token", "bool", "For OpenBao: generate a token for the recovery mode."),
-        Flag("status", "bool", "Show the progress."),
+        Flag("nonce", "string", "Nonce that was printed by -init. Required if KEY is given."),
+        Flag("otp", "string", "One-time password (OTP) to use with -init or -decode."),
+        Flag("pgp-key", "string", "File with a PGP key that encrypts the new root token.", placeholder="file"),
+        Flag(
+            "recovery-token", "bool", "For OpenBao: generate a recovery token for a server that runs in recovery mode."
+        ),
+        Flag("status", "bool", "Show the progress of the root token generation."),
     ),
-)  # fmt: skip
+)

@@ -26,8 +26,13 @@ _PATH = "sys/storage/raft/snapshot"
 _VAULT_MOUNT_KEY_DEPTH = 2
 """The number of path segments that identify the mount in a key of Vault's storage."""
 _UNSEAL_FLAGS = (
-    Flag("config", "strings", "Configuration of the server, if it has auto-unseal. May be repeated."),
-    Flag("keys-file", "string", "A file with the unseal keys, one per line; - is standard input."),
+    Flag(
+        "config",
+        "strings",
+        "Configuration of the server that created the snapshot. Needed if that server uses auto-unseal. May "
+        "be repeated.",
+    ),
+    Flag("keys-file", "string", 'File with the unseal keys, one per line. Use "-" to read from standard input.'),
 )
 
 T = TypeVar("T")
@@ -257,14 +262,16 @@ def _handle_file_errors(path: str) -> Iterator[None]:
 _SNAPSHOT = "<snapshot_file>"
 SNAPSHOT = Group(
     "snapshot",
-    "Saves all data of a server to a file, restores it, and inspects such files. The data in them is encrypted, and\n"
-    "can only be read with the unseal keys of the server.",
+    "Saves, restores and inspects snapshots. A snapshot is a file that contains all data of a server. "
+    "The data is\n"
+    "encrypted, and can only be read with the unseal keys of the server.",
     (
         Command(
             "diff",
             diff,
-            "Shows how many entries were added, removed and changed between two snapshots. With unseal keys,\n"
-            "mounts are shown by path.\n\n"
+            "Shows how many entries were added, removed and changed between two snapshots. If you "
+            "provide the unseal\n"
+            "keys, mounts are identified by their paths.\n\n"
             "    $ caveau operator raft snapshot diff monday.snap tuesday.snap",
             summary="Compare two snapshots",
             usage="[options] <older_file> <newer_file>",
@@ -276,23 +283,24 @@ SNAPSHOT = Group(
         Command(
             "inspect",
             inspect,
-            "Verifies a whole snapshot, and shows the number and size of its entries. With unseal keys, mounts\n"
-            "are shown by path. Snapshots of Vault and OpenBao can be shown too.\n\n"
+            "Verifies a snapshot, and shows the number and size of its entries. If you provide the "
+            "unseal keys, mounts are\n"
+            "identified by their paths. The command also accepts Vault and OpenBao snapshots.\n\n"
             "    $ caveau operator raft snapshot inspect vault.snap",
             summary="Show what is in a snapshot",
             usage=f"[options] {_SNAPSHOT}",
             arity=ONE,
             flags=(
                 *_UNSEAL_FLAGS,
-                Flag("details", "bool", "Show the entries. The default is true.", default=True),
+                Flag("details", "bool", "Show the number and size of the entries. The default is true.", default=True),
                 Flag(
                     "depth",
                     "int",
-                    "Group the entries by this many parts of their keys; 0 shows each key. "
-                    "The default is to group them by mount.",
+                    "Group the entries by this many path segments of their storage keys. With 0, each "
+                    "storage key is listed separately. By default, entries are grouped by mount.",
                 ),
                 *IGNORED_HTTP_FLAGS,
-                Flag("filter", "string", "Show only entries whose key or mount begins with this text."),
+                Flag("filter", "string", "Show only entries whose storage key or mount path begins with this prefix."),
             ),
             http=False,
             formats=True,
@@ -300,9 +308,10 @@ SNAPSHOT = Group(
         Command(
             "recover",
             recover,
-            "Shows a key-value secret from a snapshot, or writes it back to the server. If PATH ends in a slash,\n"
-            "the command lists all secrets below it, or writes all of them back. The unseal keys from the time of\n"
-            "the snapshot are read from a file or a prompt.\n\n"
+            "Prints a KV secret from a snapshot. With -write, the command writes the secret back to the "
+            "server instead.\n"
+            "If PATH ends in a slash, the command lists or writes all secrets in that folder. The\n"
+            "unseal keys from the time of the snapshot are read from a file or a prompt.\n\n"
             "    $ caveau operator raft snapshot recover vault.snap secret/app\n"
             "    $ caveau operator raft snapshot recover -write vault.snap secret/team/",
             summary="Recover secrets from a snapshot",
@@ -312,7 +321,7 @@ SNAPSHOT = Group(
             field=True,
             flags=(
                 *_UNSEAL_FLAGS,
-                Flag("version", "int", "The version to recover. The default is the latest."),
+                Flag("version", "int", "Version of the secret to recover. The default is the latest version."),
                 Flag("write", "bool", "Write the secret to the server instead of printing it."),
             ),
         ),
@@ -331,15 +340,17 @@ SNAPSHOT = Group(
                 Flag(
                     "force",
                     "bool",
-                    "Restore even if the snapshot uses different unseal keys. They then replace the server's "
-                    "current keys.",
+                    "Restore even if the snapshot uses different unseal keys. The snapshot's unseal keys "
+                    "then replace the server's current unseal keys.",
                 ),
             ),
         ),
         Command(
             "save",
             save,
-            "Saves all data of a server to a file, and verifies it; - is standard output.\n\n"
+            'Saves all data of a server to a snapshot file, and verifies the snapshot. Use "-" as the '
+            "file name to write\n"
+            "to standard output.\n\n"
             "    $ caveau operator raft snapshot save vault.snap",
             summary="Save a snapshot",
             usage=_SNAPSHOT,

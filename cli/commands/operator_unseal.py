@@ -43,14 +43,14 @@ def unseal(run: Invocation) -> int:
 
 UNSEAL = Command(
     "unseal", unseal,
-    "Provides a key share to a sealed server, which unseals once it has enough shares. If KEY is "
-    "omitted, the command\n"
-    "prompts for it; - reads it from standard input. A share passed as an argument is saved in your "
-    "shell history.\n\n"
+    "Provides an unseal key share to a sealed server. The server unseals when it has enough shares. If "
+    "KEY is\n"
+    'omitted, the command prompts for the share. If KEY is "-", the share is read from standard input. A '
+    "share\npassed as an argument is saved in your shell history.\n\n"
     "    $ caveau operator unseal",
     usage="[options] [KEY]", arity=Arity(0, 1, "1"), formats=True,
     flags=(
-        Flag("migrate", "bool", "Use the share to migrate to another seal."),
-        Flag("reset", "bool", "Discard the shares provided so far."),
+        Flag("migrate", "bool", "Provide the key share as part of a seal migration."),
+        Flag("reset", "bool", "Discard the unseal key shares provided so far."),
     ),
 )  # fmt: skip

@@ -63,12 +63,23 @@ def _time_flag(run: Invocation, name: str) -> str:
 
 
 USAGE = Command(
-    "usage", usage,
+    "usage",
+    usage,
     "Shows the number of active clients in a period, by namespace.\n\n"
     "    $ caveau operator usage -start-time=2026-01 -end-time=2026-06",
     formats=True,
     flags=(
-        Flag("end-time", "string", "End of the period, as a month, a day or a time.", placeholder="time"),
-        Flag("start-time", "string", "Start of the period.", placeholder="time"),
+        Flag(
+            "end-time",
+            "string",
+            "End of the reporting period, as a month (2026-01), a day (2026-01-31) or a timestamp.",
+            placeholder="time",
+        ),
+        Flag(
+            "start-time",
+            "string",
+            "Start of the reporting period, in the same formats as -end-time.",
+            placeholder="time",
+        ),
     ),
-)  # fmt: skip
+)

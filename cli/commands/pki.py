@@ -299,7 +299,8 @@ _NEW_ISSUER_FLAGS = (
     Flag(
         "type",
         "string",
-        'Key source: "internal" generates a new key, and "existing" uses the key in key_ref.',
+        'Source of the new CA\'s private key: "internal" generates a key, and "existing" uses the key '
+        "named by the key_ref argument.",
         default="internal",
     ),
 )
@@ -308,13 +309,15 @@ PKI = Group(
     "pki",
     "Manages the certificate authorities (CAs) in PKI mounts.\n\n    $ caveau pki health-check pki",
     (
-        Lazy("health-check", "Check a mount for problems and bad practice", ".commands.pki_health:HEALTH_CHECK"),
+        Lazy("health-check", "Check a PKI mount for problems", ".commands.pki_health:HEALTH_CHECK"),
         Command(
             "issue",
             issue,
-            "Creates an intermediate CA in CHILD_MOUNT, signed by the issuer PARENT. The certificates of PARENT are\n"
-            "imported too. Options such as common_name are settings of the new certificate.\n\n"
-            '    $ caveau pki issue -issuer_name=web /root/issuer/default /int/ common_name="Web CA" ttl=8760h',
+            "Creates an intermediate CA in CHILD_MOUNT, signed by the issuer PARENT. The certificates of "
+            "PARENT are also\n"
+            "imported into CHILD_MOUNT. K=V arguments, such as common_name, configure the new "
+            "certificate.\n\n    $ caveau pki issue -issuer_name=web /root/issuer/default /int/ "
+            'common_name="Web CA" ttl=8760h',
             summary="Create an intermediate CA",
             usage="PARENT CHILD_MOUNT options",
             arity=None,
@@ -328,7 +331,7 @@ PKI = Group(
             "mount. Without\n"
             "CHILD, all PKI mounts are searched. An issuer must meet all conditions that the flags "
             "enable.\n\n    $ caveau pki list-intermediates /root/issuer/default",
-            summary="List the issuers signed by an issuer",
+            summary="List the intermediate CAs that an issuer has signed",
             usage="PARENT [CHILD] [CHILD] [CHILD] ...",
             arity=None,
             flags=(
@@ -364,8 +367,9 @@ PKI = Group(
         Command(
             "reissue",
             reissue,
-            "Creates an intermediate CA with the settings of the issuer TEMPLATE, signed by the issuer PARENT.\n"
-            "Options replace settings of the template.\n\n"
+            "Creates an intermediate CA with the settings of the issuer TEMPLATE. The issuer PARENT "
+            "signs the new CA.\n"
+            "K=V arguments override the settings of TEMPLATE.\n\n"
             "    $ caveau pki reissue /root/issuer/default /int/issuer/web /int/ ttl=17520h",
             summary="Create an intermediate CA based on an existing one",
             usage="PARENT TEMPLATE CHILD_MOUNT options",

@@ -126,12 +126,12 @@ def _load_settings(run: Invocation) -> dict[str, dict[str, Any]]:
 
 HEALTH_CHECK = Command(
     "health-check", health_check,
-    "Checks a PKI mount against best practices, and for problems such as certificates that\n"
-    "expire soon. Use -health-config to disable checks or change their thresholds.\n\n"
+    "Checks a PKI mount for deviations from best practices and for problems, such as certificates that "
+    "expire\nsoon. Use -health-config to disable checks or change their thresholds.\n\n"
     "    $ caveau pki health-check pki\n"
     "    $ caveau pki health-check -health-config=checks.json pki\n\n"
     "The exit code reflects the most severe result: 2 informational, 3 warning, 4 critical,\n"
-    "5 the server does not support a check, 6 the token lacks permission for a check.",
+    "5 the server does not support a check, 6 your token lacks permission for a check.",
     usage="[options] MOUNT", arity=None, formats=True,
     flags=(
         Flag("default-disabled", "bool", "Run only the checks that are enabled in -health-config."),

@@ -134,63 +134,87 @@ _ONE_PLUGIN = Arity(1, 2, "1 or 2")
 
 PLUGIN = Group(
     "plugin",
-    "Manages plugins: the secrets engines, auth methods and database plugins that the server can use. "
-    "Plugins are either built in or registered external binaries.",
+    "Manages plugins: the secrets engines, auth methods and database plugins that the server can use. A "
+    "plugin is\n"
+    "either built in, or an external binary that is registered in the plugin catalog.",
     (
         Command(
-            "deregister", deregister,
-            "Removes an external plugin from the plugin catalog.\n\n"
-            "    $ caveau plugin deregister auth my-plugin",
-            summary="Remove a plugin from the catalog", usage="[options] TYPE NAME", arity=_ONE_PLUGIN,
+            "deregister",
+            deregister,
+            "Removes an external plugin from the plugin catalog.\n\n    $ caveau plugin deregister auth my-plugin",
+            summary="Remove a plugin from the catalog",
+            usage="[options] TYPE NAME",
+            arity=_ONE_PLUGIN,
             flags=(_VERSION,),
         ),
         Command(
-            "info", info,
+            "info",
+            info,
             "Shows a plugin.\n\n    $ caveau plugin info secret transit",
-            summary="Show a plugin", usage="[options] TYPE NAME", arity=_ONE_PLUGIN, flags=(_VERSION,),
-            formats=True, field=True,
+            summary="Show a plugin",
+            usage="[options] TYPE NAME",
+            arity=_ONE_PLUGIN,
+            flags=(_VERSION,),
+            formats=True,
+            field=True,
         ),
         Command(
-            "list", list_,
-            "Lists the plugins that can be mounted, all or those of a type: auth, database or secret.\n\n"
-            "    $ caveau plugin list secret",
-            summary="List the plugins that can be mounted", usage="[options] [TYPE]", arity=Arity(0, 1, "0 or 1"),
-            flags=(global_flags.DETAILED,), formats=True,
+            "list",
+            list_,
+            "Lists the available plugins. To filter the list, specify a plugin type: auth, database or "
+            "secret.\n\n    $ caveau plugin list secret",
+            summary="List the available plugins",
+            usage="[options] [TYPE]",
+            arity=Arity(0, 1, "0 or 1"),
+            flags=(global_flags.DETAILED,),
+            formats=True,
         ),
         Command(
-            "register", register,
-            "Registers an external plugin in the catalog. Its binary must be in the server's plugin "
-            "directory.\n\n    $ caveau plugin register -sha256=d3f0a8b... auth my-plugin",
-            summary="Add a plugin to the catalog", usage="[options] TYPE NAME", arity=_ONE_PLUGIN,
+            "register",
+            register,
+            "Registers an external plugin in the catalog. The plugin binary must be in the server's "
+            "plugin directory.\n\n"
+            "    $ caveau plugin register -sha256=d3f0a8b... auth my-plugin",
+            summary="Add a plugin to the catalog",
+            usage="[options] TYPE NAME",
+            arity=_ONE_PLUGIN,
             flags=(
                 Flag("args", "strings", "Argument for the plugin; may be repeated."),
-                Flag("command", "string", "Command that starts the plugin. The default is its name."),
+                Flag("command", "string", "Command that starts the plugin. The default is the plugin name."),
                 Flag("env", "strings", "Environment variable for the plugin, as NAME=VALUE; may be repeated."),
                 Flag("oci", "bool", "For OpenBao: the plugin is an OCI image declared in the server's configuration."),
-                Flag("oci_image", "string", "For Vault: image with the plugin."),
-                Flag("runtime", "string", "Runtime for the image; see \"caveau plugin runtime\"."),
+                Flag("oci_image", "string", "For Vault: OCI image that contains the plugin."),
+                Flag(
+                    "runtime",
+                    "string",
+                    'For Vault: plugin runtime in which to run the OCI image. See "caveau plugin runtime".',
+                ),
                 Flag("sha256", "string", "SHA-256 of the plugin's binary."),
                 _VERSION,
             ),
         ),
         Command(
-            "reload", reload,
-            "Reloads all mounts of a plugin, or the given mounts.\n\n    $ caveau plugin reload "
-            "-plugin=kv",
+            "reload",
+            reload,
+            "Reloads all mounts that use a plugin (-plugin), or only the specified mounts (-mounts).\n\n"
+            "    $ caveau plugin reload -plugin=kv",
             summary="Reload a plugin",
             flags=(
-                Flag("mounts", "strings", "Path of a mount; may be repeated."),
+                Flag("mounts", "strings", "Path of a mount to reload. May be repeated."),
                 Flag("plugin", "string", "Name of the plugin."),
                 Flag("scope", "string", 'Set to "global" to reload on all nodes.'),
                 Flag("type", "string", "Type of the plugin: auth, database or secret. The default is all."),
             ),
         ),
         Command(
-            "reload-status", reload_status,
-            "Shows on which nodes a reload with -scope=global has succeeded.\n\n"
+            "reload-status",
+            reload_status,
+            'Shows the nodes on which "caveau plugin reload -scope=global" has succeeded.\n\n'
             "    $ caveau plugin reload-status d60a3e83-a598-4f3a-879d-0ddd95f11d4e",
-            summary="Show the result of a reload on all nodes", usage="RELOAD_ID", arity=ONE,
+            summary="Show the result of a reload on all nodes",
+            usage="RELOAD_ID",
+            arity=ONE,
         ),
         Lazy("runtime", "Manage the plugin runtimes of a Vault server", ".commands.plugin_runtime:RUNTIME"),
     ),
-)  # fmt: skip
+)

@@ -77,12 +77,12 @@ def _catalog_path_and_name(run: Invocation) -> tuple[str, str]:
     return f"{_CATALOG}/{_runtime_type(run)}/{name}", name
 
 
-_TYPE = Flag("type", "string", "Type of the runtime: container.")
+_TYPE = Flag("type", "string", 'Type of the plugin runtime. The only supported type is "container".')
 
 RUNTIME = Group(
     "runtime",
-    "Manages the container runtimes in which a Vault server runs plugins. Caveau servers do not support "
-    "them.",
+    "Manages the container runtimes in which a Vault server runs plugins. Caveau does not support plugin "
+    "runtimes.",
     (
         Command(
             "deregister", deregister,

@@ -100,7 +100,8 @@ POLICY = Group(
         Command(
             "delete",
             delete,
-            "Deletes a policy. Its tokens lose their permissions immediately.\n\n    $ caveau policy delete app",
+            "Deletes a policy. Tokens that have the policy immediately lose the permissions that it "
+            "granted.\n\n    $ caveau policy delete app",
             summary="Delete a policy",
             usage="[options] NAME",
             arity=ONE,
@@ -132,9 +133,9 @@ POLICY = Group(
         Command(
             "test",
             test,
-            "Runs the policy tests in a 'caveau apply' configuration directory. Use it to verify "
-            "permissions before\n"
-            "you apply them. No server is required.\n\n"
+            "Runs the policy tests in a 'caveau apply' configuration directory. Use this command to "
+            "verify permissions\n"
+            "before you apply the configuration. No server is required.\n\n"
             "    $ caveau policy test home",
             summary="Test the policies in a configuration directory",
             usage="[options] DIR",

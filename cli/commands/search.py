@@ -47,8 +47,9 @@ def _format_pairs(values: dict[str, str] | None) -> str:
 SEARCH = Command(
     "search",
     search,
-    "Searches all mounts for secrets by path and custom metadata. Without search terms, it lists all "
-    "secrets.\nResults are limited to what your policies allow you to see.\n\n"
+    "Searches all mounts for secrets by path and custom metadata. Without search terms, the command "
+    "lists all\n"
+    "secrets. Results are limited to what your policies allow you to see.\n\n"
     "    $ caveau search shop owner=ann\n"
     "    $ caveau search -data ann@example.net\n"
     "    $ caveau search -expires-within=720h",
@@ -57,7 +58,12 @@ SEARCH = Command(
     arity=Arity(0, None),
     formats=True,
     flags=(
-        Flag("data", "bool", "Also search the user names and addresses in secrets that you may read."),
+        Flag(
+            "data",
+            "bool",
+            "Also search the user names and addresses stored in secrets. Only secrets that you have "
+            "permission to read are searched.",
+        ),
         Flag(
             "expires-within",
             "duration",
@@ -71,6 +77,6 @@ SEARCH = Command(
             "Find only secrets that an earlier release has stored under an invalid name, "
             "such as a/../b. Rename them with 'caveau kv move'.",
         ),
-        Flag("limit", "int", "Find at most this many secrets, up to 1000.", default=100),
+        Flag("limit", "int", "Maximum number of results. The value cannot exceed 1000.", default=100),
     ),
 )

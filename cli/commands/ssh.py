@@ -160,14 +160,14 @@ SSH = Command(
     field=True,
     forwards_args=True,
     flags=(
-        Flag("mode", "string", "How to log in: ca or otp."),
-        Flag("mount-point", "string", "Path of the ssh engine. The default is ssh/.", "ssh/"),
-        Flag("no-exec", "bool", "Print the certificate or the password, and do not log in."),
-        Flag("role", "string", "Role of the ssh engine."),
+        Flag("mode", "string", 'Authentication mode: "ca" (signed certificate) or "otp" (one-time password).'),
+        Flag("mount-point", "string", "Mount path of the SSH secrets engine. The default is ssh/.", "ssh/"),
+        Flag("no-exec", "bool", "Print the certificate or the one-time password, and do not connect to the host."),
+        Flag("role", "string", "Name of the role in the SSH secrets engine."),
         Flag(
             "strict-host-key-checking",
             "string",
-            "SSH's option StrictHostKeyChecking. The default is ask.",
+            'Value of the ssh option StrictHostKeyChecking. The default is "ask".',
             "ask",
             env="SSH_STRICT_HOST_KEY_CHECKING",
         ),
@@ -182,17 +182,17 @@ SSH = Command(
         Flag(
             "host-key-mount-point",
             "string",
-            "In CA mode: path of the SSH engine that signs host keys. If set, only hosts with a certificate "
-            "from it are trusted.",
+            "In CA mode: mount path of the SSH secrets engine that signs host keys. If set, only hosts "
+            "with a certificate from that engine are trusted.",
             env="SSH_HOST_KEY_MOUNT_POINT",
         ),
-        Flag("private-key-path", "string", "In CA mode: path of your private key. The default is a key in ~/.ssh."),
-        Flag("public-key-path", "string", "In CA mode: path of the public key to sign."),
+        Flag("private-key-path", "string", "In CA mode: path of your SSH private key. The default is a key in ~/.ssh."),
+        Flag("public-key-path", "string", "In CA mode: path of the SSH public key to sign."),
         Flag("ssh-executable", "string", "The SSH executable. The default is ssh.", "ssh", env="SSH_EXECUTABLE"),
         Flag(
             "valid-principals",
             "string",
-            "In CA mode: principals of the certificate, separated by commas. The default is the user who logs in.",
+            "In CA mode: principals of the certificate, separated by commas. The default is the SSH user name.",
         ),
     ),
 )

@@ -161,6 +161,7 @@ STATUS = Command(
 
 VERSION_HISTORY = Command(
     "version-history", version_history,
-    "Shows the versions that the server has run, with their dates.\n\n    $ caveau version-history",
+    "Shows the software versions that the server has run, with their installation dates.\n\n"
+    "    $ caveau version-history",
     usage="", arity=Arity(0, None), formats=True,
 )  # fmt: skip

@@ -12,7 +12,7 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
 
-ACCESSOR = Flag("accessor", "bool", "The argument is an accessor, not a token.")
+ACCESSOR = Flag("accessor", "bool", "Treat the argument as a token accessor instead of a token.")
 
 
 def create(run: Invocation) -> int:
@@ -165,16 +165,31 @@ TOKEN = Group(
         Command(
             "create",
             create,
-            "Creates a child of the current token. Without -policy, it has the same policies.\n\n"
+            "Creates a child token of the current token. Without -policy, the new token inherits the "
+            "policies of the\n"
+            "current token.\n\n"
             "    $ caveau token create -policy=app -ttl=1h",
             summary="Create a token",
             formats=True,
             field=True,
             flags=(
-                Flag("display-name", "string", "Name of the token in logs; not a secret."),
-                Flag("entity-alias", "string", "Entity alias to use; requires a -role that allows it."),
-                Flag("explicit-max-ttl", "duration", "Maximum lifetime, including renewals."),
-                Flag("id", "string", "Token value to use instead of a random one. Requires sudo."),
+                Flag(
+                    "display-name",
+                    "string",
+                    "Display name of the new token, which appears in logs. Do not use a sensitive value.",
+                ),
+                Flag(
+                    "entity-alias",
+                    "string",
+                    "Entity alias to associate with the new token. Requires -role with a token role that "
+                    "allows the alias.",
+                ),
+                Flag("explicit-max-ttl", "duration", "Maximum lifetime of the new token, including renewals."),
+                Flag(
+                    "id",
+                    "string",
+                    "Value of the new token. The default is a random value. Requires the sudo capability.",
+                ),
                 Flag(
                     "metadata",
                     "key=value",
@@ -184,18 +199,18 @@ TOKEN = Group(
                 Flag(
                     "orphan",
                     "bool",
-                    "Create the token without a parent, so that it is not revoked with the current token. "
-                    "Requires root or sudo.",
+                    "Create an orphan token, which is not revoked when the current token is revoked. "
+                    "Requires a root token or the sudo capability.",
                 ),
                 Flag(
                     "period",
                     "duration",
-                    "Create a periodic token, which gets this TTL at each renewal and has no maximum TTL. "
-                    "Requires sudo.",
+                    "Create a periodic token. Each renewal resets the token's TTL to this duration. A "
+                    "periodic token has no maximum TTL. Requires the sudo capability.",
                 ),
-                Flag("policy", "strings", "Policy of the token; may be repeated."),
+                Flag("policy", "strings", "Policy to attach to the new token. May be repeated."),
                 Flag("renewable", "bool", "Whether the token can be renewed. The default is true.", default=True),
-                Flag("role", "string", "Token role to use. It can override other flags."),
+                Flag("role", "string", "Token role to use. The role's settings can override other flags."),
                 Flag("ttl", "duration", 'Initial TTL of the token, such as "30s" or "5m".'),
                 Flag("type", "string", 'Token type: "service" or "batch". The default is service.', default="service"),
                 Flag("use-limit", "int", "Number of times the token can be used. The default is no limit."),
@@ -222,16 +237,23 @@ TOKEN = Group(
             formats=True,
             flags=(
                 ACCESSOR,
-                Flag("fail-if-not-fulfilled", "bool", "Exit with 1 if the server grants less than -increment."),
                 Flag(
-                    "increment", "duration", "Requested lifetime from now; the server may grant less.", aliases=("i",)
+                    "fail-if-not-fulfilled",
+                    "bool",
+                    "Exit with code 1 if the server grants a shorter TTL than -increment.",
+                ),
+                Flag(
+                    "increment",
+                    "duration",
+                    "Requested TTL, measured from now. The server may grant a shorter TTL.",
+                    aliases=("i",),
                 ),
             ),
         ),
         Command(
             "revoke",
             revoke,
-            "Revokes a token and its children.\n\n    $ caveau token revoke -self",
+            "Revokes a token and its child tokens.\n\n    $ caveau token revoke -self",
             summary="Revoke a token",
             usage="[options] [TOKEN | ACCESSOR]",
             arity=None,
@@ -240,7 +262,8 @@ TOKEN = Group(
                 Flag(
                     "mode",
                     "string",
-                    '"orphan" keeps the children; "path" revokes all tokens that were created at a path.',
+                    'Revocation mode. "orphan" revokes the token but keeps its child tokens. "path" '
+                    "revokes all tokens that were created at the given auth path.",
                 ),
                 Flag("self", "bool", "Revoke the current token."),
             ),

@@ -105,9 +105,9 @@ def _handle_errors(prefix: str) -> Iterator[None]:
 
 _KEY_HELP = (
     "KEY is a base64-encoded symmetric key, or a base64-encoded PKCS #8 DER private key.\n"
-    "Use @FILE to read the key from a file, which keeps it out of the process list.\n"
-    "If your HSM can wrap keys (CKM_RSA_AES_KEY_WRAP in PKCS #11), use that\n"
-    "instead."
+    "To keep the key out of the process list, use @FILE to read the key from a file.\n"
+    "If your HSM can wrap keys (CKM_RSA_AES_KEY_WRAP in PKCS #11), wrap the key in the HSM\n"
+    "instead of using this command."
 )
 
 TRANSIT = Group(
@@ -116,16 +116,19 @@ TRANSIT = Group(
     (
         Command(
             "import", import_key,
-            "Wraps a key, and imports it into a transit engine. The arguments after KEY are\n"
-            "settings of the new key.\n\n"
-            f"    $ caveau transit import transit/keys/orders @key.b64 type=rsa-2048\n\n{_KEY_HELP}",
-            summary="Import a key", usage="PATH KEY [options...]", arity=None,
+            "Imports a key into a transit secrets engine. The key is encrypted with the engine's "
+            "wrapping key before it is\n"
+            "sent. The arguments after KEY are settings of the new transit key.\n\n"
+            "    $ caveau transit import transit/keys/orders @key.b64 type=rsa-2048\n\n"
+            f"{_KEY_HELP}",
+            summary="Import an external key as a new transit key", usage="PATH KEY [options...]", arity=None,
         ),
         Command(
             "import-version", import_version,
-            "Imports another version of an imported key.\n\n"
-            f"    $ caveau transit import-version transit/keys/orders @newer.b64\n\n{_KEY_HELP}",
-            summary="Import another version of a key", usage="PATH KEY [...]", arity=None,
+            "Imports a new version of a previously imported transit key.\n\n"
+            "    $ caveau transit import-version transit/keys/orders @newer.b64\n\n"
+            f"{_KEY_HELP}",
+            summary="Import a new version of a transit key", usage="PATH KEY [...]", arity=None,
         ),
     ),
 )  # fmt: skip

@@ -240,18 +240,24 @@ def _print_user_result(run: Invocation, user: dict[str, Any], success_message: s
 
 _LOGIN_FLAGS = (
     Flag("ask-password", "bool", "Prompt for a temporary password instead of creating an invitation."),
-    Flag("mount", "string", "Path of the userpass mount, if there are several."),
+    Flag(
+        "mount", "string", "Mount path of the userpass auth method. Needed only if there are several userpass mounts."
+    ),
 )
 
 USER = Group(
     "user",
-    "Adds, invites and offboards users, and manages passwords and sessions. NAME is the name of an entity.\n"
-    "If standard input is not a terminal, passwords are read from it, one per line.",
+    "Adds, invites and offboards users, and manages passwords and sessions. NAME is the name of an "
+    "identity entity.\n"
+    "A session is a service token that belongs to the entity, together with its child tokens and "
+    "leases.\nIf standard input is not a terminal, passwords are read from standard input, one per line.",
     (
         Command(
             "accept",
             accept,
-            'Accepts an invitation, and prompts for your password. "-" reads the link from standard input.\n\n'
+            'Accepts an invitation, and prompts you to choose a new password. Use "-" as the argument to '
+            "read the\n"
+            "invitation link from standard input.\n\n"
             "    $ caveau user accept https://vault.example.com:8200/ui/#/invitation/...",
             summary="Accept an invitation",
             usage="[options] LINK",
@@ -260,7 +266,9 @@ USER = Group(
         Command(
             "add",
             add,
-            "Creates a userpass user with an entity, and prints an invitation link for choosing a password.\n\n"
+            "Creates a userpass user and an identity entity. The command prints an invitation link, "
+            "which the user opens\n"
+            "to choose a password.\n\n"
             "    $ caveau user add -group=family mia",
             summary="Add a user",
             usage="[options] NAME",
@@ -268,8 +276,8 @@ USER = Group(
             formats=True,
             flags=(
                 *_LOGIN_FLAGS,
-                Flag("group", "strings", "Name of a group that the user joins. Can be repeated."),
-                Flag("policy", "strings", "Name of a policy for the user. Can be repeated."),
+                Flag("group", "strings", "Name of an identity group to add the user to. May be repeated."),
+                Flag("policy", "strings", "Name of a policy for the user. May be repeated."),
             ),
         ),
         Command(
@@ -282,8 +290,9 @@ USER = Group(
         Command(
             "lost-phone",
             lost_phone,
-            "Removes a user's authenticator and revokes their sessions.\n\n    $ caveau user lost-phone mia",
-            summary="Remove a user's authenticator",
+            "Removes a user's MFA enrollment (TOTP key), and revokes the user's sessions (login "
+            "tokens).\n\n    $ caveau user lost-phone mia",
+            summary="Remove a user's MFA enrollment",
             usage="[options] NAME",
             arity=ONE,
             formats=True,
@@ -291,9 +300,11 @@ USER = Group(
         Command(
             "offboard",
             offboard,
-            "Deletes a user, revokes their tokens, leases and invitation, and disables their webhooks.\n"
-            f"Prints the secrets that they could read. The exit code is {_EXIT_INCOMPLETE} if something was not "
-            "revoked.\n\n"
+            "Deletes a user. The command revokes the user's tokens, leases and invitation, and disables "
+            "the user's webhooks.\n"
+            "It then lists the secrets that the user had permission to read, so that you can rotate "
+            "those secrets.\n"
+            f"The exit code is {_EXIT_INCOMPLETE} if any revocation failed.\n\n"
             "    $ caveau user offboard tom",
             summary="Delete a user and revoke their access",
             usage="[options] NAME",
@@ -303,7 +314,9 @@ USER = Group(
         Command(
             "reset-password",
             reset_password,
-            "Replaces a user's password, unlocks them, revokes their sessions, and prints a new invitation link.\n\n"
+            "Resets a user's password, and prints a new invitation link. The command also clears any "
+            "login lockout and\n"
+            "revokes the user's sessions.\n\n"
             "    $ caveau user reset-password mia",
             summary="Reset a user's password",
             usage="[options] NAME",
@@ -314,21 +327,24 @@ USER = Group(
         Command(
             "revoke-sessions",
             revoke_sessions,
-            "Revokes sessions of a user, by default your own, with their child tokens and leases.\n\n"
+            "Revokes a user's sessions (login tokens), including their child tokens and leases. If NAME "
+            "is omitted, the\n"
+            "command revokes your own sessions.\n\n"
             "    $ caveau user revoke-sessions -all",
             summary="Revoke sessions",
             usage="[options] [NAME]",
             arity=Arity(0, 1),
             formats=True,
             flags=(
-                Flag("accessor", "string", "Accessor of the session to revoke."),
-                Flag("all", "bool", "Revoke all sessions except the one that runs this command."),
+                Flag("accessor", "string", "Token accessor of the session to revoke."),
+                Flag("all", "bool", "Revoke all sessions except the session of the current token."),
             ),
         ),
         Command(
             "sessions",
             sessions,
-            "Lists the sessions of a user, by default your own.\n\n    $ caveau user sessions mia",
+            "Lists a user's sessions (login tokens). If NAME is omitted, the command lists your own "
+            "sessions.\n\n    $ caveau user sessions mia",
             summary="List sessions",
             usage="[options] [NAME]",
             arity=Arity(0, 1),

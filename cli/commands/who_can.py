@@ -30,9 +30,10 @@ def who_can(run: Invocation) -> int:
 WHO_CAN = Command(
     "who-can",
     who_can,
-    "Lists who can access a path, and through which policies: entities, roles and users of auth methods, "
-    "and tokens\n"
-    "that were not issued by a login. Requires sudo on sys/internal/acl/who-can.\n\n"
+    "Lists who can access a path, and which policies grant the access. The list covers identity "
+    "entities, the roles\n"
+    "and users of auth methods, and tokens that were not issued by a login. Requires the sudo capability "
+    "on\nsys/internal/acl/who-can.\n\n"
     "    $ caveau who-can secret/app\n"
     "    $ caveau who-can -operation=update secret/app",
     summary="Show who can access a path",

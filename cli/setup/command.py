@@ -22,7 +22,9 @@ from .site import Site
 from .undo import undo
 
 _FLAGS = (
-    Flag("delete-data", "bool", "With -undo: also delete all secrets, snapshots and keys."),
+    Flag(
+        "delete-data", "bool", "With -undo, also delete all secrets, snapshots and key files, including the unseal key."
+    ),
     Flag("dry-run", "bool", "Show what would be done, without changing anything."),
     Flag(
         "name",
@@ -33,26 +35,29 @@ _FLAGS = (
     Flag(
         "new-password",
         "bool",
-        "Reset the password of the admin user, remove their authenticator and revoke their sessions. Use "
-        "this if nobody can log in.",
+        "Reset the admin user's password. This flag also removes the admin user's MFA enrollment and "
+        "revokes that user's tokens. Use this flag if nobody can log in.",
     ),
-    Flag("port", "int", "The port of the server. The default is 8200.", default=8200),
+    Flag("port", "int", "Port on which the server listens. The default is 8200.", default=8200),
     Flag(
         "restore",
         "string",
-        "Restore the server from this snapshot. Prompts for the snapshot's unseal key.",
+        'Restore the server from this snapshot file. The command prompts for the unseal key that "caveau '
+        'setup" printed for the original server (the auto-unseal key, not the recovery key).',
         placeholder="file",
     ),
     Flag(
         "save",
         "string",
-        "Write the password and the keys to this file, which only you can read, instead of showing them.",
+        "Write the generated admin password, recovery key and unseal key to this file instead of "
+        "printing them. Only you can read the file.",
         placeholder="file",
     ),
     Flag(
         "undo",
         "bool",
-        "Remove the service and the installed copy of Caveau, but keep the data, its configuration and its key.",
+        "Remove the systemd service and the installed copy of Caveau. The server's data, configuration "
+        "and unseal key are kept.",
     ),
     Flag("yes", "bool", "Do not prompt for confirmation."),
 )
@@ -224,11 +229,13 @@ def _recover_admin(run: Invocation, site: Site, local_server: LocalServer, runne
 
 SETUP = Command(
     "setup", setup,
-    "Sets up a server on this machine that starts at boot, with auto-unseal, a self-issued TLS "
-    "certificate\nand daily snapshots. The command shows its plan and prompts for confirmation first. "
-    "Run it again to\n"
-    "resume an interrupted setup, or to upgrade the server to the version of this CLI.\n\n"
+    "Sets up a Caveau server on this machine. The server starts at boot, and has auto-unseal, a "
+    "self-issued TLS\n"
+    "certificate and daily snapshots. The command shows the planned changes and prompts for confirmation "
+    "first.\nRun the command again to resume an interrupted setup, or to upgrade the server to the "
+    "version of this CLI.\n\n"
     "    $ sudo $(which caveau) setup\n\n"
-    "Without root, the server is installed as a user service.",
+    "If you run the command as a non-root user (without sudo), the server is installed as a systemd user "
+    "service.",
     summary="Set up a server on this machine", flags=_FLAGS, http=False,
 )  # fmt: skip

@@ -93,7 +93,7 @@ class LibraryRoutes(ConfigRoutes):
         old = await self.system.transact(lambda view: self.load_set(view, name)) or LibrarySet()
         if name.startswith("manage/") and not old.service_account_names:
             raise InvalidRequest(
-                "the name of a set cannot begin with manage/: that path is reserved for forced check-ins"
+                'the name of a library set cannot begin with "manage/", which is reserved for forced check-ins'
             )
         new = replace(old, **updates)
         new.check()

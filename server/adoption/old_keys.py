@@ -66,7 +66,7 @@ async def _decrypt_with_seals(copy: EntryCopy, seals: Sequence[OpensOldData]) ->
     """Decrypt the root key, and the recovery key if there is one, with the old server's auto-unseal seals."""
     wrapped = copy.get("core/hsm/barrier-unseal-keys")
     if wrapped is None:
-        raise WrongKeys("root key not found: check that the data is from an initialized server")
+        raise WrongKeys("root key not found: check that the source snapshot or storage is from an initialized server")
     (root,) = json.loads(await decrypt_with_seals(wrapped, seals))
     barrier = OldBarrier(copy, b64decode(root))
     recovery = copy.get("core/recovery-key")

@@ -55,7 +55,8 @@ class HaLock(Role):
             if server.is_public_status(incoming):
                 return await server.handle(incoming)
             raise Unavailable(
-                "this server is waiting for the HA lock, which another server holds: unseal it when it becomes active"
+                "this server is waiting for the HA lock, which another server holds: "
+                "unseal this server after it has acquired the lock"
             )
         if not (address := await self.leader_address()):
             raise Unavailable(

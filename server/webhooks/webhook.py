@@ -68,7 +68,10 @@ class Webhook(Settings):
     def check(self) -> None:
         check_url("url", self.url)
         if "@" in urlsplit(self.url).netloc:
-            raise InvalidRequest("url must not contain a user name or password: check the signature instead")
+            raise InvalidRequest(
+                "url must not contain a user name or password: "
+                "to authenticate deliveries, the receiver should verify the webhook signature of each request"
+            )
         if not 1 <= len(self.event_types) <= _MAX_EVENT_TYPES:
             raise InvalidRequest(f"event_types must have 1 to {_MAX_EVENT_TYPES} patterns, such as kv-v2/*")
         EventSelector("", self.event_types, self.namespaces, self.filter)

@@ -83,8 +83,8 @@ async def _check_not_in_use(connection: asyncpg.Connection, table: str) -> None:
             f"SELECT count(*) FROM {quote_identifier(locks)} WHERE valid_until > now()"  # noqa: S608
         ):
             raise Unreadable(
-                f"a server still uses the old database, or was killed a few seconds ago: it has a lock in {locks}. "
-                "Stop the old server first"
+                f"the old server still holds an HA lock in the table {locks}: stop the old server first. "
+                "If it was just killed, wait a few seconds for the lock to expire"
             )
 
 

@@ -117,8 +117,8 @@ async def test_which_principals_a_role_allows(server, amazon, settings, allowed)
     ({"body": "Action=GetAccountSummary&Version=2010-05-08"}, "iam_request_body must be Action=GetCallerIdentity"),
     ({"body": "Action=GetCallerIdentity&Version=2011-06-15&Action=x"}, "iam_request_body must be"),
     ({"url": "https://sts.amazonaws.com/?Action=AssumeRole"}, "without a path or a query"),
-    ({"url": "https://sts.amazonaws.com.example.com/"}, "iam_request_url is not the URL of STS"),
-    ({"url": "https://example.com/"}, "iam_request_url is not the URL of STS"),
+    ({"url": "https://sts.amazonaws.com.example.com/"}, "iam_request_url is not an AWS STS endpoint"),
+    ({"url": "https://example.com/"}, "iam_request_url is not an AWS STS endpoint"),
     ({"headers": {"X-Amz-Target": "x"}}, "invalid request header: x-amz-target"),
     ({"headers": {"Host": "example.com"}}, "the header Host is not the host of iam_request_url"),
 ])  # fmt: skip

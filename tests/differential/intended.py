@@ -423,7 +423,7 @@ INTENDED = (
         "if the role of a token has been deleted, the error is the same as for a deleted user",
         request="t POST auth/token/renew-self",
         aspect="error",
-        ours=".* the role of this token has been deleted; it cannot be renewed.*",
+        ours=".* the role of this token has been deleted, so the token cannot be renewed.*",
     ),
     Intended(
         "a renewal returns the token's remaining number of uses instead of the initial number",

@@ -47,7 +47,7 @@ async def http_01(name: str, key_authorization: str, network: Network) -> None:
     else:
         raise ConnectionFailed(f"more than {_MAX_REDIRECTS} redirects")
     if status != 200:
-        raise IncorrectResponse(f"the server of {name} responded with status {status} instead of the key authorization")
+        raise IncorrectResponse(f"the host {name} responded with status {status} instead of the key authorization")
     if body.rstrip() != key_authorization.encode():
         raise IncorrectResponse(f"the response from {name} does not match the key authorization")
 
@@ -116,10 +116,10 @@ async def tls_alpn_01(name: str, key_authorization: str, network: Network) -> No
         names = list(extensions.get_extension_for_class(x509.SubjectAlternativeName).value)
         proof = extensions.get_extension_for_oid(_ACME_IDENTIFIER)
     except (x509.ExtensionNotFound, *PARSE_ERRORS):
-        raise IncorrectResponse(f"the server of {name} presented a certificate that is not valid for {_ALPN}") from None
+        raise IncorrectResponse(f"the host {name} presented a certificate that is not valid for {_ALPN}") from None
     value = proof.value.value if isinstance(proof.value, x509.UnrecognizedExtension) else b""
     if names != [expected] or not proof.critical or value != _OCTET_STRING + digest:
-        raise IncorrectResponse(f"the server of {name} presented a certificate for another name or key authorization")
+        raise IncorrectResponse(f"the host {name} presented a certificate for another name or key authorization")
 
 
 async def _fetch_certificate(name: str, server_name: str, addresses: Iterable[str]) -> bytes:
@@ -141,7 +141,7 @@ async def _fetch_certificate(name: str, server_name: str, addresses: Iterable[st
             return raw
         reachable = True
     if reachable:
-        raise TlsFailed(f"the server of {name} does not support {_ALPN} on port 443")
+        raise TlsFailed(f"the host {name} does not support {_ALPN} on port 443")
     raise ConnectionFailed(f"{name} does not respond on port 443")
 
 

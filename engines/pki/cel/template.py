@@ -127,7 +127,9 @@ def _address(value: Values) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
     try:
         return ipaddress.ip_address(bytes_field(value, "IP"))
     except ValueError:
-        raise InvalidRequest("the program returned an IP address that has neither 4 nor 16 bytes") from None
+        raise InvalidRequest(
+            "the CEL program returned an invalid IP address: expected 4 bytes (IPv4) or 16 bytes (IPv6)"
+        ) from None
 
 
 def _network(value: Values) -> ipaddress.IPv4Network | ipaddress.IPv6Network:

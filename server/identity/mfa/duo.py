@@ -31,7 +31,7 @@ async def confirm(settings: DuoSettings, user: str, passcode: str, address: str)
     authenticated.
     """
     if settings.use_passcode and not passcode:
-        raise MfaFailed("failed to get passcode")
+        raise MfaFailed("a Duo passcode is required, but the request contains none")
     params = {"username": user, "ipaddr": address}
     preauth = await _post(settings, "/auth/v2/preauth", params)
     if preauth.get("result") == "allow":  # this user has a bypass in Duo

@@ -121,7 +121,7 @@ async def test_invalid_requests_are_rejected(library):
     ):
         with pytest.raises(InvalidRequest, match=problem):
             await library("update", "library/new", settings)
-    with pytest.raises(InvalidRequest, match="cannot begin with manage/"):
+    with pytest.raises(InvalidRequest, match='cannot begin with "manage/"'):
         await library("update", "library/manage/new", service_account_names="two")
     with pytest.raises(InvalidRequest, match="is not in the set"):
         await library("update", "library/team/ops/check-in", service_account_names="three")

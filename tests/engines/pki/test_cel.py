@@ -115,7 +115,7 @@ async def test_a_program_sees_the_signing_request(decide):
         ("ValidationOutput{}", "with a template"),
         ("request.missing", 'not found in map : "missing"'),
         (output(f"{CN}, NotAfter: now - duration('1h')"), "would already be expired"),
-        (output(f"{CN}, IPAddresses: [net.IP{{IP: b'1'}}]"), "neither 4 nor 16 bytes"),
+        (output(f"{CN}, IPAddresses: [net.IP{{IP: b'1'}}]"), "invalid IP address: expected 4 bytes"),
         (output(f"{CN}, ExtKeyUsage: [99]"), "unknown ExtKeyUsage"),
         (output(f"{CN}, ExtraExtensions: [PKIX.Extension{{Id: [2, 5, 29, 19]}}]"), "without basic constraints"),
         (output(CN, ", issuer_ref: 'none'"), "unable to find PKI issuer"),

@@ -131,7 +131,7 @@ async def test_duo_verifies_a_passcode(server, provider):
     await enforce_method(server, "duo", **DUO, use_passcode=True)
     assert (await server.log_in("m:passcode=123456")).auth["client_token"]
     assert parse_qs(provider.requests[1][1])["passcode"] == ["123456"]
-    assert "failed to get passcode" in await denial_message(server)
+    assert "a Duo passcode is required, but the request contains none" in await denial_message(server)
 
 
 async def test_duo_can_allow_a_user_without_a_push(server, provider):
