@@ -115,9 +115,9 @@ async def test_a_login_can_be_completed_only_once_and_only_by_its_initiator(serv
         ({"client_nonce": "é"}, "invalid client_nonce"),
         ({"state": "x"}, "Expired or missing OAuth state"),
         ({"state": altered_state}, "Expired or missing OAuth state"),
-        ({"code": "x"}, "The provider answered invalid_grant"),
+        ({"code": "x"}, "The provider returned invalid_grant"),
         ({"code": ""}, "No code or id_token received"),
-        ({"error": "access_denied", "error_description": "no"}, "answered access_denied: no"),
+        ({"error": "access_denied", "error_description": "no"}, "returned access_denied: no"),
     ):
         with pytest.raises(InvalidRequest, match=problem):
             await finish_login(server, callback_params, **wrong)

@@ -279,7 +279,7 @@ def test_a_route_whose_existence_check_is_no_coroutine_method(name):
     [("x/{name}", "x/{rest}"), ("x[/{name}]", "x"), ("x/{name}", "x[/{rest:path}]")],
 )
 def test_an_engine_cannot_have_two_handlers_for_one_path(first, second):
-    with pytest.raises(TypeError, match="both answer read x"):
+    with pytest.raises(TypeError, match="both handle read x"):
 
         class Bad(Engine):
             @read(first)

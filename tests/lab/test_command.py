@@ -168,7 +168,7 @@ def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
     assert all(write["ended"] - write["began"] > 0.01 for write in report["writes"])
     assert {read["node"] for read in report["reads"]} <= {"n3"}
     assert any(message["received"] > 0 for message in report["messages"])
-    assert "processors" in report["settings"]["machine"]
+    assert "CPUs" in report["settings"]["machine"]
     assert [file.name for file in tmp_path.iterdir()] == [failover.name]
 
 

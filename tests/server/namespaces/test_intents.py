@@ -541,7 +541,7 @@ async def test_intents_of_another_node_are_settled_only_after_its_request_has_en
 async def test_external_work_that_takes_too_long_is_cancelled_and_undone(world, monkeypatch):
     monkeypatch.setattr("caveau.server.pipeline.transactions.EXTERNAL_TIMEOUT_SECONDS", 0.01)
     world.engine.pause = asyncio.Event()
-    with pytest.raises(Unavailable, match="no answer within 60 seconds"):
+    with pytest.raises(Unavailable, match="no response within 60 seconds"):
         await world.server.call("update", "db/static/web")
     await asyncio.gather(*world.server.tenant.running_tasks())
     assert (world.elsewhere.users, world.elsewhere.undone) == (set(), ["web"])
