@@ -97,7 +97,10 @@ async def test_an_address_in_use_is_reported():
 
 @pytest.mark.parametrize(
     ("number", "reason"),
-    [(errno.EACCES, "CAP_NET_BIND_SERVICE"), (errno.EADDRNOTAVAIL, "the address is not assigned to this machine")],
+    [
+        (errno.EACCES, "CAP_NET_BIND_SERVICE capability"),
+        (errno.EADDRNOTAVAIL, "the address is not assigned to this machine"),
+    ],
 )
 def test_an_unusable_address_is_reported_with_the_reason(monkeypatch, number, reason):
     def fail(*_, **__):
