@@ -53,7 +53,7 @@ def kms() -> Iterator[KmsFixture]:
                     "endpoint": f"http://{rejecting}"
                 },
                 "AWS KMS cannot be reached: Connection refused": {"endpoint": f"http://{REFUSING_ADDRESS}"},
-                "AWS KMS cannot be reached: .*40 more expected": {"endpoint": f"http://{truncating}"},
+                "AWS KMS cannot be reached: .*40 more bytes expected": {"endpoint": f"http://{truncating}"},
             },
             rotate_key=lambda: client.update_alias(AliasName="alias/unseal", TargetKeyId=new_key()),
             secrets=(SECRET, TOKEN),

@@ -97,7 +97,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
                     "client_secret": "wrong~example"
                 },
                 f"{REFUSING_ADDRESS} cannot be reached": {"resource": REFUSING_ADDRESS.removeprefix("127.")},
-                "cannot be reached: .*40 more expected": {"resource": f"0.0.1:{truncating.rpartition(':')[2]}"},
+                "cannot be reached: .*40 more bytes expected": {"resource": f"0.0.1:{truncating.rpartition(':')[2]}"},
             },
             rotate_key=azure.keys["unseal"].rotate,
             secrets=(SECRET, TOKEN, "wrong~example"),

@@ -95,7 +95,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
                 "credentials cannot be used: .*invalid_grant: Invalid JWT Signature": {"credentials": other},
                 "credentials cannot be used: .*No such file": {"credentials": "/none.json"},
                 f"{REFUSING_ADDRESS} cannot be reached": {"endpoint": f"http://{REFUSING_ADDRESS}"},
-                "cannot be reached: .*40 more expected": {"endpoint": f"http://{truncating}"},
+                "cannot be reached: .*40 more bytes expected": {"endpoint": f"http://{truncating}"},
             },
             rotate_key=google.keys[f"{KEYS}unseal"].rotate,
             secrets=(TOKEN, "PRIVATE KEY"),

@@ -95,7 +95,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
             other_key={"key_id": "ocid1.key.oc1.iad.second"},
             failures={
                 f"{REFUSING_ADDRESS} cannot be reached": {"crypto_endpoint": f"http://{REFUSING_ADDRESS}"},
-                "cannot be reached: .*40 more expected": {"crypto_endpoint": f"http://{truncating}"},
+                "cannot be reached: .*40 more bytes expected": {"crypto_endpoint": f"http://{truncating}"},
             },
             rotate_key=oracle.keys["ocid1.key.oc1.iad.first"].rotate,
         )
