@@ -206,10 +206,10 @@ class Link:
         loop = asyncio.get_running_loop()
         self._ports[self._engine.server.id] = await loop.create_server(self._protocol, "127.0.0.1", 0)
 
-    def member(self, transport: asyncio.BaseTransport) -> Server | None:
+    def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
         return self._engine.server if self.members else None
 
-    def missing(self) -> tuple[Server, ...]:
+    def missing_voters(self) -> tuple[Server, ...]:
         return ()
 
     async def step_down(self) -> None:
@@ -241,7 +241,7 @@ class Node(harness.Server):
         )
         assert self.core.role is not None
         self.link = Link(log, self.engine, ports)
-        self.link.answer = Edge(self.core, FORWARDED_LISTENER, between_nodes=True).handle
+        self.link.handle_forwarded = Edge(self.core, FORWARDED_LISTENER, between_nodes=True).handle
         self.core.role.start_forwarding(self.link)
         self.ask = self._request
 
