@@ -114,7 +114,7 @@ async def test_a_stopping_node_rejects_forwarded_requests(two, monkeypatch):
     def member(transport):
         raise StoreError("this node is not open")
 
-    monkeypatch.setattr(active.link, "member", member)
+    monkeypatch.setattr(active.link, "find_member", member)
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     assert response.status == 503
     assert "no longer the cluster leader" in response.errors[0]
