@@ -1,6 +1,6 @@
 """``server -dev -dev-control``: control endpoints for test suites, under ``/v1/sys/dev/``. They need the root token.
 
-- ``POST mark`` (or ``PUT_SQL``, which most clients use): save the current data as a checkpoint.
+- ``POST mark`` (or ``PUT``, which most clients use): save the current data as a checkpoint.
 - ``POST reset``: restore the checkpoint and unseal, so that no test affects the next. Other requests wait.
 - ``POST fail`` with ``status`` or ``delay`` (seconds), and a ``path`` in which ``*`` matches any text: fail or
   delay matching requests, or only the first ``times`` of them. Without either, they are handled normally. In a

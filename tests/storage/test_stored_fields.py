@@ -25,6 +25,23 @@ ROOT = Path(caveau.__file__).parent
 FOLDERS = ("auth", "engines", "framework", "server", "storage")
 BY_KIND = {Secret, Approval, Factor, *METHODS.values(), *QUOTAS.values()}
 """Record classes that are looked up by kind, so their names do not appear in ``from_stored`` calls."""
+RELEASED_NAMES = {
+    "auth.aws.ec2.AccessListEntry": "Known",
+    "engines.acl_tokens.nomad.LeaseConfig": "Lifetime",
+    "engines.aws.config.LeaseConfig": "Lifetime",
+    "engines.aws.config.RootConfig": "Root",
+    "engines.ldap.library_accounts.LibraryAccount": "LentAccount",
+    "engines.rabbitmq.config.LeaseConfig": "Lifetimes",
+    "engines.ssh.roles.IgnoredParams": "Ignored",
+    "server.clients.ledger._ClientRecord": "_Seen",
+    "server.cluster.hello.NodeInfo": "Description",
+    "server.cluster.proof.JoinRequest": "Answer",
+    "server.identity.oidc.signing.KeyPair": "Pair",
+    "server.mounts.catalog.PluginRegistration": "Registered",
+    "server.requests.control_group.PendingRequest": "Waiting",
+    "server.requests.wrapping.WrappedResponse": "Wrapped",
+}
+"""The names that renamed record classes have in the released version. Without them, they would count as new."""
 
 
 def record_modules() -> Iterator[tuple[ModuleType, ast.Module]]:
@@ -63,6 +80,7 @@ def stored_records() -> set[Any]:
 def released_fields(record: Any, released: Path) -> set[str] | None:
     """Return the fields that the class itself declared in the released version, or None if it did not exist."""
     file = released / "caveau" / Path(inspect.getfile(record)).relative_to(ROOT)
+    name = RELEASED_NAMES.get(f"{record.__module__}.{record.__name__}".removeprefix("caveau."), record.__name__)
     field_sets = [
         {
             statement.target.id
@@ -70,9 +88,9 @@ def released_fields(record: Any, released: Path) -> set[str] | None:
             if isinstance(statement, ast.AnnAssign) and isinstance(statement.target, ast.Name)
         }
         for path in ([file] if file.exists() else released.rglob("*.py"))  # a module may have moved
-        if f"\nclass {record.__name__}" in (source := path.read_text())
+        if f"\nclass {name}" in (source := path.read_text())
         for node in ast.parse(source).body
-        if isinstance(node, ast.ClassDef) and node.name == record.__name__
+        if isinstance(node, ast.ClassDef) and node.name == name
     ]
     return set().union(*field_sets) if field_sets else None
 

@@ -290,7 +290,7 @@ def test_a_request_for_a_vote_in_the_current_term_does_not_unseat_the_leader():
 def test_two_leaders_in_one_term_stop_the_node():
     node = Node()
     node.win_election()
-    with pytest.raises(LogDiverged, match="b leads in term 1"):
+    with pytest.raises(LogDiverged, match="b and this node are both leader in term 1"):
         node.receive_append(prev=1, prev_term=0, term=1)
 
 
