@@ -80,7 +80,7 @@ INVALID_CONFIGS = {
     'auto_auth { method "jwt" { config = { path = "p" } } }': 'agent.hcl:1: method "jwt" needs role in its config',
     'auto_auth { method "ldap" { } }': 'method "ldap" needs username in its config\n.* needs password_file_path',
     'auto_auth { method "aws" { config = { type = "ec2", role = "r" } } }': "needs the address of the metadata service",
-    'auto_auth { method "azure" { } }': 'method "azure" needs the address .* as AZURE_POD_IDENTITY_AUTHORITY_HOST',
+    'auto_auth { method "azure" { } }': 'method "azure" needs the address .* or AZURE_POD_IDENTITY_AUTHORITY_HOST',
     'auto_auth { method "gcp" { config = { type = "gce", role = "r" } } }': "only contacts configured addresses",
     'auto_auth { method "kerberos" { } }': 'method "kerberos": the server does not support this auth method',
     'auto_auth { method "nonsense" { } }': 'agent.hcl:1: method "nonsense": must be one of approle',

@@ -54,4 +54,4 @@ def test_an_oversized_response_is_rejected(caveau: Runner, monkeypatch: pytest.M
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         result = caveau("read", "a")
     assert result.code == 2
-    assert "longer than 10 bytes" in result.err
+    assert "larger than 10 bytes" in result.err

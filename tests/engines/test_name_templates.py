@@ -75,7 +75,7 @@ def test_the_default_name_for_postgresql():
         ('{{random 1000 | replace "" "aaaaa"}}', "the result is too long"),
         ("{{if .RoleName}}x", "an if has no end"),
         ("{{if .RoleName}}x{{else}}y{{else}}z{{end}}", "an if has no end"),
-        ("x{{end}}", "'end' is not expected"),
+        ("x{{end}}", "unexpected 'end'"),
         ("{{if}}x{{end}}", "missing"),
         ("{{if 1}}" * 50 + "x", "too many nested ifs"),
         ("{{", "needs a closing"),

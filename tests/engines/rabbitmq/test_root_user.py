@@ -68,7 +68,7 @@ async def test_a_password_that_was_set_in_the_meantime_stays(broker, monkeypatch
         patch.setattr(ManagementClient, "change_password", interrupted)
         with pytest.raises(InvalidRequest, match="interrupted"):
             await broker("update", "rotate-root")
-        await asyncio.to_thread(broker.node.admin, broker.root, "second")
+        await asyncio.to_thread(broker.node.create_admin, broker.root, "second")
         await broker("update", "config/connection", broker.settings | {"password": "second"})
     broker.server.clock.advance(3600)
     await broker.server.reap()

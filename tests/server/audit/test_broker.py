@@ -102,7 +102,7 @@ async def test_device_lifecycle(audited, tmp_path):
         ({"type": "file", "options": {"file_path": "/proc/none/x"}}, "failed test message"),
         ({"type": "file", "options": {"file_path": "x", "mode": "0777"}}, "executable"),
         ({"type": "file", "options": {"file_path": "x", "mode": "zz"}}, "octal"),
-        ({"type": "file", "options": {"file_path": "x", "log_raw": "zz"}}, "log_raw is neither"),
+        ({"type": "file", "options": {"file_path": "x", "log_raw": "zz"}}, "log_raw must be true or false"),
         ({"type": "file", "options": {"file_path": "x", "prefix": "zz"}}, "prefixing is not allowed"),
         ({"type": "file", "options": {"file_path": "x", "format": "xml"}}, "unknown format type"),
         ({"type": "file", "options": {"file_path": "x", "filter": "nosuch == x"}}, "not a selector"),

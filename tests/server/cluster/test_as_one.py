@@ -86,7 +86,7 @@ async def test_a_cluster_responds_like_a_single_server(seed):
                 three.set_leader(rng.randrange(3))
             node = rng.choice(three.nodes)
             expected = await request_single(verb, path, body, tokens[0] if restricted else single.root)
-            response = await node.request(verb, path, body, tokens[1] if restricted else None)
+            response = await node.ask(verb, path, body, tokens[1] if restricted else None)
             assert (response.status, normalize(response.json if response.body else None)) == (
                 expected.status, normalize(expected.json if expected.body else None),
             ), (verb, path, body, restricted)  # fmt: skip
@@ -116,7 +116,7 @@ async def test_a_standby_handles_and_audits_unusual_requests_like_the_active_nod
             """Return the status, the body, and the audit entries of the node that handled the request."""
             for log in logs:
                 log.written.clear()
-            response = await node.request("GET", path, None, token)
+            response = await node.ask("GET", path, None, token)
             entries = [orjson.loads(line) for line in logs[0].written or logs[1].written]
             for entry in entries:
                 for part in (entry, entry["request"]):

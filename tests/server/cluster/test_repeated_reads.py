@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 async def read(node) -> str:
-    response = await node.request("GET", "kv-v2/data/a")
+    response = await node.ask("GET", "kv-v2/data/a")
     assert response.status == 200, response.body
     return response.json["data"]["data"]["v"]
 

@@ -18,11 +18,11 @@ from caveau.tests.storage.raft.cluster import until
 
 
 async def write_secret(node, value: str, path: str = "kv-v2/data/a"):
-    return await node.request("POST", path, {"data": {"v": value}})
+    return await node.ask("POST", path, {"data": {"v": value}})
 
 
 async def read_value(node, path: str = "kv-v2/data/a", **headers) -> str:
-    response = await node.request("GET", path, **headers)
+    response = await node.ask("GET", path, **headers)
     assert response.status == 200, response.body
     return response.json["data"]["data"]["v"]
 
@@ -135,7 +135,7 @@ async def test_a_former_leader_forwards_late_requests(monkeypatch):
 
 async def test_errors_headers_and_empty_responses_are_forwarded_unchanged(two):
     active, standby = two.nodes
-    assert len({(await node.request("HEAD", "none/x")).headers["content-length"] for node in two.nodes}) == 1
+    assert len({(await node.ask("HEAD", "none/x")).headers["content-length"] for node in two.nodes}) == 1
     for verb, path, body in (
         ("POST", "kv-v2/data/a", {"options": {"cas": 7}, "data": {}}),
         ("DELETE", "sys/policies/acl/none", None),
@@ -166,7 +166,7 @@ async def test_login_and_limited_tokens(two):
     once = (await standby.ask("POST", "auth/token/create", {"num_uses": 1})).json["auth"]["client_token"]
     assert (await standby.ask("GET", "kv-v2/data/a", token=once)).status == 200
     for node in two.nodes:
-        assert (await node.request("GET", "kv-v2/data/a", token=once)).status == 403
+        assert (await node.ask("GET", "kv-v2/data/a", token=once)).status == 403
 
 
 async def test_identity_tokens_have_the_same_issuer_on_every_node(two):
@@ -179,11 +179,11 @@ async def test_identity_tokens_have_the_same_issuer_on_every_node(two):
     user = (await active.ask("POST", "auth/userpass/login/u", {"password": "p"}, "")).json["auth"]["client_token"]
     for document in ("identity/oidc", "identity/oidc/provider/default"):
         path = f"{document}/.well-known/openid-configuration"
-        assert len({(await node.request("GET", path, token="")).json["issuer"] for node in two.nodes}) == 1
+        assert len({(await node.ask("GET", path, token="")).json["issuer"] for node in two.nodes}) == 1
     for maker in two.nodes:
-        token = (await maker.request("GET", "identity/oidc/token/r", token=user)).json["data"]["token"]
+        token = (await maker.ask("GET", "identity/oidc/token/r", token=user)).json["data"]["token"]
         for checker in two.nodes:
-            assert (await checker.request("POST", "identity/oidc/introspect", {"token": token})).json == {
+            assert (await checker.ask("POST", "identity/oidc/introspect", {"token": token})).json == {
                 "active": True
             }
 
@@ -376,10 +376,10 @@ async def test_without_an_active_node(two):
     two.set_leader(None)
     for node in two.nodes:
         for verb, body in (("GET", None), ("POST", {"data": {}})):
-            response = await node.request(verb, "kv-v2/data/a", body)
+            response = await node.ask(verb, "kv-v2/data/a", body)
             assert response.status == 503
             assert "active node" in response.errors[0]
-        assert (await node.request("GET", "sys/health")).status == 473
+        assert (await node.ask("GET", "sys/health")).status == 473
     assert await read_value(standby, x_vault_index=written_index) == "1"
 
 
@@ -502,7 +502,7 @@ async def test_health(two):
     assert (await standby.ask("GET", "sys/health?performancestandbycode=299")).status == 299
     assert (await active.ask("GET", "sys/health")).status == 200
     for node in two.nodes:  # even if the client requests response wrapping
-        assert (await node.request("GET", "sys/seal-status", x_vault_wrap_ttl="60")).json["sealed"] is False
+        assert (await node.ask("GET", "sys/seal-status", x_vault_wrap_ttl="60")).json["sealed"] is False
 
 
 async def test_standby_reads_disabled():
@@ -565,11 +565,11 @@ async def test_a_read_returns_an_index_only_if_it_writes(two):
     await write_secret(active, "1")
     created = await active.ask("POST", "auth/token/create", {"num_uses": 5, "policies": ["root"]})
     for node in (active, standby):
-        limited = await node.request("GET", "kv-v2/data/a", token=created.json["auth"]["client_token"])
+        limited = await node.ask("GET", "kv-v2/data/a", token=created.json["auth"]["client_token"])
         assert limited.status == 200
         index = Index.parse(limited.headers["x-vault-index"])
         assert index.value == len(two.log.entries)  # the commit that counted the token use
-        plain = await node.request("GET", "kv-v2/data/a")
+        plain = await node.ask("GET", "kv-v2/data/a")
         assert "x-vault-index" not in plain.headers
     await active.ask("POST", "sys/policies/password/p", {"policy": 'length = 8\nrule "charset" { charset = "ab" }'})
     wrapped = await active.ask("GET", "sys/policies/password/p/generate", **{"X-Vault-Wrap-TTL": "60"})

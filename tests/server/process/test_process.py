@@ -282,7 +282,7 @@ def test_a_configured_server_starts_sealed(start, tmp_path):
     assert headers["Server"] == "Caveau"
     assert pid_file.read_text() == f"{run.process.pid}\n"
     assert stat.S_IMODE(pid_file.stat().st_mode) == 0o600
-    assert "server.hcl:8: disable_mlock: memory is not locked" in run.log
+    assert "server.hcl:8: disable_mlock: Caveau does not lock memory" in run.log
     assert "Storage: sqlite" in run.out
     assert "Root Token" not in run.out
     assert run.end() == 0

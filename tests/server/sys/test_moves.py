@@ -128,7 +128,7 @@ async def test_moving_or_copying_requires_read_permission(server, owner):
     await write(server, "team/app", "one")
     for source in ("kv-v2/team/app", "kv-v2/team/"):
         for action in ("move", "copy"):
-            with pytest.raises(PermissionDenied, match="needs the capability read for kv-v2/data/team/app"):
+            with pytest.raises(PermissionDenied, match="requires the capability read for kv-v2/data/team/app"):
                 await server.call("update", f"sys/{action}", {"from": source, "to": "kv-v2/own/"}, owner)
 
 

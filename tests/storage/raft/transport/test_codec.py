@@ -88,9 +88,9 @@ def test_a_missing_or_mistyped_field_is_rejected(message, on_wire):
 @pytest.mark.parametrize(
     ("change", "reason"),
     [
-        ({"term": "3"}, "term of append_entries"),
-        ({"term": -1}, "term of append_entries"),
-        ({"term": True}, "term of append_entries"),
+        ({"term": "3"}, "field term in append_entries"),
+        ({"term": -1}, "field term in append_entries"),
+        ({"term": True}, "field term in append_entries"),
         ({"type": ["append_entries"]}, "no type"),
         ({"entries": [[b"x", 7]]}, "invalid log entry"),
         ({"entries": [[b"", 7, 2]]}, "invalid log entry"),
