@@ -118,7 +118,9 @@ class DeletedRoutes(SecretTransfer):
         restored = SecretWithHistory(secret, {number: text for number, text in texts.items() if text})
         if await self.import_secret(p.path, ExportedSecret(restored, 0), subrequests):
             required_path = f"{req.mount_point}{self.metadata_path(p.path)}"
-            raise PermissionDenied(f"permission denied: this needs the capability create for {required_path}")
+            raise PermissionDenied(
+                f"permission denied: this request requires the capability create for {required_path}"
+            )
         await self._purge(req.storage, p.path)
         req.notify("kv-v2/restore", lambda: secret.event_metadata(data_path=f"data/{p.path}"))
 

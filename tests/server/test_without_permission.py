@@ -100,7 +100,7 @@ async def test_a_token_can_do_what_its_capabilities_say(server, seed):
     for (op, path), route in routes.items():
         allowed = True
         try:
-            await server.call(op, path, token=token, within=ParentRequest(server.tenant.store, None, noop_handler))
+            await server.call(op, path, token=token, parent=ParentRequest(server.tenant.store, None, noop_handler))
         except PermissionDenied:
             allowed = False
         except CaveauError:  # a parameter is missing

@@ -325,7 +325,7 @@ async def test_unknown_password_before_the_first_rotation(databases, running):
     response = await databases.server.call("update", "database/static-roles/app", running)
     assert "unknown until its first rotation" in response.warnings[0]
     assert await databases.login(running["username"], "in-use")
-    with pytest.raises(InvalidRequest, match="change it with rotate-role/app"):
+    with pytest.raises(InvalidRequest, match="rotate it with rotate-role/app"):
         await read_creds(databases)
     await databases("update", "static-roles/app", password="in-use")
     assert await databases.works("app")

@@ -204,7 +204,7 @@ async def test_custom_metadata_are_only_restored_by_those_who_may_write_them(ser
     await server.call("delete", "kv-v2/metadata/team/app")
     await server.policy("undo", UNDO)
     await server.policy("data", 'path "kv-v2/data/*" { capabilities = ["create"] }')
-    with pytest.raises(PermissionDenied, match="needs the capability create for kv-v2/metadata/team/app"):
+    with pytest.raises(PermissionDenied, match="requires the capability create for kv-v2/metadata/team/app"):
         await server.call("update", "kv-v2/restore/team/app", token=await server.token(["undo", "data"]))
     await server.call("update", "kv-v2/restore/team/app")
     assert (await server.call("read", "kv-v2/metadata/team/app")).data["custom_metadata"] == {"owner": "ann"}

@@ -183,9 +183,7 @@ async def test_identity_tokens_have_the_same_issuer_on_every_node(two):
     for maker in two.nodes:
         token = (await maker.ask("GET", "identity/oidc/token/r", token=user)).json["data"]["token"]
         for checker in two.nodes:
-            assert (await checker.ask("POST", "identity/oidc/introspect", {"token": token})).json == {
-                "active": True
-            }
+            assert (await checker.ask("POST", "identity/oidc/introspect", {"token": token})).json == {"active": True}
 
 
 async def test_a_client_of_a_standby_is_counted_once(two):

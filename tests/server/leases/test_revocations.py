@@ -303,7 +303,7 @@ async def test_irrevocable_leases_are_listed_and_counted(db):
     assert (some.data["lease_count"], bool(some.warnings)) == (2, True)
     counted = (await db.call("read", "sys/leases/count", {"type": "irrevocable"})).data
     assert counted == {"lease_count": 3, "counts": {accessor: 3}}
-    assert db.tenant.namespaces.leases.list_irrevocable == 3
+    assert db.tenant.namespaces.leases.irrevocable == 3
     with pytest.raises(NotFound):
         await db.call("read", "sys/leases", {"type": "other"})
     with pytest.raises(InvalidRequest, match="limit must be 'none' or a positive integer"):
@@ -320,7 +320,7 @@ async def test_an_irrevocable_lease_can_be_revoked_once_its_engine_recovers(db):
     db.users.broken = "again"
     await db.call("update", f"sys/leases/revoke-force/{third}")
     assert (await db.call("read", "sys/leases", {"type": "irrevocable"})).data["lease_count"] == 0
-    assert db.tenant.namespaces.leases.list_irrevocable == 0
+    assert db.tenant.namespaces.leases.irrevocable == 0
     assert db.tenant.namespaces.leases.total == 0
     assert not await db.keys_stored("namespaces/root/sys/lease/i")
 

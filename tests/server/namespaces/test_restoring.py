@@ -175,7 +175,7 @@ async def test_restoring_requires_permission_to_enable_and_move_the_mount(server
         )
         await server.policy(name, text)
     request = "update", f"sys/deletions/{id_}/restore", {"path": path} if path else {}
-    with pytest.raises(PermissionDenied, match=f"needs the capability update for {missing}"):
+    with pytest.raises(PermissionDenied, match=f"requires the capability update for {missing}"):
         await server.call(*request, await server.token(["few"]))
     if missing != "sys/mounts/mine":
         await server.call(*request, await server.token(["few", "more"]))
@@ -205,7 +205,7 @@ async def test_restoring_enforces_the_callers_parameter_constraints(server, cond
 async def test_deleting_the_data_requires_permission_to_disable_the_mount(server):
     id_ = await disable(server)
     await server.policy("few", 'path "sys/deletions/*" { capabilities = ["delete", "sudo"] }')
-    with pytest.raises(PermissionDenied, match="needs the capability delete for sys/mounts/kv-v2"):
+    with pytest.raises(PermissionDenied, match="requires the capability delete for sys/mounts/kv-v2"):
         await server.call("delete", f"sys/deletions/{id_}", token=await server.token(["few"]))
 
 

@@ -34,7 +34,7 @@ NAME = (PathName(1, 0, str.lower),)
 class FakeAudit:
     decision = request = None
 
-    def found(self, request, decision):
+    def set_routing(self, request, decision):
         self.request, self.decision = request, decision
 
 

@@ -86,7 +86,7 @@ async def test_decisions_equal_the_model(server, mount, seed):
         op, endpoint = request.split(" ")
         body = {"data": {}} if endpoint == "data/" else {"versions": [1]} if op == "update" else {}
         for name in [""] if action is None else folders if op in ("list", "scan") else names:
-            allowed = await server.allows(token, op, f"{mount}/{endpoint}{name}", body, within=without_effect)
+            allowed = await server.allows(token, op, f"{mount}/{endpoint}{name}", body, parent=without_effect)
             assert allowed == model(holders, action, name), (request, name, holders)
             if allowed and op in ("list", "scan") and endpoint != "deleted/":
                 path = f"{mount}/{endpoint}{name}"

@@ -120,12 +120,12 @@ async def test_a_limit_that_is_changed_while_its_mount_moves(server, monkeypatch
     assert (quota["path"], quota["rate"]) == ("moved/", 7)
 
 
-@pytest.mark.parametrize(("owner", "name"), [(quotas_module, "stored"), (Quotas, "end_with")])
+@pytest.mark.parametrize(("owner", "name"), [(quotas_module, "stored_quotas"), (Quotas, "delete_for_namespace")])
 async def test_a_quota_created_while_its_namespace_is_deleted_does_not_remain(server, monkeypatch, owner, name):
     """This holds whichever of the two requests starts first."""
     limit = "update", f"{RATE}/q", {"rate": 7, "path": "a/"}
     delete = "delete", "sys/namespaces/a"
-    first, second = (limit, delete) if name == "stored" else (delete, limit)
+    first, second = (limit, delete) if name == "stored_quotas" else (delete, limit)
     original = getattr(owner, name)
 
     async def slowly(*arguments):

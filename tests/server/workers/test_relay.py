@@ -69,7 +69,7 @@ async def test_the_server_handles_requests_that_a_worker_cannot_audit(server, tm
     async def send(request, incoming):
         return by_the_server
 
-    upstream = SimpleNamespace(changes=SimpleNamespace(alone=True), heard=True)
+    upstream = SimpleNamespace(changes=SimpleNamespace(alone=True), is_up_to_date=True)
     following = StandbyReloader(server.core, server.core.seal, server.core.audit)
     role = WorkerRole(server.core, following, upstream, [(listener, SimpleNamespace(send=send))])
     request = SimpleNamespace(protocol=SimpleNamespace(listener=listener, forwarded=0))

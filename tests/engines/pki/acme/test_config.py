@@ -58,7 +58,7 @@ async def test_a_role_without_a_name_allows_nothing(acme):
     await acme.mount.store.run(store)
     client = await acme.client(place="roles/none/")
     assert client.directory["status"] == 400
-    response = await client.request("GET", client.directory_url.replace("roles/none/", ""))
+    response = await client.ask("GET", client.directory_url.replace("roles/none/", ""))
     assert response.problem == "unauthorized"
 
 

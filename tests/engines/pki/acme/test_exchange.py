@@ -19,7 +19,7 @@ async def test_every_response_has_a_new_nonce(acme):
         ("HEAD", f"{BASE}/acme/order/x", 405),
         ("POST", f"{BASE}/acme/none/such", 404),
     ):
-        response = await client.request(method, url)
+        response = await client.ask(method, url)
         assert response.status == status
         assert client.nonce not in seen
         seen.add(client.nonce)
@@ -74,7 +74,7 @@ async def test_public_key_is_not_accepted_as_hmac_key(acme):
     client = await acme.account()
     head = b64(orjson.dumps({"alg": "HS256", "nonce": client.nonce, "url": client.kid, "kid": client.kid}))
     message = {"protected": head, "payload": "", "signature": b64(b"x" * 32)}
-    assert (await client.request("POST", client.kid, orjson.dumps(message))).problem == "badSignatureAlgorithm"
+    assert (await client.ask("POST", client.kid, orjson.dumps(message))).problem == "badSignatureAlgorithm"
 
 
 async def test_signature_by_another_key_is_rejected(acme):
@@ -97,14 +97,14 @@ async def test_signature_by_another_key_is_rejected(acme):
 )  # fmt: skip
 async def test_invalid_jws_is_rejected(acme, body):
     client = await acme.client()
-    response = await client.request("POST", client.directory["newAccount"], body)
+    response = await client.ask("POST", client.directory["newAccount"], body)
     assert response.status in (400, 403)
     assert response.problem in ("malformed", "unauthorized")
 
 
 async def test_requests_are_bounded(acme):
     client = await acme.client()
-    response = await client.request("POST", client.directory["newAccount"], b" " * 300_000)
+    response = await client.ask("POST", client.directory["newAccount"], b" " * 300_000)
     assert (response.status, response.problem) == (413, "malformed")
 
 
@@ -120,13 +120,13 @@ async def test_directories_are_isolated(acme):
     response = await web.post(web.directory["newAccount"], {"onlyReturnExisting": True})
     assert response.problem == "accountDoesNotExist"
     await acme("update", "config/acme", default_directory_policy="forbid")
-    assert (await client.request("GET", client.directory_url)).problem == "unauthorized"
+    assert (await client.ask("GET", client.directory_url)).problem == "unauthorized"
     await acme("update", "roles/other", allow_any_name=True)
     await acme("update", "config/acme", allowed_roles="other")
-    assert (await client.request("GET", web.directory_url)).problem == "unauthorized"
-    assert (await client.request("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).status == 200
-    assert (await client.request("GET", f"{BASE}/issuer/none/roles/other/acme/directory")).problem == "malformed"
+    assert (await client.ask("GET", web.directory_url)).problem == "unauthorized"
+    assert (await client.ask("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).status == 200
+    assert (await client.ask("GET", f"{BASE}/issuer/none/roles/other/acme/directory")).problem == "malformed"
     await acme("update", "root/generate/internal", common_name="Second", key_type="ec", issuer_name="second")
     await acme("update", "config/acme", allowed_issuers="second")
-    assert (await client.request("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).problem == "unauthorized"
-    assert (await client.request("GET", f"{BASE}/issuer/second/roles/other/acme/directory")).status == 200
+    assert (await client.ask("GET", f"{BASE}/issuer/default/roles/other/acme/directory")).problem == "unauthorized"
+    assert (await client.ask("GET", f"{BASE}/issuer/second/roles/other/acme/directory")).status == 200

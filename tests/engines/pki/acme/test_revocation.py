@@ -82,15 +82,15 @@ async def test_when_to_renew(issued):
     """RFC 9773, section 4."""
     client, _, certificate = issued
     url = f"{client.directory['renewalInfo']}/{certificate_id(certificate)}"
-    response = await client.request("GET", url)
+    response = await client.ask("GET", url)
     window = {name: datetime.datetime.fromisoformat(text) for name, text in response.json["suggestedWindow"].items()}
     assert certificate.not_valid_before_utc < window["start"] < window["end"] < certificate.not_valid_after_utc
     assert int(response.headers["Retry-After"]) > 0
     await client.post(client.directory["revokeCert"], {"certificate": _der(certificate)})
-    end = datetime.datetime.fromisoformat((await client.request("GET", url)).json["suggestedWindow"]["end"])
+    end = datetime.datetime.fromisoformat((await client.ask("GET", url)).json["suggestedWindow"]["end"])
     assert end.timestamp() <= certificate.not_valid_before_utc.timestamp() + 3600  # now
     for bad, status in (("AAAA.AAAA", 404), (certificate_id(certificate)[4:], 404), ("x", 400), (".", 400)):
-        assert (await client.request("GET", f"{client.directory['renewalInfo']}/{bad}")).status == status
+        assert (await client.ask("GET", f"{client.directory['renewalInfo']}/{bad}")).status == status
 
 
 def test_rfc_9773_certificate_id():
