@@ -17,14 +17,26 @@ _VAULT_FLAGS = {"address": "address", "ca-cert": "ca_cert", "ca-path": "ca_path"
 _LOG_FLAGS = ("log-level", "log-format", "log-file", "log-rotate-bytes", "log-rotate-duration", "log-rotate-max-files")
 
 _FLAGS = (
-    Flag("config", "strings", "A configuration file, or a directory of *.hcl and *.json files. May be repeated."),
-    Flag("exit-after-auth", "bool", "Exit with code 0 after the first login, once all files are written."),
+    Flag(
+        "config",
+        "strings",
+        "Path of a configuration file, or of a directory that contains *.hcl and *.json files. May be repeated.",
+    ),
+    Flag(
+        "exit-after-auth",
+        "bool",
+        "Log in once, write the configured token sinks and any agent templates, and then exit with code 0.",
+    ),
     Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", env="LOG_LEVEL"),
     Flag("log-format", "string", "Log format: standard or json.", env="LOG_FORMAT"),
-    Flag("log-file", "string", "Also write the log to this file, or to files in this directory if it ends in /."),
-    Flag("log-rotate-bytes", "int", "Start a new log file after this many bytes. The default is no limit."),
-    Flag("log-rotate-duration", "string", "Start a new log file after this time. The default is 24h."),
-    Flag("log-rotate-max-files", "int", "How many old log files to keep; 0 keeps all, -1 none."),
+    Flag(
+        "log-file",
+        "string",
+        "Write a copy of the log to this file. If the path ends in a slash, create the log files in that directory.",
+    ),
+    Flag("log-rotate-bytes", "int", "Rotate the log file when it reaches this many bytes. The default is no limit."),
+    Flag("log-rotate-duration", "string", "Rotate the log file at this interval. The default is 24h."),
+    Flag("log-rotate-max-files", "int", "Number of rotated log files to keep. Use 0 to keep all, or -1 to keep none."),
 )
 
 
@@ -126,34 +138,36 @@ def _generate(run: Invocation) -> int:
 _GENERATE = Command(
     "generate-config",
     _generate,
-    "Generates an agent configuration that runs an application with secrets as environment variables.\n\n"
+    "Generates a configuration file for the agent. With this configuration, the agent starts an application and\n"
+    "passes KV secrets to the application as environment variables. The configuration is written to FILE, which\n"
+    "defaults to agent.hcl.\n\n"
     "    $ caveau agent generate-config -type=env-template -path=secret/shop/* -exec=./shop agent.hcl",
     summary="Generate an agent configuration file",
     usage="[options] [FILE]",
     arity=Arity(0, 1),
     flags=(
-        Flag("exec", "string", "Command to run, with its arguments. The default is env."),
+        Flag("exec", "string", 'Command that starts the application, with its arguments. The default is "env".'),
         Flag(
             "path",
             "strings",
-            "Path of a KV secret. A path that ends in * selects all secrets under it. May be repeated.",
+            "Path of a KV secret to pass to the application. To select all secrets in a folder and its subfolders, "
+            "end the path with /*. May be repeated.",
         ),
-        Flag("type", "string", "Type of configuration to generate. Must be env-template."),
+        Flag("type", "string", 'Type of configuration to generate. Required. The only type is "env-template".'),
     ),
 )
 AGENT = Command(
     "agent", agent,
-    "Runs an agent that authenticates on behalf of an application. The agent renders secrets to files or "
-    "environment\nvariables, or proxies the application's requests. Use it for applications that cannot "
-    "log in themselves.\n\n"
+    "Runs an agent that logs in to the Caveau server on behalf of an application (auto-auth). The agent can render\n"
+    "secrets to files or environment variables, and can proxy the application's API requests. Use the agent for\n"
+    "applications that cannot log in to Caveau themselves.\n\n"
     "    $ caveau agent -config=/etc/caveau/agent.hcl",
     summary="Run an agent that authenticates and renders secrets", flags=_FLAGS, children=(_GENERATE,),
 )  # fmt: skip
 PROXY = Command(
     "proxy", proxy,
-    "Runs a proxy that forwards API requests to the server. Use it to authenticate on behalf of "
-    "applications and to\n"
-    "cache responses.\n\n"
+    "Runs a proxy that forwards API requests from applications to the Caveau server. The proxy can log in on behalf\n"
+    "of the applications (auto-auth), and can cache the server's responses.\n\n"
     "    $ caveau proxy -config=/etc/caveau/proxy.hcl",
     summary="Run an API proxy with auto-auth and caching", flags=_FLAGS,
 )  # fmt: skip

@@ -25,7 +25,7 @@ ROOT = Group(
         Lazy("export", "Export a server's configuration as declarative configuration files", ".commands.export:EXPORT"),
         Lazy("grant", "Share KV secrets and folders with users and groups", ".commands.grant:GRANT"),
         Lazy("kv", "Manage key-value secrets", ".commands.kv:KV"),
-        Lazy("lab", "Measure the write latency of a cluster", "..lab.command:LAB"),
+        Lazy("lab", "Measure the commit latency of a Raft cluster", "..lab.command:LAB"),
         Lazy("lease", "Manage leases", ".commands.lease:LEASE"),
         Lazy("mfa", "Manage two-factor authentication", ".commands.mfa:MFA"),
         Lazy("monitor", "Stream the log of a server", ".commands.monitor:MONITOR"),

@@ -20,19 +20,20 @@ if TYPE_CHECKING:
 
 _MAX_NODES = 9
 _FLAGS = (
-    Flag("nodes", "uint", f"Number of nodes, from 1 to {_MAX_NODES}.", default=3),
+    Flag("nodes", "uint", f"Number of nodes in the test cluster, from 1 to {_MAX_NODES}.", default=3),
     Flag(
         "rtt",
         "duration",
-        "Round-trip time between two nodes, as reported by ping. The default is 1ms.",
+        "Network round-trip time to simulate between any two nodes. The default is 1ms.",
         default=1_000_000,
     ),
-    Flag("jitter", "duration", "Maximum amount by which the round-trip time varies, up or down."),
-    Flag("loss", "string", "Packet loss on the links, as a percentage such as 1%."),
+    Flag("jitter", "duration", "Maximum random amount that is added to or subtracted from the round-trip time."),
+    Flag("loss", "string", "Packet loss to simulate between the nodes, as a percentage such as 1%."),
     Flag(
         "disk",
         "string",
-        "Directory on the disk to measure. The default is /var/tmp, because /tmp may be in memory.",
+        "Directory in which the test cluster stores its data. Choose a directory on the disk that you want to "
+        "measure. The default is /var/tmp, because /tmp is often an in-memory file system.",
         default="/var/tmp",  # noqa: S108
         placeholder="directory",
     ),  # only the default
@@ -41,36 +42,58 @@ _FLAGS = (
     Flag(
         "netem",
         "bool",
-        "Use the kernel's netem, in network namespaces, to delay and drop packets. Requires root. By "
-        "default, TCP relays simulate delay and loss.",
+        "Run the nodes in Linux network namespaces, and delay and drop packets with the kernel's network emulator "
+        "(netem). Requires root privileges. Without this flag, TCP relays between the nodes simulate delay and loss.",
     ),
-    Flag("quick", "bool", "Measure for a shorter time."),
-    Flag("running", "bool", "Analyze the most recent commits of the server at -address instead of starting a cluster."),
-    Flag("csv", "string", "Write the measured commits to this CSV file, one per line.", placeholder="file"),
+    Flag("quick", "bool", "Take shorter measurements. Cannot be used with an experiment file."),
+    Flag(
+        "running",
+        "bool",
+        "Do not start a test cluster. Instead, analyze the most recent Raft commits of the server at -address.",
+    ),
+    Flag(
+        "csv",
+        "string",
+        "Write the measurements to this CSV file, with one row per commit. If an experiment runs more than once, "
+        "the file has one row per run instead.",
+        placeholder="file",
+    ),
     Flag(
         "seed",
         "uint",
-        "Run the experiment as a deterministic simulation with this seed. The same seed reproduces the same run.",
+        "Run the experiment as a deterministic simulation with this random seed. The same seed reproduces the same "
+        "run. Requires an experiment file.",
         default=1,
     ),
     Flag(
         "runs",
         "uint",
-        "Number of times to run the experiment. With -seed, the seed is incremented for each run.",
+        "Number of times to run the experiment. With -seed, each run uses the next seed. Requires an experiment file.",
         default=1,
     ),
     Flag(
         "program",
         "string",
-        "Run the experiment against real servers and clients of this product: caveau, etcd, openbao or "
-        "vault. To compare products in alternating runs, separate them with commas, as in caveau,etcd.",
+        "Run the experiment against complete servers of this product: caveau, etcd, openbao or vault. Without this "
+        "flag, the nodes run only Caveau's Raft layer. To compare products, pass a comma-separated list such as "
+        "caveau,etcd. The runs then alternate between the products. Requires an experiment file.",
     ),
-    Flag("page", "string", "Write an HTML timeline of the experiment to this file.", placeholder="file"),
-    Flag("compare", "bool", "Compare two experiment reports that were created with -format=json."),
+    Flag(
+        "page",
+        "string",
+        "Write an HTML timeline of the run to this file. Requires an experiment file.",
+        placeholder="file",
+    ),
+    Flag(
+        "compare",
+        "bool",
+        "Compare two experiment reports. Pass the two report files as arguments. To create a report, run an "
+        "experiment with -format=json and save the output.",
+    ),
     Flag(
         "pictures",
         "string",
-        "Write charts, and an HTML page that shows them, to this directory.",
+        "Write latency charts and an HTML report to this directory. Cannot be used with an experiment file.",
         placeholder="directory",
     ),
 )
@@ -222,14 +245,16 @@ def _print_progress(text: str) -> None:
 
 LAB = Command(
     "lab", lab,
-    "Measures the commit latency of a Raft cluster, and breaks it down into network, disk and processing "
-    "time.\n\nStart a local cluster that simulates your network latency and uses your disk:\n\n"
+    "Measures the commit latency of a Raft cluster, and breaks the latency down into network, disk and processing\n"
+    "time.\n\n"
+    "Measure a temporary test cluster on this machine, with a simulated network latency and your real disk:\n\n"
     "    $ caveau lab -nodes=3 -rtt=2ms -disk=/var/lib\n\n"
     "Analyze the most recent commits of a running server:\n\n"
     "    $ caveau lab -running\n\n"
-    "Run your own experiment from a file:\n\n"
+    "Run an experiment from a file that describes the cluster, its load and the failures to inject:\n\n"
     "    $ caveau lab -page=failover.html failover.txt\n\n"
-    "Simulate the cluster with -seed, which is much faster and can find rare failures:\n\n"
+    "Run the experiment as a deterministic simulation. A simulated run is much faster than a real one, so you can\n"
+    "repeat the experiment many times to find rare failures:\n\n"
     "    $ caveau lab -seed=1 -runs=1000 failover.txt",
     summary="Measure the commit latency of a Raft cluster", usage="[options] [FILE]", arity=Arity(0, 2), flags=_FLAGS,
     formats=True,

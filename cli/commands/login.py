@@ -20,33 +20,35 @@ PASSWORD_METHODS = ("userpass", "ldap", "okta", "radius")
 
 _PASSWORD_HELP = (
     "Usage: caveau login -method={0} [CONFIG K=V...]\n\n"
-    "  Logs in with a username and password. Prompts for the password if it is not given.\n\n"
+    "  Logs in with a username and password. If you omit the password, the command prompts for it.\n\n"
     "      $ caveau login -method={0} username=ann\n"
     "      Password (will be hidden):\n\n"
     "Configuration:\n\n  password=<string>\n"
-    '      The password; "password=-" reads it from standard input.\n\n'
+    '      The password. To read the password from standard input, pass "password=-".\n\n'
     "  username=<string>\n"
-    "      The username."
+    "      The username. Required."
 )
 
 METHOD_HELP = {
     "token": (
         "Usage: caveau login TOKEN [CONFIG K=V...]\n\n"
-        '  Verifies a token and stores it. Prompts for TOKEN if it is omitted; "-" reads it from standard '
-        "input.\n\nConfiguration:\n\n"
+        "  Verifies an existing token and stores it for later commands. If you omit TOKEN, the command prompts for\n"
+        '  the token. To read the token from standard input, pass "-" as TOKEN.\n\n'
+        "Configuration:\n\n"
         "  token=<string>\n"
-        "      The token, as an alternative to the argument.\n\n"
+        "      The token to log in with, as an alternative to the TOKEN argument.\n\n"
         "  lookup=<bool>\n"
-        "      Whether to look up the token on the server. The default is true."
+        "      Whether to verify the token by looking it up on the server. The default is true."
     ),
     **{method: _PASSWORD_HELP.format(method) for method in PASSWORD_METHODS},
     "okta": (
         f"{_PASSWORD_HELP.format('okta')}\n\n"
         "  totp=<string>\n"
-        "      A passcode from Okta Verify or Google Authenticator. Without it, Okta\n"
-        "      sends a push notification to the user's phone.\n\n"
+        "      A passcode from Okta Verify or Google Authenticator. If you omit the passcode and Okta requires\n"
+        "      MFA, Okta sends a push notification to your phone.\n\n"
         "  provider=<string>\n"
-        "      The provider of the passcode, if the user has both: okta or google."
+        '      The app that generated the passcode: "okta" for Okta Verify, or "google" for Google Authenticator.\n'
+        "      Needed only if you have enrolled both apps."
     ),
     "approle": (
         "Usage: caveau login -method=approle [CONFIG K=V...]\n\n"
@@ -55,59 +57,61 @@ METHOD_HELP = {
         "Configuration:\n\n  role_id=<string>\n"
         "      The role ID (not the role name).\n\n"
         "  secret_id=<string>\n"
-        '      The secret ID, if the role requires one; "secret_id=-" reads it from\n'
-        '      standard input and "secret_id=@file" from a file.'
+        '      The secret ID, if the role requires one. To read the secret ID from a file, pass "secret_id=@FILE".\n'
+        '      To read it from standard input, pass "secret_id=-".'
     ),
     "aws": (
         "Usage: caveau login -method=aws [CONFIG K=V...]\n\n"
-        "  Logs in as an IAM user or role, with a signed GetCallerIdentity request.\n"
-        "  Credentials are read from the environment (AWS_ACCESS_KEY_ID,\n"
-        "  AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN) or from ~/.aws/credentials\n"
-        "  (AWS_PROFILE).\n\n"
+        "  Logs in as an IAM user or IAM role. The command signs an STS GetCallerIdentity request with your AWS\n"
+        "  credentials, and the Caveau server sends that request to AWS to verify your identity.\n\n"
+        "  The command reads the credentials from AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN.\n"
+        "  If these variables are not set, the command uses ~/.aws/credentials. AWS_PROFILE selects the profile.\n\n"
         "      $ caveau login -method=aws role=dev\n\n"
         "Configuration:\n\n  aws_access_key_id=<string>, aws_secret_access_key=<string>,\n"
         "  aws_security_token=<string>\n"
-        "      Explicit credentials to use instead.\n\n"
+        "      AWS credentials to use instead of the environment variables and the credentials file.\n\n"
         "  header_value=<string>\n"
-        "      The server's iam_server_id_header_value, if it is configured.\n\n"
+        "      Value of the X-Vault-AWS-IAM-Server-ID header. If the auth method has an iam_server_id_header_value\n"
+        "      setting, pass the same value here.\n\n"
         "  region=<string>\n"
-        "      Region of the STS endpoint that the server calls. The default is us-east-1.\n\n"
+        "      AWS region of the STS endpoint that the Caveau server calls. The default is us-east-1.\n\n"
         "  role=<string>\n"
-        "      The role to log in as. The default is the name of the IAM user or role."
+        "      The Caveau role to log in with. The default is the role that has the same name as your IAM user or\n"
+        "      IAM role."
     ),
     "gcp": (
         "Usage: caveau login -method=gcp [CONFIG K=V...]\n\n"
-        "  Logs in as a Google Cloud service account, using a JWT signed with the\n"
-        "  account's key.\n\n"
+        "  Logs in as a Google Cloud service account. The command signs a JWT with the service account's key,\n"
+        "  and sends the JWT to the Caveau server.\n\n"
         "      $ caveau login -method=gcp role=dev credentials=@key.json\n\n"
         "Configuration:\n\n  credentials=<string>\n"
-        "      The JSON key of the service account. The default is the file in\n"
-        "      GOOGLE_APPLICATION_CREDENTIALS.\n\n"
+        "      The contents of the service account's JSON key file. By default, the command reads the file that\n"
+        "      the GOOGLE_APPLICATION_CREDENTIALS environment variable points to.\n\n"
         "  jwt=<string>\n"
-        "      A signed JWT to use instead, such as an instance identity token.\n\n"
+        "      An existing JWT to send instead of signing a new one, such as an instance identity token.\n\n"
         "  jwt_exp=<int>\n"
-        "      Minutes until the signed token expires. The default is 15.\n\n"
+        "      Lifetime of the JWT that the command signs, in minutes. The default is 15.\n\n"
         "  role=<string>\n"
-        "      The role to log in as."
+        "      The Caveau role to log in with."
     ),
     "oidc": (
         "Usage: caveau login -method=oidc [CONFIG K=V...]\n\n"
-        "  Logs in through an OpenID provider, in a browser.\n\n"
+        "  Logs in through an OIDC identity provider. You complete the login in a browser.\n\n"
         "      $ caveau login -method=oidc role=dev\n\n"
         "Configuration:\n\n  role=<string>\n"
-        "      The role to log in as; the default is the default_role of the method.\n\n"
+        "      The Caveau role to log in with. The default is the auth method's default_role setting.\n\n"
         "  callbackmode=<string>\n"
-        "      The callback_mode of the role: client, direct or device. The default is\n"
-        "      client.\n\n"
+        "      The role's callback_mode setting: client, direct or device. The default is client. In client mode,\n"
+        "      the command starts a local listener, to which the identity provider redirects the browser.\n\n"
         "  port=<string>\n"
-        "      Local port to which the browser is redirected. The default is 8250.\n\n"
+        "      Port of the local listener. The default is 8250.\n\n"
         "  listenaddress=<string>\n"
-        "      Local address of the callback listener. The default is localhost.\n\n"
+        "      Address to which the local listener binds. The default is localhost.\n\n"
         "  callbackhost=<string>, callbackport=<string>, callbackmethod=<string>\n"
-        "      Host, port and scheme of the redirect URI registered with the provider,\n"
-        "      if they differ from those of the listener.\n\n"
+        "      Host, port and scheme of the redirect URI that is registered with the identity provider. In client\n"
+        "      mode, the defaults are localhost, the port of the local listener, and http.\n\n"
         "  skip_browser=<bool>\n"
-        "      Print the URL instead of opening a browser. The default is false."
+        "      Print the login URL without opening a browser. The default is false."
     ),
     "kubernetes": f"""Usage: caveau login -method=kubernetes [CONFIG K=V...]
 
@@ -116,11 +120,11 @@ METHOD_HELP = {
 Configuration:
 
   jwt=<string>
-      The service account's token. The default is the one in
+      The Kubernetes service account token. By default, the command reads the token from
       {SERVICE_ACCOUNT_TOKEN_PATH}.
 
   role=<string>
-      The role to log in as.""",
+      The Caveau role to log in with.""",
 }
 
 
@@ -132,8 +136,9 @@ def generic_help(method: str) -> str:
     """Return the help text for an auth method that has no specific support in the CLI."""
     return (
         f"Usage: caveau login -method={method} [CONFIG K=V...]\n\n"
-        f"  The K=V pairs are sent to auth/{method}/login (see -path). A username becomes part of the\n"
-        '  path. For the parameter names, see "caveau path-help".'
+        f"  Sends the K=V pairs as request parameters to auth/{method}/login. If the auth method is mounted at\n"
+        "  another path, set -path. If you pass username=NAME, the command appends /NAME to the login path.\n\n"
+        f'  To list the parameters, run "caveau path-help auth/{method}/login".'
     )
 
 
