@@ -84,6 +84,9 @@ _REQUESTS_PER_AGGREGATION = 500  # number of requests after which the recorded d
 
 
 async def _load_cluster(view: ReadView, before: Mapping[str, str]) -> Mapping[str, str]:
+    """Read the cluster's name and ID from storage, or return placeholders if none are stored. The previous value,
+    ``before``, is not used.
+    """
     raw = await view.get(CLUSTER_KEY)
     stored: Mapping[str, str] = orjson.loads(raw) if raw else _NO_CLUSTER
     return stored
@@ -497,6 +500,7 @@ class Core:
             txn.put(VERSIONS_KEY, history)
 
     async def revoke_root_token(self, token: str) -> None:
+        """Revoke ``token`` and its child tokens in a new transaction. The server must be unsealed."""
         tenant = self.unsealed()
         await tenant.store.run(lambda txn: tenant.tokens.trees.revoke(txn, tenant.tokens.hash(token)))
 

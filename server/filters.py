@@ -116,6 +116,7 @@ def apply_exclusions(entry: dict[str, Any], excluded: tuple[Exclusion, ...]) -> 
 
 
 def _parse_pointer(text: object) -> tuple[str, ...]:
+    """Split a JSON pointer (RFC 6901) into its unescaped segments. Raises ValueError if ``text`` is not one."""
     if not isinstance(text, str) or not text.startswith("/"):
         raise ValueError("not a JSON pointer")
     return tuple(part.replace("~1", "/").replace("~0", "~") for part in text[1:].split("/"))
@@ -172,6 +173,7 @@ class _Parser:
         return "" if quoted else text
 
     def syntax_error(self, expected: str) -> InvalidRequest:
+        """Build the error that reports ``expected`` and the token that was found instead."""
         actual = repr(self._tokens[self._next][0][:64]) if self._next < len(self._tokens) else "the end"
         return InvalidRequest(f"invalid expression: expected {expected} instead of {actual}")
 
@@ -227,6 +229,9 @@ class _Parser:
             self._depth -= 1
 
     def parse_comparison(self) -> Predicate:
+        """Parse one comparison (``==``, ``!=``, ``in``, ``contains``, ``matches`` or ``is empty``, possibly negated),
+        and return its predicate. Raises InvalidRequest for a syntax error.
+        """
         first = self.parse_value("a selector")
         negated = bool(self.accept("not"))
         if self.accept("in"):  # VALUE in SELECTOR

@@ -139,6 +139,7 @@ def _common_fields(stored: proto.Entity | proto.Alias | proto.Group) -> dict[str
 
 
 def _convert_entity(stored: proto.Entity) -> Entity:
+    """Convert an entity in Vault's protobuf format to a Caveau entity, without its aliases."""
     return Entity(
         **_common_fields(stored) | policy_fields(list(stored.policies)),
         disabled=stored.disabled,
@@ -147,6 +148,7 @@ def _convert_entity(stored: proto.Entity) -> Entity:
 
 
 def _convert_alias(stored: proto.Alias) -> Alias:
+    """Convert an entity alias or group alias in Vault's protobuf format to a Caveau alias."""
     return Alias(
         **_common_fields(stored),
         mount_accessor=stored.mount_accessor,
@@ -156,6 +158,7 @@ def _convert_alias(stored: proto.Alias) -> Alias:
 
 
 def _convert_group(stored: proto.Group) -> Group:
+    """Convert a group in Vault's protobuf format to a Caveau group, with its alias but without its member entities."""
     return Group(
         **_common_fields(stored) | policy_fields(list(stored.policies)),
         type=stored.type,

@@ -82,12 +82,14 @@ class OidcMigrator:
             self._old.tenant.expiry.add(txn, key.next_rotation, ROTATION_KIND, name)
 
     async def _migrate_role(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+        """Store an identity token role of the old server, and record that it uses its signing key."""
         view = PrefixView(txn, self._prefix)
         role = Role(stored["key"], stored["client_id"], stored.get("template") or "", seconds(stored["token_ttl"]))
         self._engine.oidc.roles.put(view, name, role)
         self._engine.add_key_reference(view, role.key, "roles", name)
 
     async def _migrate_client(self, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+        """Convert an OIDC client of the old server and store it, keeping its client ID and secret."""
         client = Client(
             client_id=stored["client_id"],
             client_secret=stored.get("client_secret") or "",

@@ -29,18 +29,22 @@ class OldMountData(OldEntry):
     _read_areas: set[str] = field(default_factory=set)  # the storage areas that the engine has read
 
     def get(self, key: str) -> bytes | None:
+        """Return the decrypted value at ``key`` in the mount, or None, and mark its storage area as read."""
         self._read_areas.add(_storage_area(key))
         return self.server.barrier.get(self.prefix + key)
 
     def json(self, key: str) -> Any:
+        """Return the value at ``key`` in the mount, parsed as JSON, and mark its storage area as read."""
         self._read_areas.add(_storage_area(key))
         return self.server.barrier.json(self.prefix + key)
 
     def names(self, folder: str = "") -> list[str]:
+        """Return the names directly inside ``folder``, and mark its storage area as read."""
         self._read_areas.add(_storage_area(folder))
         return self.server.barrier.names(self.prefix + folder)
 
     def keys(self, folder: str = "") -> Iterator[str]:
+        """Iterate over all keys below ``folder``, relative to the mount, and mark its storage area as read."""
         self._read_areas.add(_storage_area(folder))
         return (key.removeprefix(self.prefix) for key in self.server.copy.keys(self.prefix + folder))
 

@@ -91,6 +91,9 @@ async def migrate_quotas(root: OldNamespace) -> None:
 
 
 async def _migrate_quota(root: OldNamespace, txn: Transaction, name: str, stored: Mapping[str, Any]) -> None:
+    """Convert a lease count or rate limit quota of the old server and store it. An unsupported ``group_by`` is reported
+    and replaced with grouping by IP address.
+    """
     scope: dict[str, Any] = {
         "name": stored["name"],
         "namespace": stored.get("namespace_path") or "",
@@ -133,6 +136,7 @@ async def migrate_plugins(root: OldNamespace) -> None:
 
 
 async def _migrate_plugin(kind: Kind, txn: Transaction, path: str, stored: Mapping[str, Any]) -> None:
+    """Register a plugin from the old server's catalog. Raises InvalidRequest for a containerized plugin."""
     if stored.get("oci_image"):
         raise InvalidRequest("containerized plugins are not supported: register the plugin binary instead")
     args, environment = (tuple(stored.get(name) or ()) for name in ("args", "env"))

@@ -58,6 +58,9 @@ class Access(NamedTuple):
         return secret.startswith(mount) and self._matches_pattern(f"{mount}data/{secret.removeprefix(mount)}")
 
     def _matches_pattern(self, secret: str) -> bool:
+        """Return whether the request's full path matches ``secret``, which is an exact path, a folder, or a pattern
+        with policy wildcards.
+        """
         if secret.endswith(("/", "*")) or has_wild_segment(secret):
             return _compile_pattern(secret).find(self.full_path) is not None
         return self.full_path == secret

@@ -51,6 +51,7 @@ class ValueHistory(Generic[T]):
         return [self.used, repeated, once]
 
     def restore(self, state: list[Any]) -> None:
+        """Load the history from the result of ``state``. The times of last use are not saved, so they are reset."""
         self.used, repeated, once = state
         self.known = dict.fromkeys(repeated, 1) | dict.fromkeys(once, -1)
         self.once = len(once)

@@ -36,6 +36,7 @@ class InternalApi(Api):
         return await self._request("read", path, {})
 
     async def list(self, path: str) -> Mapping[str, Any]:
+        """List ``path``, and return a mapping from each key to its ``key_info``, which is empty if there is none."""
         data = await self._request("list", f"{path}/", {}) or {}
         infos = data.get("key_info") or {}
         return {key: infos.get(key) or {} for key in data.get("keys") or ()}

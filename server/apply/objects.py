@@ -126,6 +126,9 @@ class EntityResource(Resource):
     """An entity. Deleting it only makes its tokens invalid, so they are revoked first, together with their leases."""
 
     async def delete(self) -> None:
+        """Revoke all sessions of the entity, and then delete it. The revocation is skipped if the server does not
+        support it or denies it.
+        """
         if (actual := await self.read()) is not None:
             try:
                 await self.api.write(f"identity/entity/id/{actual['id']}/sessions/revoke", {"all": True})
@@ -169,6 +172,9 @@ class SecretResource(Resource):
         return f"{self._mount}/data{self.path.removeprefix(self._mount)}" if self._is_versioned else self.path
 
     async def read(self) -> Data | None:
+        """Return the secret's fields, or None if it does not exist or is deleted. For KV version 2, also record its
+        current version.
+        """
         response = await self.api.read(self.api_path)
         if response is None or not self._is_versioned:
             return response
@@ -177,6 +183,9 @@ class SecretResource(Resource):
         return data
 
     def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+        """Return the sorted names of the fields that a write would add, change or remove. ``fields`` is the declared
+        secret, and ``actual`` the one on the server.
+        """
         return [
             name for name in sorted({*fields, *actual}) if name not in actual or fields.get(name, ...) != actual[name]
         ]
@@ -204,6 +213,9 @@ class MountResource(Resource):
         return "details" if actual.get("keep_deleted_for") else "data"
 
     async def read(self) -> Data | None:
+        """Return this mount's entry in the server's mount table, or None. A KV mount always has the type ``kv`` and an
+        explicit version.
+        """
         table, _, name = self.path.removeprefix("sys/").partition("/")
         mount: Data | None = (await self.api.read(f"sys/{table}") or {}).get(f"{name}/")
         if mount is not None and mount.get("type") in ("kv", "generic"):  # "generic" is the old name of "kv"
@@ -221,6 +233,9 @@ class MountResource(Resource):
         return desired
 
     def changed_fields(self, fields: Mapping[str, Any], actual: Data) -> list[str]:
+        """Return the names of the declared ``fields`` that differ from the ``actual`` mount. In nested settings such as
+        ``config``, only the declared keys are compared.
+        """
         changed = []
         for name, value in self._normalize(fields).items():
             before = actual.get(name)
@@ -263,6 +278,7 @@ class MountResource(Resource):
             raise
 
     async def _tune(self, settings: Data) -> None:
+        """Write ``settings`` to the mount's ``tune`` endpoint, renaming the user lockout fields as it expects."""
         if lockout := settings.get("user_lockout_config"):  # its fields are read with a "user_" prefix, written without
             settings["user_lockout_config"] = {name.removeprefix("user_"): value for name, value in lockout.items()}
         await self.api.write(f"{self.path}/tune", settings)
@@ -309,10 +325,14 @@ class GeneratedIdResource(Resource):
         return f"{path} {fields.get(cls.FOLDERS[path][1][0])}" if path in cls.FOLDERS else path
 
     async def read(self) -> Data | None:
+        """Return the object's data, or None if it does not exist or its ID is unknown. An identifying field that the
+        server omits is filled in from ``name``.
+        """
         data = await self.api.read(self.api_path) if self._id else None
         return data and {**data, **{name: data.get(name, data.get("name")) for name in self._keys}}
 
     async def write(self, fields: Mapping[str, Any], actual: Data | None) -> None:
+        """Update the object if its ID is known. Otherwise, create it and record the ID that the server generates."""
         response = await self.api.write(
             self.api_path if self._id else self.path, {**self._preserved_fields(fields, actual), **fields}
         )
@@ -337,6 +357,7 @@ class CreateOnceResource(Resource):
         self._read_path = read_path
 
     async def read(self) -> Data | None:
+        """Return the data at ``read_path``, or None if the object has not been created yet."""
         try:
             return await self.api.read(self._read_path)
         except ApiError as error:

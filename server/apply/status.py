@@ -47,6 +47,7 @@ class WatchStatus:
         return len(self.deferred) + (len(self.changes) if self.mode == "report" and self.state == "different" else 0)
 
     def to_dict(self) -> dict[str, Any]:
+        """Return the status in the format of the API, with RFC 3339 timestamps."""
         return {
             "path": self.path,
             "mode": self.mode,

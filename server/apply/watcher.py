@@ -176,6 +176,9 @@ class Watcher:
         )
 
     def _publish_event(self, kind: str, details: Mapping[str, str]) -> None:
+        """Publish a status event about the watched directory to event subscribers. Does nothing while the server is
+        sealed.
+        """
         if self._server.namespaces is not None:
             self._server.namespaces.events.publish_apply_status(
                 self.status.namespace, kind, {"folder": self.status.path, **details}

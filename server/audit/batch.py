@@ -55,6 +55,7 @@ class SplunkBatch(JsonLinesBatch):
     """A batch in the format of Splunk's HTTP Event Collector."""
 
     def body(self) -> bytes:
+        """Return the HTTP request body, with each pending entry wrapped in a Splunk event."""
         return b"".join(
             [b'{"source":"caveau","sourcetype":"_json","event":%b}\n' % entry[:-1] for entry in self.pending]
         )
@@ -76,6 +77,11 @@ class ElasticsearchBatch(JsonLinesBatch):
         return b"".join([_format_create_action(entry, self._rejections.get(entry)) for entry in self.pending])
 
     def handle_response(self, response: bytes) -> str:
+        """Process a bulk response, keeping only the failed entries pending. Returns the reason to back off before a
+        retry, or an empty string.
+
+        A rejected entry is resent as plain text. Raises EntryRejected if it is rejected again.
+        """
         retry_reason, pending = "", []
         for entry, result in zip(self.pending, _parse_results(response, len(self.pending)), strict=True):
             if result.status < 300 or result.status == _STATUS_CONFLICT:

@@ -45,6 +45,7 @@ class SocketDeviceBase(Device):
         raise errors[0]
 
     def close(self) -> None:
+        """Close the socket if it is open, ignoring errors."""
         if self._socket is not None:
             with contextlib.suppress(OSError):
                 self._socket.close()

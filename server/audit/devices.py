@@ -121,6 +121,7 @@ class Devices:
         return list(stored.values())
 
     async def _read_stored_entries(self, view: ReadView) -> list[Entry]:
+        """Return the stored configuration entries of all audit devices."""
         raw_entries = [await view.get(_DEVICE_PREFIX + name) for name in await view.list(_DEVICE_PREFIX)]
         return [Entry.load(raw) for raw in raw_entries if raw is not None]
 

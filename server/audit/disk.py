@@ -56,6 +56,7 @@ class DiskMonitor:
         return perf_counter() - self._last_probe_at < _MAX_PROBE_AGE_SECONDS
 
     def close(self) -> None:
+        """Signal the probing thread to exit, without waiting for it."""
         self._closed = True
         self._probe_requested.set()
 

@@ -169,6 +169,7 @@ class FileDevice:
         return [path, *reversed(rotated_files(path))] if path.is_file() else []
 
     def close(self) -> None:
+        """Stop monitoring the disk and close the log file. Repeated calls do nothing."""
         if self._disk is not None:
             self._disk.close()
             self._disk = None
@@ -194,6 +195,7 @@ class StandardOutput(Device):
     """``file_path = "stdout"``, for containers whose output is collected."""
 
     def write(self, entries: Sequence[bytes]) -> None:
+        """Write the audit entries to standard output and flush it."""
         sys.stdout.buffer.write(b"".join(entries))
         sys.stdout.buffer.flush()
 

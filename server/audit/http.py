@@ -73,6 +73,9 @@ class HttpDevice:
         self.close_connection()
 
     def write(self, entries: Sequence[bytes]) -> None:
+        """Post the audit entries to the collector in batches, blocking until they are accepted. All batches share one
+        delivery timeout.
+        """
         deadline = time.monotonic() + _DELIVERY_TIMEOUT_SECONDS
         for batch in self._split_batches(entries):
             self._deliver(batch, deadline)
@@ -140,12 +143,14 @@ class HttpDevice:
         return self._connection
 
     def close_connection(self) -> None:
+        """Close the connection to the collector, ignoring errors. The device remains usable."""
         if self._connection is not None:
             with contextlib.suppress(OSError):
                 self._connection.close()
             self._connection = None
 
     def close(self) -> None:
+        """Shut down the device: stop retrying deliveries, and close the connection to the collector."""
         self._closing.set()
         self.close_connection()
 

@@ -36,7 +36,7 @@ class Options:
         return value
 
     def flag(self, name: str, default: bool = False) -> bool:
-        """Return a boolean option."""
+        """Return the option ``name`` as a boolean, or ``default`` if it is missing or empty."""
         try:
             text = self.text(name)
             return parse_bool(text) if text else default

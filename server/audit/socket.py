@@ -24,6 +24,7 @@ class SocketDevice(datagrams.SocketDeviceBase):
 
     @classmethod
     def from_options(cls, options: Options) -> Self:
+        """Create an unconnected device from its options. Raises InvalidRequest if they are invalid."""
         address = options.text("address", None)
         kind = options.text("socket_type", "tcp", choices=("tcp", "udp", "unix"))
         timeout = options.seconds("write_timeout", 2.0, least=0.001, most=3.0)
@@ -34,6 +35,7 @@ class SocketDevice(datagrams.SocketDeviceBase):
         return cls(kind, address, timeout, max_bytes)
 
     def start_networking(self) -> None:
+        """Connect to the configured address, replacing any existing socket. Raises OSError on failure."""
         self.close()
         if self._kind == "unix":
             self.connect([(socket.AF_UNIX, socket.SOCK_STREAM, self._address)], self._timeout)
@@ -58,6 +60,9 @@ class SocketDevice(datagrams.SocketDeviceBase):
             self._send(entries)
 
     def _send(self, entries: Sequence[bytes]) -> None:
+        """Send the entries over the connected socket, as separate datagrams for UDP. On OSError, close the socket and
+        re-raise.
+        """
         assert self._socket is not None
         try:
             if self._kind == "udp":

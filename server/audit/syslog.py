@@ -35,6 +35,9 @@ class SyslogDevice(datagrams.SocketDeviceBase):
 
     @classmethod
     def from_options(cls, options: Options) -> Self:
+        """Create an unconnected device from its options. Raises InvalidRequest if one is invalid, such as the facility
+        or the tag.
+        """
         facility = options.text("facility", "AUTH").upper()
         tag = options.text("tag", "vault")
         address, max_bytes = options.text("address"), datagrams.message_bytes(options)
@@ -48,6 +51,9 @@ class SyslogDevice(datagrams.SocketDeviceBase):
         return cls(_FACILITIES[facility], tag, address, max_bytes)
 
     def start_networking(self) -> None:
+        """Connect to the Unix socket of the syslog daemon, trying datagram mode and then stream mode. Without a
+        configured address, use the first default socket that exists.
+        """
         self.close()
         address = self._address or next((path for path in _DEFAULT_SOCKETS if Path(path).exists()), _DEFAULT_SOCKETS[0])
         self.connect(
@@ -55,6 +61,9 @@ class SyslogDevice(datagrams.SocketDeviceBase):
         )
 
     def write(self, entries: Sequence[bytes]) -> None:
+        """Send each entry to syslog, connecting first if necessary. After a socket error other than a timeout,
+        reconnect and retry the entry once.
+        """
         if self._socket is None:
             self.start_networking()
         for entry in entries:
@@ -68,6 +77,9 @@ class SyslogDevice(datagrams.SocketDeviceBase):
                 self._send(text)
 
     def _send(self, text: bytes) -> None:
+        """Send one entry with the syslog header, split into several messages if it is too long. On a stream socket,
+        each message ends with a NUL byte.
+        """
         assert self._socket is not None
         end = b"\0" if self._socket.type == socket.SOCK_STREAM else b""
         datagrams.send(self._socket.sendall, self._prefix, text, end, max_bytes=self._max_bytes)

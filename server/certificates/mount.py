@@ -95,6 +95,7 @@ async def is_rejected_by_clients(tenant: Tenant | None, path: str, pair: Certifi
 
 
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    """Return whether ``certificate`` was directly issued and signed by ``issuer``."""
     try:
         certificate.verify_directly_issued_by(issuer)
     except (InvalidSignature, ValueError, TypeError):

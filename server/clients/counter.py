@@ -56,6 +56,7 @@ class ClientCounter:
         return self._current_config().is_enabled
 
     async def _close(self) -> None:
+        """Save the clients that are not stored yet, and then cancel the background tasks."""
         await self.save()
         await tasks.cancel_and_wait(*self._tasks)
 
@@ -101,6 +102,7 @@ class ClientCounter:
             self._tasks.spawn(self._save_soon(), "store clients")
 
     async def _save_soon(self) -> None:
+        """Save the newly seen clients after a delay, so that they are written in one batch."""
         await asyncio.sleep(_SAVE_DELAY_SECONDS)
         await self.save()
 
@@ -139,6 +141,7 @@ class ClientCounter:
         await tasks.retry_until_success(self.prune, "failed to delete old client counts", _PRUNE_RETRY_SECONDS)
 
     async def _prune_periodically(self) -> None:
+        """Delete the counts that are past the retention period, now and then at a fixed interval, until cancelled."""
         while True:
             await self._prune_with_retry()
             await asyncio.sleep(_PRUNE_INTERVAL_SECONDS)

@@ -48,6 +48,9 @@ class AutopilotSettings(Settings):
     ] = 10.0
 
     def check(self) -> None:
+        """Raise InvalidRequest if a limit is negative, or if dead server cleanup is enabled with a ``min_quorum`` below
+        3.
+        """
         if self.cleanup_dead_servers and self.min_quorum < 3:
             raise InvalidRequest(
                 "min_quorum must be set when cleanup_dead_servers is set and it should at least be 3; "

@@ -112,6 +112,7 @@ class ClusterCa:
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Load the CA from its private key and certificates in PEM. Raises StoreError if the key is not an EC key."""
         key = serialization.load_pem_private_key(raw, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise StoreError("the cluster CA has an unsupported key type")
@@ -192,6 +193,7 @@ class TlsContexts:
         self.credentials = credentials
 
     def _create_contexts(self) -> tuple[ssl.SSLContext, dict[str, ssl.SSLContext]]:
+        """Create the server TLS context, and one client context for each ALPN protocol, keyed by its name."""
         clients = {name: _create_context(ssl.PROTOCOL_TLS_CLIENT) for name in self._protocols}
         for name, context in clients.items():
             context.set_alpn_protocols([name])

@@ -444,15 +444,20 @@ class Cluster(Listener):
     # Events from the engine
 
     def on_leader_ready(self, term: int) -> None:
+        """Record the time at which this node became the leader, and reset autopilot."""
         self.active_since = self.clock.time()
         self.autopilot.reset()
 
     def on_follower(self, term: int, leader: Server | None) -> None:
+        """Mark this node as not active. If it was the leader, record how long it led in the metrics."""
         if self.active_since:
             self.metrics.leadership_lost.observe(self.clock.time() - self.active_since)
         self.active_since = 0.0
 
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
+        """React to replicated writes to ``keys`` (None means any key): signal the state change, and mark the cluster CA
+        or this node's peer unseal data for reloading if they are affected.
+        """
         self.state_changed.set()
         if keys is None or CA_KEY in keys:
             self.rotation.changed = True

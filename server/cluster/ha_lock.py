@@ -48,6 +48,12 @@ class HaLock(Role):
         self.active_since = self._server.clock.time()
 
     async def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Response:
+        """Handle the request if this server holds the lock or it is a public status request. Otherwise, redirect to the
+        active server with a 307.
+
+        Raises Unavailable on a standby if the request is specific to this node, or the active server's address is
+        unknown.
+        """
         server = self._server
         if self.active_since:
             return await server.handle(incoming)

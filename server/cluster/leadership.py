@@ -149,6 +149,7 @@ class Leadership(Role):
             self._transfer = None
 
     async def retire(self) -> None:
+        """Prepare for shutdown: try to hand over leadership, and then stop request forwarding."""
         with suppress(CaveauError):
             await self.step_down()
         if self._forwarder is not None:
@@ -160,6 +161,7 @@ class Leadership(Role):
 
     @property
     def is_standby(self) -> bool:
+        """Whether this node is unsealed but is not serving as the active Raft leader."""
         namespaces = self._server.namespaces
         return namespaces is not None and not (namespaces.active and self._engine.is_leader)
 
@@ -168,6 +170,9 @@ class Leadership(Role):
         return bool(self.failure) and self._engine.status.removed
 
     def track_store(self, store: Store) -> None:
+        """Keep the cache of ``store`` up to date with replicated writes, and record the leadership epoch in which it is
+        loaded. Call this before reading from it.
+        """
         self._loaded_epoch = self._epoch
         self.on_configuration_change(
             self._engine.status.configuration
@@ -177,11 +182,15 @@ class Leadership(Role):
     # Raft events
 
     def on_leader_ready(self, term: int) -> None:
+        """Record that this node is now the Raft leader, and start switching the server to the active role."""
         self.failure = ""
         self._set_leader(self.node)
         self._schedule_role_change()
 
     def on_follower(self, term: int, leader: Server | None) -> None:
+        """Record that this node follows ``leader`` (None if unknown), and start switching the server to the standby
+        role.
+        """
         self.failure = ""
         self._epoch += 1
         self._reloader.on_leadership_lost()
@@ -202,6 +211,9 @@ class Leadership(Role):
         self.is_sole_writer = len(configuration.voters) == 1
 
     def on_failure(self, reason: str) -> None:
+        """Record why Raft has stopped on this node, and treat it as a loss of leadership. If the node was removed from
+        the cluster, seal it in the background.
+        """
         self.failure = reason
         self._epoch += 1
         self._reloader.on_leadership_lost()

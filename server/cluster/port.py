@@ -72,6 +72,7 @@ class ClusterPort:
             asyncio.get_running_loop().remove_reader(listening)
 
     def close(self) -> None:
+        """Stop accepting connections, and close the listening sockets."""
         self.pause()
         sockets, self._sockets = self._sockets, []
         for sock in sockets:

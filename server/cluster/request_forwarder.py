@@ -236,6 +236,7 @@ class RequestForwarder:
             connection.writer.transport.abort()
 
     def _drop_connection(self, connection: _Connection) -> None:
+        """Abort a forwarding connection, and stop tracking it as busy."""
         self._busy.discard(connection)
         connection.writer.transport.abort()
 

@@ -144,5 +144,6 @@ class CaRotation:
         self._set_ca(ca)
 
     def _set_ca(self, ca: ClusterCa) -> None:
+        """Make ``ca`` the current CA in memory, and record the Raft log index at which this node loaded it."""
         self._ca, self._loaded_index, self._warned = ca, self._cluster.engine.status.last_index, set()
         self._derived = False

@@ -88,10 +88,12 @@ class GatedTransport:
         self._unlocked = self._running = False
 
     async def start(self, receiver: Receiver) -> None:
+        """Set the receiver of incoming messages. The inner transport starts only once this one is also unlocked."""
         self._receiver = receiver
         await self._update_inner()
 
     async def close(self) -> None:
+        """Drop the receiver, and close the inner transport if it is running."""
         self._receiver = None
         await self._update_inner()
 
@@ -118,6 +120,7 @@ class GatedTransport:
             await self._inner.close()
 
     def set_peers(self, others: Sequence[Server]) -> None:
+        """Record the other nodes, and pass them to the inner transport now or when it starts."""
         self._peers = others
         if self._running:
             self._inner.set_peers(others)

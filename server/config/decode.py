@@ -127,6 +127,9 @@ class _Decoder(BlockReader):
         return None
 
     def read_listener(self, type_: str, block: Block, line: int) -> ListenerConfig:
+        """Convert a ``listener`` block to its configuration. Records a problem for an unknown type, and drops custom
+        response headers that are reserved.
+        """
         type_ = type_.lower()
         if type_ not in ("tcp", "unix"):
             self.add_problem(line, f'listener "{type_}": must be "tcp" or "unix"')
@@ -161,14 +164,21 @@ class _Decoder(BlockReader):
         }
 
     def read_audit(self, type_: str, path: str, block: Block, line: int) -> AuditConfig:
+        """Convert an ``audit`` block to an audit device's configuration. ``type_`` and ``path`` apply unless the block
+        sets them.
+        """
         values = self.read_fields(AuditConfig, block, "audit", {}, security_directives=directives(AuditConfig))
         return AuditConfig(**{"type": type_, "path": path} | values, origin=f"{self.source}:{line}")
 
     def read_apply(self, path: str, block: Block, line: int) -> ApplyConfig:
+        """Convert an ``apply`` block to the configuration for the declarative configuration at ``path``."""
         values = self.read_fields(ApplyConfig, block, "apply", {}, security_directives=directives(ApplyConfig))
         return ApplyConfig(path=path, origin=f"{self.source}:{line}", **values)
 
     def read_initialize(self, name: str, block: Block, line: int) -> tuple[InitRequest, ...]:
+        """Return the self-initialization requests of an ``initialize`` block. If it is invalid, record the problem and
+        return none.
+        """
         try:
             return tuple(parse_init_requests(name, block, self.source, line))
         except ValueError as error:
@@ -183,11 +193,17 @@ class _Decoder(BlockReader):
         return options.get("name", ""), options.get("library", "")
 
     def read_user_lockout(self, method: str, block: Block, line: int) -> tuple[str, dict[str, Any]]:
+        """Return the auth method type and the settings of a ``user_lockout`` block. Records a problem if the type is
+        not supported.
+        """
         if method not in _LOCKOUT_METHODS:
             self.add_problem(line, f'user_lockout "{method}": must be one of {", ".join(_LOCKOUT_METHODS)}')
         return method, self.read_fields(UserLockoutConfig, block, "user_lockout", {})
 
     def read_registration(self, type_: str, block: Block, line: int) -> RegistrationConfig | None:
+        """Convert a ``service_registration`` block. For any type but ``kubernetes``, record a warning and return
+        None.
+        """
         if type_ == "kubernetes":
             return RegistrationConfig(**self.read_fields(RegistrationConfig, block, "service_registration", {}))
         text = f'service_registration "{type_}": only "kubernetes" is supported'
@@ -195,6 +211,7 @@ class _Decoder(BlockReader):
         return None
 
     def read_seal(self, type_: str, block: Block, line: int) -> SealConfig:
+        """Convert a ``seal`` block. Directives that are not common to all seals become the options of its type."""
         common_fields: dict[str, Any] = {}
         for item in block.items:
             if item.key in _SEAL_FIELDS:

@@ -74,6 +74,7 @@ def _find_files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Pat
 
 
 def _is_configuration(file: Path) -> bool:
+    """Return whether ``file`` is an ``.hcl`` or ``.json`` file, and not a hidden or editor file."""
     is_editor_file = file.name.startswith((".", "#"))
     return file.suffix.lower() in (".hcl", ".json") and file.is_file() and not is_editor_file
 

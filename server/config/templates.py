@@ -146,6 +146,9 @@ def _not_a_pipeline(source: str) -> ValueError:
 
 
 def _unknown_function(name: str, *, is_first: bool) -> ValueError:
+    """Build the error for an unknown template function, listing the valid ones. ``is_first`` means that it starts the
+    pipeline.
+    """
     known_names = ", ".join(_SOURCES if is_first else _STEPS)
     return ValueError(
         f"{name[:64]!r} is not a function that can {'start' if is_first else 'continue'} a pipeline: use {known_names}"

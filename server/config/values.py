@@ -59,12 +59,14 @@ def _address(raw: Value) -> str:
 
 
 def _flag(raw: Value) -> bool:
+    """Parse a directive's value as a boolean. Raises ValueError if it is not one."""
     if isinstance(raw, list | Block) or raw is None:
         raise ValueError(f"expected true or false, got {kind_name(raw)}")
     return parse_bool(raw)
 
 
 def _seconds(raw: Value) -> float:
+    """Parse a duration, such as ``90s``, into seconds. Raises ValueError if it is invalid or negative."""
     seconds = parse_duration(raw)
     if seconds < 0:
         raise ValueError("a duration cannot be negative")
@@ -88,12 +90,14 @@ def _collector(raw: Value) -> str:
 
 
 def _integer(raw: Value) -> int:
+    """Parse a number or numeric string as an integer. Raises ValueError for a boolean or a block."""
     if isinstance(raw, bool | Block):
         raise ValueError(f"expected an integer, got {kind_name(raw)}")
     return int(INT.parse(raw))
 
 
 def _natural(raw: Value) -> int:
+    """Parse a non-negative integer. Raises ValueError if it is negative."""
     number = _integer(raw)
     if number < 0:
         raise ValueError("cannot be negative")
@@ -121,6 +125,7 @@ _TLS_VERSION = re.compile(r"(?:tls)?v?1[._]?([0-3])")
 
 
 def _without_port(text: str) -> str:
+    """Strip the port from an IPv4 or bracketed IPv6 address. Any other text is returned unchanged."""
     address = _WITH_PORT.fullmatch(text)
     return text if address is None else address["four"] or address["six"]
 
@@ -147,6 +152,9 @@ def _bytes(raw: Value) -> int:
 
 
 def _cert_decoders(raw: Value) -> tuple[str, ...]:
+    """Parse the names of the decoders for a forwarded client certificate header, in upper case. Raises ValueError for
+    an unknown name.
+    """
     names = tuple(name.upper() for name in _strings(raw))
     if unknown := [name for name in names if name not in CERT_DECODER_NAMES]:
         raise ValueError(f"{unknown[0][:32]!r} is not one of {', '.join(CERT_DECODER_NAMES)}")
@@ -154,6 +162,7 @@ def _cert_decoders(raw: Value) -> tuple[str, ...]:
 
 
 def _octal(raw: Value) -> int:
+    """Parse an octal file mode, such as ``"0600"``. Raises ValueError if it is not one."""
     text = f"{raw:o}" if isinstance(raw, Octal) else _text(raw)
     if not re.fullmatch(r"0?o?[0-7]{1,4}", text):
         raise ValueError('expected an octal file mode, such as "0600"')
@@ -230,12 +239,16 @@ def _response_headers(raw: Value) -> Headers:
 
 
 def _header_name(name: str) -> str:
+    """Return ``name`` unchanged. Raises ValueError if it is not a valid HTTP header name."""
     if not _HEADER.fullmatch(name):
         raise ValueError(f"{name[:64]!r} is not a valid HTTP header name")
     return name
 
 
 def _header_value(raw: Any) -> str:
+    """Convert a value, or a list of values joined with semicolons, to an HTTP header value. Raises ValueError if it
+    contains control characters.
+    """
     value = "; ".join(_text(item) for item in (raw if isinstance(raw, list) else [raw]))
     if re.search(r"[\x00-\x08\x0a-\x1f\x7f]", value):
         raise ValueError("a header value cannot contain control characters")

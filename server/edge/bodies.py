@@ -163,6 +163,7 @@ def _anonymous_client_key(address: str) -> str:
 
 
 def _too_large_without_token(max_bytes: float) -> RequestTooLarge:
+    """Build the error for a request without a token whose body exceeds ``max_unauthenticated_request_size``."""
     return RequestTooLarge(
         "http: request body too large: for requests without a token, max_unauthenticated_request_size is "
         f"{max_bytes:.0f} bytes {_SETTING_HINT}"

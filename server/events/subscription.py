@@ -123,6 +123,9 @@ class Subscription:
             self._wakeup.set()
 
     def abort(self, reason: str = "the server has stopped sending events") -> None:
+        """Close the subscription and discard its queued events, which stops ``lines``. The first ``reason`` given is
+        the one that is logged.
+        """
         self._close_reason = self._close_reason or reason
         self._queue.clear()
         self._wakeup.set()

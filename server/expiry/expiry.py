@@ -280,5 +280,6 @@ class Expiry:
             await yielder.maybe_yield()
 
     async def _postpone(self, txn: Transaction, due: DueEntry, until: float) -> None:
+        """Reschedule a due entry of the expiry index for the time ``until``."""
         txn.delete(due.key)
         self.add(txn, until, due.kind, due.id)

@@ -233,10 +233,12 @@ class LeaseIndex:
                 yield id_, ""
 
     def mark_irrevocable(self, view: View, id_: str) -> None:
+        """Add a lease to the index of irrevocable leases, and increment their count."""
         view.put(self._irrevocable_prefix + escape(id_), b"")
         self._adjust_irrevocable_count(view, 1)
 
     def unmark_irrevocable(self, view: View, id_: str) -> None:
+        """Remove a lease from the index of irrevocable leases, and decrement their count."""
         view.delete(self._irrevocable_prefix + escape(id_))
         self._adjust_irrevocable_count(view, -1)
 

@@ -54,6 +54,9 @@ def _remaining_seconds(start: float, limit: int, now: float) -> int:
 
 
 def _capped_warning(label: str, value: str, requested: int, limit: int) -> str:
+    """Format the warning that a requested lifetime was capped at ``limit``. ``label`` names the setting that was too
+    long, and ``value`` names what was capped.
+    """
     return (
         f'{label} of "{duration_text(requested)}" exceeded the effective max_ttl of "{duration_text(limit)}"; '
         f"{value} is capped accordingly"

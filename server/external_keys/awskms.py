@@ -31,17 +31,22 @@ class AwsKey:
         self._kms, self._id = kms, id_
 
     def public_key(self) -> bytes:
+        """Fetch the public key from AWS KMS as a DER SubjectPublicKeyInfo. Returns empty bytes for a symmetric key."""
         metadata = self._call("DescribeKey").get("KeyMetadata")
         if isinstance(metadata, dict) and metadata.get("KeySpec") == "SYMMETRIC_DEFAULT":
             return b""
         return rest.bytes_field(self._call("GetPublicKey"), "PublicKey")
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
+        """Sign ``digest`` in AWS KMS. ``hash_`` names the function that produced it, such as ``sha256``."""
         algorithm = f"{_SIGNATURE_SCHEMES[padding]}_{hash_.upper().replace('SHA', 'SHA_')}"
         response = self._call("Sign", Message=to_base64(digest), MessageType="DIGEST", SigningAlgorithm=algorithm)
         return rest.bytes_field(response, "Signature")
 
     def encrypt(self, plaintext: bytes, associated_data: bytes) -> bytes:
+        """Encrypt with the symmetric KMS key, passing ``associated_data`` as the encryption context. Returns the
+        ciphertext blob.
+        """
         response = self._call(
             "Encrypt", Plaintext=to_base64(plaintext), EncryptionContext=associated_data_field(associated_data)
         )

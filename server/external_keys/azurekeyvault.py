@@ -32,6 +32,9 @@ class Plugin(KeySource):
         )  # fmt: skip
 
     def key(self, settings: Settings) -> AzureKey:
+        """Return a handle for the key name and version in ``settings``, without contacting Azure. Raises InvalidRequest
+        if they are invalid.
+        """
         name, version = string_settings(settings, _KEY_SETTINGS, _KEY_SETTINGS).values()
         if not _VALID_NAME.fullmatch(name) or not _VALID_NAME.fullmatch(version):
             raise InvalidRequest("key_name and key_version must contain only letters, digits and hyphens")
@@ -46,6 +49,9 @@ class AzureKey:
         self._vault, self._name = vault, name
 
     def public_key(self) -> bytes:
+        """Fetch the public key as a JWK, and return it as a DER SubjectPublicKeyInfo. Raises StoreError if it is not an
+        RSA or EC key.
+        """
         jwk: Any = self._vault.request(self._name).get("key")
         try:
             kind = jwk["kty"].removesuffix("-HSM")
@@ -58,6 +64,9 @@ class AzureKey:
         return spki
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
+        """Sign ``digest``, which the hash function ``hash_`` produced, in Azure Key Vault. An ECDSA signature is
+        converted to DER.
+        """
         algorithm = f"{_SIGNATURE_SCHEMES[padding]}{hash_.removeprefix('sha')}"
         signature = self._vault.run_operation(self._name, "sign", algorithm, digest)
         if padding:

@@ -69,6 +69,7 @@ class ExternalKeys:
         return await view.list(self._configs, after, limit)
 
     async def config(self, view: ReadView, name: str) -> Settings | None:
+        """Return the stored settings of the external key configuration ``name``, or None."""
         raw = await view.get(self._configs + name)
         return None if raw is None else orjson.loads(raw)
 
@@ -91,6 +92,7 @@ class ExternalKeys:
         return await view.list(f"{self._keys}{config}/", after, limit)
 
     async def key(self, view: ReadView, config: str, name: str) -> StoredKey | None:
+        """Return the stored record of the key ``name`` in the configuration ``config``, or None."""
         raw = await view.get(f"{self._keys}{config}/{name}")
         return None if raw is None else from_stored(StoredKey, orjson.loads(raw))
 

@@ -32,6 +32,9 @@ class Plugin(KeySource):
         self._location = "projects/{}/locations/{}".format(*_validate_names(options["project"], options["region"]))
 
     def key(self, settings: Settings) -> GoogleKey:
+        """Return a handle for the key ring, key and version (by default 1) in ``settings``, without contacting Google
+        Cloud.
+        """
         ring, key, version = string_settings(settings, _KEY_SETTINGS, _KEY_SETTINGS[:2]).values()
         _validate_names(ring, key, version or "1")
         name = f"{self._location}/keyRings/{ring}/cryptoKeys/{key}/cryptoKeyVersions/{version or 1}"
@@ -46,6 +49,9 @@ class GoogleKey:
         self._kms, self._name = kms, name
 
     def public_key(self) -> bytes:
+        """Fetch the public key, and return it as a DER SubjectPublicKeyInfo. Raises StoreError if the response has no
+        valid key.
+        """
         pem = rest.text_field(self._kms.request(self._name, "/publicKey"), "pem")
         try:
             return load_pem_public_key(pem.encode()).public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
@@ -63,6 +69,7 @@ class GoogleKey:
     decrypt = encrypt
 
     def decrypt_oaep(self, ciphertext: bytes) -> bytes:
+        """Decrypt an RSA-OAEP ciphertext with the private key in Google Cloud KMS."""
         body = {"ciphertext": to_base64(ciphertext)}
         return rest.bytes_field(self._kms.request(self._name, ":asymmetricDecrypt", body), "plaintext")
 

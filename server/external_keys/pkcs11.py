@@ -42,6 +42,9 @@ class Plugin(KeySource):
             pass
 
     def key(self, settings: Settings) -> Pkcs11Key:
+        """Return a handle for the key with the ``id`` or ``label`` in ``settings``. Raises InvalidRequest if both are
+        missing, or if an ID that starts with ``0x`` is not hexadecimal.
+        """
         options = string_settings(settings, _KEY_SETTINGS)
         id_, label = options["id"], options["label"]
         if not id_ and not label:
@@ -59,6 +62,9 @@ class Pkcs11Key:
         self._token, self._id, self._label = token, id_, label
 
     def public_key(self) -> bytes:
+        """Return the RSA or EC public key as a DER SubjectPublicKeyInfo, or empty bytes for a symmetric key. Raises
+        NoSuchKey if the token has neither.
+        """
         with self._token.session() as session:
             try:
                 key = self._find(session, ObjectClass.PUBLIC_KEY)
@@ -79,6 +85,9 @@ class Pkcs11Key:
             return public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
+        """Sign ``digest``, which the hash function ``hash_`` produced, in the token. ``padding`` selects RSA-PSS or
+        PKCS #1 v1.5, and is empty for ECDSA.
+        """
         if padding and hash_ not in HASHES:
             raise InvalidRequest(f"RSA keys in a PKCS #11 token do not support {hash_}")
         with self._token.session() as session:
@@ -101,6 +110,7 @@ class Pkcs11Key:
             return pkcs11_gcm.decrypt(self._find(session, ObjectClass.SECRET_KEY), ciphertext, associated_data)
 
     def decrypt_oaep(self, ciphertext: bytes) -> bytes:
+        """Decrypt with the token's RSA private key, using OAEP with SHA-256."""
         with self._token.session() as session:
             key = self._find(session, ObjectClass.PRIVATE_KEY)
             parameter = (*HASHES["sha256"][1:], None)

@@ -38,6 +38,9 @@ class Plugin(KeySource):
         )  # fmt: skip
 
     def key(self, settings: Settings) -> TransitKey:
+        """Return a handle for the transit key name and version in ``settings``, without contacting the server. Raises
+        InvalidRequest if the version is not a number.
+        """
         name, version = string_settings(settings, _KEY_SETTINGS, _KEY_SETTINGS).values()
         if not version.isdecimal():
             raise InvalidRequest("version must be a number")
@@ -51,6 +54,9 @@ class TransitKey:
         self._server, self._mount, self._name, self._version = server, mount, name, version
 
     def public_key(self) -> bytes:
+        """Fetch this key version's public key as a DER SubjectPublicKeyInfo, or return empty bytes for a symmetric key.
+        Raises StoreError if there is no such version.
+        """
         response: Any = self._server.request("GET", f"{self._mount}/keys/{self._name}")
         try:
             key_version = response["data"]["keys"][str(self._version)]
@@ -62,6 +68,9 @@ class TransitKey:
         return public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
     def sign(self, digest: bytes, hash_: str, padding: Padding) -> bytes:
+        """Sign ``digest``, which the hash function ``hash_`` produced, with the remote transit key. Returns the raw
+        signature.
+        """
         name = hash_ if hash_.startswith(("sha1", "sha3-")) else hash_.replace("sha", "sha2-")
         rsa_options = {"signature_algorithm": padding, "salt_length": "hash"} if padding else {}
         return self._call(
@@ -69,11 +78,15 @@ class TransitKey:
         )
 
     def encrypt(self, plaintext: bytes, associated_data: bytes) -> bytes:
+        """Encrypt with the remote transit key, and return the raw ciphertext without its ``vault:vN:`` prefix."""
         return self._call(
             "encrypt", "ciphertext", plaintext=to_base64(plaintext), **associated_data_field(associated_data)
         )
 
     def decrypt(self, ciphertext: bytes, associated_data: bytes) -> bytes:
+        """Decrypt a raw ciphertext from ``encrypt`` with the remote transit key, after restoring its ``vault:vN:``
+        prefix.
+        """
         sealed = f"vault:v{self._version}:{to_base64(ciphertext)}"
         return self._call("decrypt", "plaintext", ciphertext=sealed, **associated_data_field(associated_data))
 

@@ -107,6 +107,7 @@ class GrantMove:
         return self._complete[old]
 
     async def _has_only_moved_secrets(self, folder: str) -> bool:
+        """Return whether every secret below ``folder`` in the target mount was put there by this move."""
         async for name in self._target.engine.names(self._storage(self._target), folder):
             await self._yielder.maybe_yield()
             if name not in self._new_names:

@@ -102,6 +102,7 @@ class ClientCertificateConnection:
         ]
 
     def do_handshake(self) -> None:
+        """Advance the TLS handshake, and flush its output even if it fails or needs more data."""
         try:
             self._call_openssl(self._tls.do_handshake)
         finally:
@@ -122,6 +123,7 @@ class ClientCertificateConnection:
         )
 
     def write(self, data: bytes) -> int:
+        """Encrypt ``data`` into the outgoing buffer, and return the number of plaintext bytes written."""
         written = self._call_openssl(self._tls.send, data)
         self._flush_output()
         return written
@@ -143,6 +145,7 @@ class ClientCertificateConnection:
         """Return None, because the event loop does not need the certificate. Use ``certificates`` instead."""
 
     def cipher(self) -> tuple[str, str, int] | None:
+        """Return the negotiated cipher's name, protocol version and key size in bits, or None if there is none yet."""
         name, version, bits = self._tls.get_cipher_name(), self._tls.get_cipher_version(), self._tls.get_cipher_bits()
         return None if name is None else (name, version or "", bits or 0)
 

@@ -37,6 +37,9 @@ class ClientSocket(asyncio.Protocol):
         self._certificates: tuple[bytes, ...] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Record the transport and the client's address, and enable TCP keepalive. Without TLS, also record the
+        socket's file descriptor.
+        """
         self.transport = cast("asyncio.Transport", transport)
         if not self.proxied:
             self.peername = transport.get_extra_info("peername")
@@ -49,6 +52,7 @@ class ClientSocket(asyncio.Protocol):
             self.file = connected.fileno()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        """Drop the transport, and wake any task that is waiting for the write buffer to drain."""
         self.transport = None
         self.resume_writing()
 
@@ -62,6 +66,7 @@ class ClientSocket(asyncio.Protocol):
         self.writing_paused, self._slow_since = True, self.loop.time()
 
     def resume_writing(self) -> None:
+        """Mark the connection as writable again, and wake any task that is waiting for the write buffer to drain."""
         self.writing_paused = False
         if self._drained is not None and not self._drained.done():
             self._drained.set_result(None)

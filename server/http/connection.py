@@ -91,6 +91,9 @@ class Connection(RequestReceiver):
     # Event loop callbacks
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Start the task that serves this connection, and register it with the listener. Close it if the listener's
+        connection limit is exceeded.
+        """
         super().connection_made(transport)
         self._task = self.loop.create_task(self._serve())
         self._server.connections.add(self)
@@ -99,6 +102,7 @@ class Connection(RequestReceiver):
             self.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        """Call ``on_disconnect`` if it is set, and notify the listener that the connection has closed."""
         super().connection_lost(exc)
         if self.on_disconnect is not None:
             self.on_disconnect()

@@ -33,6 +33,9 @@ class Cors(StoredRecord):
         return headers
 
     def preflight_headers(self) -> dict[str, str]:
+        """Return the preflight response headers that list the allowed methods and headers, and how long browsers may
+        cache them.
+        """
         return {
             "Access-Control-Allow-Methods": ",".join(METHODS),
             "Access-Control-Allow-Headers": ",".join((*HEADERS, *self.allowed_headers)),

@@ -80,6 +80,7 @@ class HeadCache:
         return True
 
     def clear(self) -> None:
+        """Discard all cached request heads, so that the tokens in them are freed immediately."""
         for headers in self._headers.values():
             headers.heads.clear()  # breaks reference cycles, so that the tokens are freed without the garbage collector
         self._headers.clear()

@@ -55,10 +55,14 @@ class RequestReceiver(ClientSocket):
         self._waiter: asyncio.Future[None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Set up the connection, and start the timeout for receiving its first request."""
         super().connection_made(transport)
         self._arriving_since = self.loop.time()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        """Fail any read of the request body with ConnectionResetError, signal EOF to an upgraded protocol, and wake the
+        task that is waiting for a request.
+        """
         super().connection_lost(exc)
         self._body.set_exception(ConnectionResetError("the client has closed the connection"))
         if self._switched_to is not None:
@@ -66,6 +70,9 @@ class RequestReceiver(ClientSocket):
         self._wake()
 
     def data_received(self, data: bytes) -> None:
+        """Turn incoming bytes into a request, from the head cache if possible, or pass them to the upgraded protocol.
+        Malformed HTTP is rejected.
+        """
         self._busy_poll.on_request(self)
         if self.idle and (cached_request := self._head_cache.lookup(data, cast("RequestConnection", self))) is not None:
             self._arriving_since = 0.0
@@ -144,6 +151,7 @@ class RequestReceiver(ClientSocket):
         return self._waiter
 
     def _wake(self) -> None:
+        """Wake the task that is waiting for the next request, if there is one."""
         if self._waiter is not None:
             if not self._waiter.done():
                 self._waiter.set_result(None)

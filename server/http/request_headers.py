@@ -40,11 +40,15 @@ class RequestHeaders(NamedTuple):
 
 
 def _normalize_namespace(header: str) -> str:
+    """Convert an ``X-Vault-Namespace`` header to a path with a trailing slash, or an empty string for the root
+    namespace.
+    """
     path = header.strip().strip("/")
     return "" if path in ("", "root") else f"{path}/"
 
 
 def _parse_wrap_ttl(text: str) -> float:
+    """Parse an ``X-Vault-Wrap-TTL`` header into seconds. Raises InvalidRequest if it is invalid or negative."""
     try:
         seconds = parse_duration(text)
     except ValueError as error:

@@ -146,6 +146,9 @@ class StreamingResponse(HttpResponse):
         return False
 
     async def send(self, request: HttpRequest) -> None:
+        """Send the headers, and then stream the body with flow control, in chunks unless the client uses HTTP/1.0.
+        Raises ConnectionResetError if the client disconnects.
+        """
         transport = self._require_transport(request)
         chunked = request.version != HTTP_1_0
         request.protocol.outbox.flush()

@@ -61,6 +61,9 @@ class ServerContext(ssl.SSLContext):
     ``key_exchange.py``)."""
 
     def wrap_bio(self, *arguments: Any, **options: Any) -> Any:
+        """Create the TLS object for a new connection, delegating to ``with_all_groups`` if the key exchange groups are
+        restricted.
+        """
         if self.with_all_groups is not None:
             return self.with_all_groups.wrap_bio(*arguments, **options)
         return super().wrap_bio(*arguments, **options)

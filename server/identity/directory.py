@@ -126,12 +126,14 @@ class GroupStore(Directory[Group]):
         return list(await view.list(f"{self._members}{group_id}/"))
 
     async def add_member(self, view: View, group_id: str, entity_id: str) -> None:
+        """Add an entity to a group, in both membership indexes. Does nothing if it is already a direct member."""
         ids = await self.direct_group_ids(view, entity_id)
         if group_id not in ids:
             view.put(self._groups_of + entity_id, orjson.dumps(sorted([*ids, group_id])))
             view.put(f"{self._members}{group_id}/{entity_id}", b"")
 
     async def retire(self, view: View, group_id: str, entity_id: str) -> None:
+        """Remove an entity from a group, in both membership indexes."""
         remaining = [id_ for id_ in await self.direct_group_ids(view, entity_id) if id_ != group_id]
         if remaining:
             view.put(self._groups_of + entity_id, orjson.dumps(remaining))

@@ -92,6 +92,9 @@ async def _validate_invitation(req: CoreRequest, token: str) -> tuple[str, Invit
 
 
 def _format_account(req: CoreRequest, invitation: Invitation, mount: Mount) -> dict[str, Any]:
+    """Return the response fields that describe an invitation: its user name, auth mount, namespace and expiration
+    time.
+    """
     return {
         "expire_time": rfc3339(invitation.expire_time),
         "mount": mount.entry.path,

@@ -95,6 +95,7 @@ class Entity(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Decode a stored entity, including its aliases."""
         values = _decode_fields(raw)
         aliases = tuple(from_stored(Alias, tuples(alias)) for alias in values["aliases"])
         return from_stored(cls, values | {"aliases": aliases})
@@ -126,6 +127,7 @@ class Group(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Decode a stored group, including its alias if it has one."""
         values = _decode_fields(raw)
         return from_stored(cls, values | {"alias": values["alias"] and from_stored(Alias, tuples(values["alias"]))})
 

@@ -52,6 +52,7 @@ class _RecordingView:
         self.list = view.list
 
     async def get(self, key: str) -> bytes | None:
+        """Read ``key`` from the wrapped view, and append the key and its value (None if missing) to ``entries``."""
         raw = await self._view.get(key)
         self.entries.append((key, raw))
         return raw

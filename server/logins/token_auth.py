@@ -39,6 +39,7 @@ _INCREMENT = Field("Requested TTL, counted from now. If 0, the previous TTL is u
 
 
 def _parse_token(raw: Any) -> str:
+    """Return a token parameter unchanged. Raises PermissionDenied if it is not a string."""
     if not isinstance(raw, str):
         raise PermissionDenied("invalid token")
     return raw

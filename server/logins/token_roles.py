@@ -88,6 +88,9 @@ class Role(Settings):
         )
 
     def check(self) -> None:
+        """Raise InvalidRequest if a setting is invalid, or if the role issues batch tokens with a feature that they do
+        not support.
+        """
         if self.token_type not in TOKEN_TYPES:
             raise InvalidRequest(f"invalid 'token_type' value \"{self.token_type[:64]}\"")
         if self.path_suffix and not _SUFFIX.fullmatch(self.path_suffix):

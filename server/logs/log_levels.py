@@ -122,6 +122,7 @@ def watch(level: int) -> None:
 
 
 def unwatch(level: int) -> None:
+    """Undo one call of ``watch`` with the same ``level``, and recalculate the levels of the loggers."""
     _watcher_levels.remove(level)
     _apply()
 

@@ -58,6 +58,7 @@ class StandardFormat(logging.Formatter):
     """Formats records like ``2026-01-31T12:00:00.000Z [INFO] core: unsealed: shares=1``, escaping line breaks."""
 
     def format(self, record: logging.LogRecord) -> str:
+        """Format a record as one line with its key-value pairs, followed by any traceback. Tokens are masked."""
         level = f"[{_level_name(record).upper()}]"
         text = f"{_format_time(record)} {level:<7} {display_name(record.name)}: {record.getMessage()}"
         if pairs := list(_pairs(record)):
@@ -77,6 +78,9 @@ def _format_value(value: Any) -> str:
 
 
 def _json(value: Any) -> str:
+    """Serialize ``value`` as JSON, converting unsupported types to strings. Falls back to the standard library for
+    values that orjson rejects.
+    """
     try:
         return orjson.dumps(value, default=str).decode()
     except TypeError:  # such as the name of a file that is not UTF-8, or an integer beyond 64 bits
@@ -87,6 +91,7 @@ class JsonFormat(logging.Formatter):
     """One JSON object per line, with hclog's keys ``@level``, ``@message``, ``@module`` and ``@timestamp``."""
 
     def format(self, record: logging.LogRecord) -> str:
+        """Format a record as a JSON object with its key-value pairs and any stack trace. Tokens are masked."""
         entry: dict[str, Any] = {
             "@level": _level_name(record),
             "@message": record.getMessage(),
@@ -115,11 +120,15 @@ class RotatingFile(logging.FileHandler):
         super().__init__(path, "a", encoding="utf-8", errors="backslashreplace", delay=False)
 
     def _open(self) -> Any:
+        """Open the log file for appending, creating it with mode 0640, and record the time for rotation by age."""
         self.opened = time.time()
         return open(self.baseFilename, "a", encoding="utf-8", errors="backslashreplace",
                     opener=lambda path, flags: os.open(path, flags, 0o640))  # fmt: skip
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Write a record, rotating the file first if that is due. If rotation fails, log a warning and keep using the
+        current file.
+        """
         try:
             if self.needs_rotation(record):
                 self.rotate_file()
@@ -155,6 +164,7 @@ class RotatingFile(logging.FileHandler):
                 old.unlink(missing_ok=True)
 
     def _reopen_stream(self) -> None:
+        """Open the log file again and close the old stream, which stays in use if opening fails."""
         old, self.stream = self.stream, self._open()  # if this fails, the old one stays in use
         if old:
             old.close()

@@ -72,6 +72,7 @@ class CatalogEntry:
         return "" if "" in self.versions else max(self.versions, key=version_sort_key)
 
     def registration(self, version: str) -> PluginRegistration:
+        """Return the registration of one version of the plugin. Raises InvalidRequest if it is not registered."""
         registration = self.versions.get(version)
         if registration is None:
             raise not_found(self.name, version)
@@ -79,6 +80,7 @@ class CatalogEntry:
 
 
 def not_found(name: str, version: str = "") -> InvalidRequest:
+    """Build the error for a plugin, or a version of it, that is not in the catalog."""
     suffix = f", version={version}" if version else ""
     return InvalidRequest(f"plugin not found in the catalog: {name[:128]}{suffix}")
 
@@ -96,12 +98,14 @@ async def find(view: ReadView, kind: Kind, name: str) -> CatalogEntry | None:
 
 
 async def list_all(view: ReadView) -> list[CatalogEntry]:
+    """Return all registered plugins, sorted by kind and name."""
     names = [(kind, unquote(key)) for kind in KINDS for key in await view.list(f"{_PREFIX}{kind}/")]
     entries = [await find(view, kind, name) for kind, name in sorted(names)]
     return [entry for entry in entries if entry is not None]
 
 
 async def register(view: View, kind: Kind, name: str, version: str, registration: PluginRegistration) -> None:
+    """Add a version of a plugin to the catalog, replacing any earlier registration of that version."""
     plugin = await find(view, kind, name) or CatalogEntry(kind, name)
     _store(view, replace(plugin, versions={**plugin.versions, version: registration}))
 

@@ -76,6 +76,7 @@ class Namespace(StoredRecord):
 
     @property
     def parent(self) -> str:
+        """The path of the parent namespace, with a trailing slash. It is empty if the parent is the root."""
         head, slash, _ = self.path[:-1].rpartition("/")
         return head + slash
 

@@ -174,6 +174,7 @@ class MountEntry:
     @classmethod
     @lru_cache(4096)  # every change of the mount table reads all entries
     def load(cls, raw: bytes) -> MountEntry:
+        """Decode a stored mount entry. A type with the catalog marker is loaded without it, and sets ``registered``."""
         values: dict[str, Any] = orjson.loads(raw)
         if values["type"].startswith(_CATALOG_TYPE_MARKER):
             values |= {"type": values["type"].removeprefix(_CATALOG_TYPE_MARKER), "registered": True}
@@ -243,6 +244,7 @@ class Router:
         return self._mounts[point]
 
     def add(self, mount: Mount) -> None:
+        """Route requests below the mount's path to it, replacing any mount at the same path."""
         self._mounts[mount.point] = mount
         self._max_point_length = max(self._max_point_length, len(mount.point))
 

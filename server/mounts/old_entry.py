@@ -59,6 +59,9 @@ class OldEntry(OldMount):
 
 
 def _convert_config(old_config: Mapping[str, Any]) -> MountConfig:
+    """Convert the tuning settings of a Vault or OpenBao mount, such as TTLs, token type and user lockout, to a
+    ``MountConfig``.
+    """
     lockout = old_config.get("user_lockout_config") or {}
     lists: dict[str, Any] = {name: tuple(old_config[name]) for name in _LIST_SETTINGS if old_config.get(name)}
     return MountConfig(

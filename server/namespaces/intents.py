@@ -273,6 +273,7 @@ class Intents(Folder[IntentEntry]):
         await self._save(txn, replace(entry, failures=failures, error=error, due=due))
 
     async def _postpone(self, txn: Transaction, id_: str, until: float) -> None:
+        """Reschedule an intent for the time ``until``. Does nothing if it no longer exists."""
         entry = await self.get(txn, id_)
         if entry is not None:
             self._delete_entry(txn, entry)
@@ -281,9 +282,11 @@ class Intents(Folder[IntentEntry]):
     # Helpers
 
     async def _save(self, txn: Transaction, entry: IntentEntry) -> None:
+        """Store an intent, and add it to the expiry index at its due time."""
         self.put(txn, entry.id, entry)
         self._tenant.expiry.add(txn, entry.due, _INTENT_KIND, entry.id)
 
     def _delete_entry(self, view: View, entry: IntentEntry) -> None:
+        """Delete an intent and its entry in the expiry index."""
         self.delete(view, entry.id)
         self._tenant.expiry.remove(view, entry.due, _INTENT_KIND, entry.id)

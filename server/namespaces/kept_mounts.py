@@ -42,6 +42,7 @@ class KeptMount(OldEntry):
         return self.values.get(key)
 
     def json(self, key: str) -> Any:
+        """Return the retained value at ``key``, parsed as JSON, or None if there is none."""
         value = self.get(key)
         return None if value is None else json.loads(value)
 

@@ -54,12 +54,18 @@ class MountSystem:
         return self.tenant.current.config.keep_deleted_for
 
     async def generate_password(self, policy: str) -> str:
+        """Generate a password from the named password policy of this namespace. Raises InvalidRequest if the policy
+        does not exist.
+        """
         try:
             return await self.tenant.passwords.generate(self.tenant.store, policy)
         except NotFound:  # clients would only say that there is nothing at the path of the credentials
             raise InvalidRequest(f"password policy {policy!r} does not exist") from None
 
     async def database_plugin(self, name: str, version: str, *, new: bool = False) -> Any:
+        """Resolve a database plugin in the catalog for this namespace, or return None if the built-in one is used.
+        ``new`` means that a connection is choosing its plugin now.
+        """
         tenant = self.tenant
         return await tenant.namespaces.plugins.database(tenant.store, tenant.namespace.path, name, version, new=new)
 
@@ -76,10 +82,12 @@ class MountSystem:
         return self.tenant.current.cluster["cluster_id"]
 
     def is_local(self) -> bool:
+        """Return whether the mount was enabled with ``local``."""
         mount = self.tenant.router.get(self.point)
         return mount is not None and mount.entry.local
 
     def allowed_headers(self) -> Collection[str]:
+        """Return the headers that the engine may set in responses, from the mount's ``allowed_response_headers``."""
         mount = self.tenant.router.get(self.point)
         return (mount and mount.entry.config.allowed_response_headers) or ()
 
@@ -126,6 +134,9 @@ class MountSystem:
         on_commit(root_view, self.tenant.expiry.wake)
 
     def unschedule(self, storage: View, when: float, id: str) -> None:
+        """Cancel the work that ``schedule`` registered with the same ``when`` and ``id``, by removing it from the
+        expiry index.
+        """
         entry_id = scheduled_work.entry_id(self.uuid, id)
         self.tenant.expiry.remove(_root_view(storage), scheduled_work.not_before(when), scheduled_work.KIND, entry_id)
 
@@ -164,6 +175,7 @@ class MountSystem:
             self.tenant.current.lockout.on_user_created(_root_view(storage), mount, name)
 
     async def revoke_other_sessions(self, req: Request, name: str) -> None:
+        """Revoke the sessions of the user with the alias ``name``, except the caller's, after a password change."""
         from ..identity.sessions import revoke_after_password_change  # a sealed server does not load the routes
 
         assert isinstance(req, CoreRequest)

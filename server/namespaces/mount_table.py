@@ -182,6 +182,9 @@ class MountTable:
         return None
 
     def _save(self, view: View, entry: MountEntry, *, old_point: str = "") -> None:
+        """Store a mount entry, and update the cached table on commit. ``old_point`` is its previous path if the mount
+        was moved.
+        """
         view.put(self._prefix + entry.key, entry.dump())
         self._record_change(view, old_point or entry.point, entry)
 

@@ -409,6 +409,7 @@ class Namespaces:
         on_commit(view, lambda: self._begin_deletion(tainted))
 
     def _begin_deletion(self, namespace: Namespace) -> None:
+        """Start deleting a namespace in a background task, unless one is already running for it."""
         name = f"delete namespace {namespace.path}"
         if any(task.get_name() == name for task in self._deletions):
             return

@@ -136,6 +136,7 @@ class OutOfService(HostedEngine):
         raise self._error()
 
     async def adopt(self, old: OldMount, new: NewMount) -> None:
+        """Migrate the mount's data as for any external plugin, and report to the operator why the plugin cannot run."""
         await super().adopt(old, new)
         new.retire("", self._problem)
 

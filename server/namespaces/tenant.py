@@ -196,6 +196,9 @@ class Tenant:
         return profile
 
     def _entity_created(self, mount: MountEntry) -> None:
+        """Increment the ``identity.entity.creation`` metric for an entity that was created through the auth mount
+        ``mount``.
+        """
         self.metrics.count(
             "identity.entity.creation", 1, auth_method=mount.type, cluster=self.current.cluster["cluster_name"],
             mount_point=mount.point, namespace=self.namespace.path or "root",
@@ -252,6 +255,7 @@ class Tenant:
     # Leases
 
     async def _count_leases(self) -> None:
+        """Count the stored leases of the namespace after a delay, retrying until it succeeds."""
         await asyncio.sleep(_LEASE_COUNT_DELAY_SECONDS)
         await tasks.retry_until_success(
             self.leases.index.count_all, "leases could not be counted", _LEASE_COUNT_RETRY_SECONDS

@@ -66,6 +66,9 @@ def parse_control_groups(rule: Block, capabilities: frozenset[str]) -> tuple[tup
 
 
 def _parse_factor(name: str, block: Block, line: int, capabilities: frozenset[str]) -> Factor:
+    """Parse a ``factor`` block: the groups that may approve, the number of approvals, and which of the rule's
+    ``capabilities`` need them. Raises HclError if it is invalid.
+    """
     _check_keys(block, _FACTOR_KEYS)
     controlled = frozenset(word for item in block.all("controlled_capabilities") for word in _parse_strings(item))
     if unknown := controlled - capabilities:
@@ -87,12 +90,16 @@ def _parse_factor(name: str, block: Block, line: int, capabilities: frozenset[st
 
 
 def _check_keys(block: Block, valid_keys: frozenset[str]) -> None:
+    """Raise HclError if the block has a key that is not in ``valid_keys``."""
     for item in block.items:
         if item.key not in valid_keys:
             raise HclError(f'invalid key "{item.key}" in control_group', item.line)
 
 
 def _parse_strings(item: Item) -> list[str]:
+    """Return an item's value, a string or a list of strings, as a list. Raises HclError for an empty string or any
+    other type.
+    """
     values: list[Value] = item.value if isinstance(item.value, list) else [item.value]
     if not all(isinstance(value, str) and value for value in values):
         raise HclError(f"{item.key} must be a list of strings", item.line)
@@ -100,6 +107,7 @@ def _parse_strings(item: Item) -> list[str]:
 
 
 def _parse_seconds(value: object) -> float:
+    """Parse a duration into seconds. Raises ValueError if it is invalid or negative."""
     seconds = parse_duration(value)
     if seconds < 0:
         raise ValueError("must not be negative")
@@ -107,6 +115,9 @@ def _parse_seconds(value: object) -> float:
 
 
 def _parse_approvals(value: object) -> int:
+    """Return the number of required approvals. Raises ValueError unless it is an integer from 1 to
+    ``_MAX_APPROVALS``.
+    """
     if isinstance(value, bool) or not isinstance(value, int) or not 1 <= value <= _MAX_APPROVALS:
         raise ValueError(f"it must be a whole number from 1 to {_MAX_APPROVALS}")
     return value

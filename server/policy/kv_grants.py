@@ -197,6 +197,9 @@ class GrantsACL(ACL):
         return combined
 
     def kv_grant_sources(self, op: str, path: str) -> dict[str, list[str]]:
+        """Return a description of each KV grant that applies to a request, mapped to the sorted capabilities that it
+        adds.
+        """
         target = self._target(path, listing=op in _LISTINGS)
         return (
             {contribution.source: sorted(contribution.capabilities) for contribution in _contributions(target)}
@@ -214,6 +217,9 @@ class GrantsACL(ACL):
         )
 
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
+        """Return the sorted capabilities on ``path`` from policies and grants together. The result is ``["deny"]`` if a
+        policy denies the path or there are none.
+        """
         if names:  # KV paths have none, so only policies apply
             return super().capabilities(path, names)
         policy = super()._find_rule("list" if path[-1:] == "/" else "read", path)
@@ -223,6 +229,9 @@ class GrantsACL(ACL):
         )
 
     def _is_visible(self, path: str) -> bool:
+        """Return whether policies or grants allow a path to appear in a listing: a folder requires ``list``, and a
+        secret ``read``.
+        """
         if super()._is_visible(path):
             return True
         target = self._target(path)
@@ -233,6 +242,7 @@ class GrantsACL(ACL):
         return all(("list" if path.endswith("/") else "read") in self.capabilities(candidate) for candidate in paths)
 
     def is_uniform(self, folder: str) -> bool:
+        """Return whether the same policy rule and the same grant levels apply to all paths below ``folder``."""
         if not super().is_uniform(folder):
             return False
         target = self._target(folder)
@@ -245,6 +255,7 @@ class GrantsACL(ACL):
         )
 
     def grants_under(self, prefix: str) -> bool:
+        """Return whether a policy rule or a KV grant gives access to ``prefix`` or to a path below it."""
         if super().grants_under(prefix):
             return True
         target = self._target(prefix)
@@ -257,6 +268,9 @@ class GrantsACL(ACL):
         return {mount.point: mount for mount in self._router if mount.entry.uuid in self._by_mount}
 
     def resultant(self) -> dict[str, Any]:
+        """Return the response for ``sys/internal/ui/resultant-acl``, including the paths and capabilities that grants
+        add.
+        """
         result = super().resultant()
         exact, globs = result["exact_paths"], result["glob_paths"]
         for point, mount in self._mounts().items():
@@ -297,6 +311,9 @@ def _contributions(target: _Target) -> tuple[_Contribution, ...]:
 def _contribution(
     target: _Target, grants: MountGrants, path: str, shown_path: str, capabilities: frozenset[str]
 ) -> _Contribution:
+    """Build the record of the ``capabilities`` that the grant on ``path`` adds, with a description of that grant.
+    ``shown_path`` is the rule path to report, relative to the target's endpoint.
+    """
     source = f"{SOURCE_PREFIX}{grants.levels[path]} of {target.point}{path} for {grants.holder}"
     return _Contribution(source, target.point + target.endpoint + shown_path, capabilities)
 

@@ -145,6 +145,9 @@ class _StanzaParser:
         self.warnings.append(f'path "{self.path}" on line {line}: {text}')
 
     def parse_rule(self, block: Block) -> Rule:
+        """Convert the body of a ``path`` stanza to a rule. Warns about repeated keys, and raises HclError for unknown
+        keys and invalid or conflicting values.
+        """
         for item in block.items:
             if item.key not in _KEYS:
                 raise HclError(f'invalid key "{item.key}"', item.line)
@@ -290,6 +293,7 @@ def _to_pattern(value: hcl.Value) -> Pattern:
 
 
 def _parse_string(value: object) -> str:
+    """Return a string or an integer as a string. Raises ValueError for any other type."""
     if isinstance(value, bool) or not isinstance(value, str | int):
         raise ValueError("expected a string")
     return str(value)
@@ -311,6 +315,7 @@ def _parse_int(value: object) -> int:
 
 
 def _parse_filter_path(value: object) -> str:
+    """Validate and return the template in ``list_scan_response_keys_filter_path``, which may be empty."""
     text = _parse_string(value)
     if text:
         check_filter_path(text)

@@ -71,6 +71,9 @@ def parse_password_policy(text: str) -> PasswordPolicy:
 
 
 def _parse_charset_rule(labels: tuple[str, ...], block: Block, line: int) -> Charset:
+    """Parse a ``rule "charset"`` block into its distinct characters and the minimum number of them in a password.
+    Raises HclError if it is invalid or of another type.
+    """
     if labels[0] != "charset":
         raise HclError(f"unrecognized rule type {labels[0]}", line)
     values = {item.key: item.value for item in block.items}
@@ -118,6 +121,7 @@ class PasswordPolicies:
             view.delete(self._sources + name)
 
     def delete(self, view: View, name: str) -> None:
+        """Delete the password policy ``name`` and its stored entropy source."""
         view.delete(self._prefix + name)
         view.delete(self._sources + name)
 

@@ -265,6 +265,7 @@ class PolicyStore:
 
 
 def _decode(name: str, raw: bytes) -> StoredPolicy:
+    """Decode a stored ACL policy and parse its text. Settings that older records lack get their legacy defaults."""
     settings = _LEGACY_DEFAULTS | orjson.loads(raw)
     text = settings.pop("text")
     metadata = {key: settings.pop(key) for key in ("version", "modified", "cas_required") if key in settings}

@@ -34,6 +34,7 @@ def banner(config: ServerConfig, listeners: Sequence[Listener], cluster_addr: st
 
 
 def _describe_listener(listener: Listener) -> str:
+    """Format a listener for the banner as its type and main settings, such as ``tcp (addr: "127.0.0.1:8200", ...)``."""
     config = listener.config
     settings = {"addr": listener.address}
     if config.type == "tcp":

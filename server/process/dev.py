@@ -239,6 +239,7 @@ def read_keys(directory: Path) -> DevKeys | None:
 
 
 def _write_private(path: Path, content: Mapping[str, object]) -> None:
+    """Write ``content`` as JSON to a file that only its owner can read. Raises ConfigError on failure."""
     try:
         write_private(path, orjson.dumps(content))
     except OSError as error:

@@ -51,6 +51,7 @@ class _ParentPipe(asyncio.Protocol):
         self._ended = ended
 
     def connection_lost(self, error: Exception | None) -> None:
+        """Report that standard input was closed and trigger the shutdown, unless it has already begun."""
         if not self._ended.is_set():
             print_line("==> Standard input was closed; shutting down because -dev-control is set")
             self._ended.set()

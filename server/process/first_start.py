@@ -134,6 +134,7 @@ class _InitRequestRunner:
         txn.delete(_PROGRESS_KEY)
 
     async def _revoke_root_token(self, txn: View) -> None:
+        """Revoke the temporary root token of self-initialization, with its child tokens."""
         tokens = self._core.unsealed().tokens
         await tokens.trees.revoke(txn, tokens.hash(self._progress["root_token"]))
 

@@ -215,6 +215,7 @@ async def _open_destination(config: StorageConfig, cluster_addr: str, stack: Asy
 
 
 async def _open_store(config: StorageConfig, stack: AsyncExitStack) -> Physical:
+    """Create and open the storage backend for ``config``. It is closed when ``stack`` exits."""
     store = await asyncio.to_thread(make_store, config, waits=False)
     await store.open()
     stack.push_async_callback(store.close)

@@ -58,6 +58,7 @@ def make_disabled_seals(config: ServerConfig) -> SealGroup | None:
 
 
 def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
+    """Create the configured auto-unseal seals as one group, or return None if there are none."""
     seals = make_auto_seals(configs)
     return SealGroup(seals) if seals else None
 

@@ -256,6 +256,7 @@ class _Process:
         return core
 
     async def close_seals(self) -> None:
+        """Close the active seal, and any disabled seals that are configured for a seal migration."""
         await self.seal.close()
         if self.disabled_seals is not None:
             await self.disabled_seals.close()

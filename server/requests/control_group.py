@@ -83,6 +83,7 @@ class PendingRequest(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Decode a stored pending request, including its factors and approvals."""
         values: dict[str, Any] = jsontext.loads(raw)
         values["factors"] = tuple(from_stored(Factor, tuples(record)) for record in values["factors"])
         values["approvals"] = tuple(from_stored(Approval, tuples(record)) for record in values["approvals"])

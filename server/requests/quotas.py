@@ -80,6 +80,7 @@ class RateLimit(Quota):
     secondary_rate: Annotated[float, Field("Rate for requests without an entity, if grouped by entity.", NUMBER)] = 0.0
 
     def check(self) -> None:
+        """Raise InvalidRequest if the rate, the grouping mode or the secondary rate is invalid."""
         if self.rate <= 0:
             raise InvalidRequest("'rate' is invalid")
         if self.group_by not in ("", *GROUPS):
@@ -317,6 +318,9 @@ class Quotas:
         return quotas
 
     def configure(self, config: QuotaConfig) -> None:
+        """Apply the global quota configuration in memory, and rebuild the sets of paths that are exempt from rate
+        limits.
+        """
         self.config = config
         self._in_each_namespace = Exemptions(config.exempt_paths)
         self._absolute = Exemptions((*config.exempt_paths, *config.absolute_exempt_paths))
@@ -342,6 +346,7 @@ class Quotas:
             self.limits_leases = True
 
     def remove(self, kind: str, name: str) -> None:
+        """Deactivate a rate limit or lease count quota in memory, and discard its counts. Storage is not changed."""
         if kind == RateLimit.kind:
             self.rates.remove(name)
             self._meters.pop(name, None)
@@ -373,6 +378,7 @@ class Quotas:
                 self._delete(view, quota)
 
     def _delete(self, view: View, quota: Quota) -> None:
+        """Delete a quota from storage, and deactivate it when the transaction commits."""
         view.delete(quota.key)
         on_commit(view, partial(self.remove, quota.kind, quota.name))
 

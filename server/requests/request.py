@@ -182,11 +182,13 @@ class CoreRequest(Request):
 
     @property
     def caller(self) -> TokenEntry:
+        """The entry of the caller's token. Use this only on routes that require authentication."""
         assert self.token is not None
         return self.token
 
     @property
     def permissions(self) -> ACL:
+        """The ACL of the caller's token. Use this only on routes that require authentication."""
         assert self.acl is not None
         return self.acl
 

@@ -244,6 +244,7 @@ class Rekey:
         return self._operation
 
     def _restart_verification(self, operation: _Operation) -> None:
+        """Discard the shares that were submitted for verification, and generate a new verification nonce."""
         operation.collector.clear()
         operation.verify_nonce = str(uuid4())
 

@@ -285,7 +285,9 @@ class RootKey:
         _log.info("the root key is wrapped by the newest key of %s", " and ".join(self.seal.names))
 
     def health(self) -> dict[str, Any]:
-        """Return the response for ``sys/seal-backend-status``."""
+        """Return the response for ``sys/seal-backend-status``: the health of each seal and of all together, and whether
+        every seal has wrapped the root key.
+        """
         names = (self.seal.type,) if isinstance(self.seal, ShamirSeal) else self.seal.names
         backends = [{"name": name, **_health(self.failing.get(name))} for name in names]
         overall = _health(min(self.failing.values(), default=None))
@@ -307,6 +309,9 @@ class RootKey:
 
 
 def _health(unhealthy_since: float | None) -> dict[str, Any]:
+    """Return the health fields of a seal that has been failing since ``unhealthy_since``. None means that it is
+    healthy.
+    """
     if unhealthy_since is None:
         return {"healthy": True}
     return {"healthy": False, "unhealthy_since": rfc3339(unhealthy_since)}

@@ -14,7 +14,9 @@ log = logging.getLogger(__name__)
 
 
 def key_status(core: SealCore) -> dict[str, Any]:
-    """Return the response for ``sys/key-status``."""
+    """Return the response for ``sys/key-status``: the active encryption key's term, installation time and number of
+    encryptions.
+    """
     barrier = core.barrier
     return {
         "term": barrier.keyring.active,

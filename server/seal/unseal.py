@@ -101,7 +101,9 @@ class SealCore:
         self._cancel_callbacks.append(cancel)
 
     async def status(self) -> dict[str, Any]:
-        """Return the response for ``sys/seal-status``."""
+        """Return the response for ``sys/seal-status``: the seal type and state, the share threshold, and the unseal
+        progress.
+        """
         config = await self.share_config()
         response: dict[str, Any] = {
             "type": self.mechanism.type,

@@ -112,6 +112,9 @@ class Schedules:
         self._task = asyncio.create_task(self._run(), name="scheduled snapshots")
 
     async def close(self) -> None:
+        """Stop taking snapshots, unregister the metrics, and drop the schedules from memory. The stored schedules are
+        kept.
+        """
         task, self._task = self._task, None
         await tasks.cancel_and_wait(task)
         self._metrics.drop("snapshots")
@@ -218,6 +221,9 @@ class Schedules:
             await destination.put(self._clock, name, path)
 
     def _gauges(self) -> Iterator[Value]:
+        """Yield two metrics for each schedule: the time of its last successful snapshot, and its number of consecutive
+        errors.
+        """
         for name, status in self.statuses.items():
             yield value("snapshot.auto.last_good", status.good, name=name)
             yield value("snapshot.auto.consecutive_errors", float(status.errors), name=name)

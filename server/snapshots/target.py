@@ -51,6 +51,9 @@ class LocalDirectory:
         return str(self.path / name)
 
     async def put(self, clock: Clock, name: str, file: Path) -> None:
+        """Copy the snapshot ``file`` into the directory as ``name``, in a worker thread. Raises StoreError on
+        failure.
+        """
         try:
             await asyncio.to_thread(self._put, name, file)
         except OSError as error:

@@ -163,6 +163,7 @@ class AuditLogRoutes(SystemRoutes):
 
 
 def _format_access(access: Access) -> dict[str, Any]:
+    """Format an audited request for the API: its time, and the client's identity and address."""
     return {
         "time": rfc3339(access.time),
         "identity": access.name,
@@ -191,6 +192,9 @@ def _latest_reads(requests: Iterable[Access]) -> list[Access]:
 
 
 def _last_requests(device: FileDevice, path: str) -> Iterator[Access]:
+    """Yield the requests for ``path`` from the device's log files, newest first. Stops at the scan limit, or silently
+    if a file cannot be read.
+    """
     with suppress(OSError):  # rotation may delete a log meanwhile
         # rotation may delete a log file while it is being read
         yield from last_requests(device.logs(), path, _MAX_SCAN_BYTES)

@@ -253,6 +253,7 @@ async def _list_folder(folder: _KvLocation) -> list[str]:
 
 
 def _too_large_error() -> InvalidRequest:
+    """Build the error for a move or copy that exceeds the limit on the number or total size of secrets."""
     return InvalidRequest(
         f"the request exceeds the limit of {_MAX_SECRETS} secrets or {_MAX_BYTES >> 20} MiB: move the "
         "subfolders one at a time"

@@ -194,5 +194,6 @@ def _lock_target(req: CoreRequest, path: str) -> Namespace:
 
 
 def _format_namespace(namespace: Namespace) -> dict[str, Any]:
+    """Format a namespace for the API. The result shows whether it is locked, but not its unlock key."""
     data = {name: getattr(namespace, name) for name in ("custom_metadata", "id", "path", "tainted", "uuid")}
     return data | {"locked": bool(namespace.unlock_key)}

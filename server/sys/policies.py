@@ -204,6 +204,7 @@ class PolicyRoutes(SystemRoutes):
 
 
 def _format_policy(name: str, stored: StoredPolicy) -> dict[str, Any]:
+    """Format an ACL policy for a read response, with its text, version and settings."""
     policy = stored.policy
     data = {
         "name": name,

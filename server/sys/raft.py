@@ -71,6 +71,7 @@ class RaftRoutes(SystemRoutes):
 
     @property
     def raft(self) -> Cluster:
+        """This node's Raft cluster. Raises UnsupportedPath if the server uses another storage backend."""
         if self.server.raft is None:
             raise UnsupportedPath
         return self.server.raft
@@ -235,6 +236,7 @@ class RaftRoutes(SystemRoutes):
 
 
 def _require_server_id(p: PeerParams) -> str:
+    """Return the ``server_id`` parameter. Raises InvalidRequest if it is empty."""
     if not p.server_id:
         raise InvalidRequest("server_id must be provided")
     return p.server_id

@@ -234,6 +234,7 @@ async def _audit_results(results: Iterable[_SearchResult]) -> None:
 
 
 def _format_result(result: _SearchResult) -> dict[str, Any]:
+    """Format a search result for the API, with whichever of custom metadata, data and expiration time it has."""
     parts = {"custom_metadata": result.custom_metadata, "data": result.data}
     info: dict[str, Any] = {name: part for name, part in parts.items() if part}
     return info if result.expiry is None else info | {"expires": rfc3339(result.expiry)}

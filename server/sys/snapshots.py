@@ -61,6 +61,9 @@ class SnapshotRoutes(SystemRoutes):
         await self._restore(req, force=True)
 
     async def _restore(self, req: CoreRequest, *, force: bool) -> None:
+        """Replace the whole store with the snapshot in the request body, checking the caller's token again after the
+        upload. ``force`` also accepts a snapshot from another cluster or with older unseal keys.
+        """
         if req.incoming.content is None:
             raise InvalidRequest("the request body must be a snapshot")
         content = req.incoming.content if req.token is None else self._reauthorized(req, req.incoming.content)

@@ -80,6 +80,7 @@ class UiHeaderRoutes(SystemRoutes):
             self._put_ui_headers(req, headers)
 
     def _put_ui_headers(self, req: CoreRequest, headers: dict[str, list[str]]) -> None:
+        """Store the complete set of custom UI response headers, and activate it when the request commits."""
         req.root.put(UI_HEADERS_KEY, orjson.dumps(headers))
         req.on_commit(partial(setattr, self.server, "ui_headers", _join_values(headers)))
 

@@ -41,6 +41,7 @@ class WebhookRoutes(SystemRoutes):
 
     @property
     def _webhooks(self) -> Webhooks:
+        """The server's webhook manager. Raises NotActive if this node is not the active one."""
         if self.server.webhooks is None:
             raise NotActive
         return self.server.webhooks

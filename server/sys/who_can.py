@@ -152,6 +152,7 @@ class EntityAccess:
         return cls(tenant, tuple([await tenant.policies.acl(tenant.store, names, profile) for names in policy_sets]))
 
     def can_read(self, path: str) -> bool:
+        """Return whether any of the entity's ACLs allows reading ``path``."""
         resolved = resolve_by_route(self.tenant.router, "read", path)
         return any(acl.decide("read", resolved.path, resolved.route, names=resolved.names).allowed for acl in self.acls)
 

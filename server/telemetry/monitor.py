@@ -28,6 +28,9 @@ class Monitor(logging.Handler):
         self._has_lines = asyncio.Event()
 
     def emit(self, record: logging.LogRecord) -> None:
+        """Buffer a formatted record and wake the reader. If the buffer is full, discard it, set ``overrun`` and ignore
+        all further records.
+        """
         if self.overrun:
             return
         if len(self._buffer) >= _MAX_BUFFERED_LINES:

@@ -98,6 +98,9 @@ class TokenEntry(NamedTuple):
         return max(0, int(self.expire_time - now)) if self.expire_time else 0
 
     def dump(self) -> bytes:
+        """Serialize the entry as a JSON list, without its ``key``. If ``later`` has fields that must not be ignored,
+        the token appears used up to versions that would ignore them.
+        """
         if not self.later:
             return orjson.dumps(self[:-2])
         entry = self
@@ -108,6 +111,7 @@ class TokenEntry(NamedTuple):
 
     @classmethod
     def load(cls, key: str, raw: bytes) -> TokenEntry:
+        """Decode the result of ``dump`` for the token stored under ``key``, restoring its real number of uses."""
         values: list[Any] = [tuple(value) if isinstance(value, list) else value for value in orjson.loads(raw)]
         entry = cls(*values)._replace(key=key)
         if _NUM_USES in entry.later:

@@ -267,6 +267,7 @@ class DisabledMounts:
         return f"{DISABLED_MOUNTS_PREFIX}{namespace.id}.{escape(point)}"
 
     def _drop(self, namespace: str, point: str) -> None:
+        """Remove the disabled mount at ``point`` from the in-memory list. ``namespace`` is a namespace ID."""
         points = self._cutoffs_ms.get(namespace, {})
         points.pop(point, None)
         if not points:

@@ -90,5 +90,8 @@ async def authorization_problem(tenant: Tenant, webhook: Webhook) -> str:
 
 
 async def _profile(tenant: Tenant, token: TokenEntry) -> Profile | None:
+    """Return the identity profile of the token's entity, from the token's own namespace, or None if it has no
+    entity.
+    """
     identity = (await tenant.token_tenant(token)).identity
     return await identity.profile(tenant.store, token.entity_id) if token.entity_id else None

@@ -91,7 +91,7 @@ class Delivery:
 
     @property
     def pending(self) -> int:
-        """The number of stored events."""
+        """The number of events that are not delivered yet, including any that is being posted."""
         return len(self._queue) + self._posting
 
     def describe(self) -> dict[str, Any]:

@@ -66,6 +66,9 @@ class Webhook(Settings):
     creator: tuple[str, ...] = later_field((), ignorable=True)
 
     def check(self) -> None:
+        """Validate the URL, event types, filter and signing secret. Raises InvalidRequest if one is invalid, or the URL
+        contains credentials.
+        """
         check_url("url", self.url)
         if "@" in urlsplit(self.url).netloc:
             raise InvalidRequest(

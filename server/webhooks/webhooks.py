@@ -100,6 +100,7 @@ class Webhooks:
         self._update_subscription()
 
     async def _work(self, delivery: Delivery) -> None:
+        """Wait for ``start``, and then run a webhook's delivery loop, restarting it after errors."""
         await self._started.wait()
         await tasks.retry_until_success(delivery.run, f"the webhook {delivery.name} has stopped", 60.0)
 
@@ -118,6 +119,7 @@ class Webhooks:
         await delete_prefix(self._store, f"{_CONFIG_PREFIX}{namespace.id}/")
 
     async def _clear(self, delivery: Delivery) -> None:
+        """Cancel a webhook's delivery task, and delete its undelivered events from storage."""
         await tasks.cancel_and_wait(delivery.task)
         await delete_prefix(self._store, f"{EVENTS_PREFIX}{delivery.webhook.id}/")
 

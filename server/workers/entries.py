@@ -28,6 +28,7 @@ class RemoteStorage:
     async def open(self) -> None: ...
 
     async def close(self) -> None:
+        """Stop reading responses, and close the stream to the server process."""
         self._reader_task.cancel()
         self._writer.close()
 
@@ -35,6 +36,9 @@ class RemoteStorage:
         return await self._request("get", key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
+        """Request the names under ``prefix`` from the server process, starting after ``after``. A ``limit`` of 0 means
+        all.
+        """
         names: list[str] = orjson.loads(await self._request("list", prefix, after, limit) or b"[]")
         return names
 

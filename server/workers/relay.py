@@ -28,6 +28,7 @@ class _MessageProtocol(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
 
     def data_received(self, data: bytes) -> None:
+        """Buffer ``data``, and pass the message without its length prefix to the callback once it is complete."""
         self._received += data
         if len(self._received) == _LENGTH_PREFIX_BYTES + int.from_bytes(self._received[:_LENGTH_PREFIX_BYTES], "big"):
             message, self._received = bytes(self._received[_LENGTH_PREFIX_BYTES:]), bytearray()

@@ -170,6 +170,9 @@ class _ServerConnector:
         self._upstream, self._listener = upstream, listener
 
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
+        """Open a Unix socket connection to the server process for forwarding requests. Returns its transport, and the
+        protocol that the factory ``protocol`` created.
+        """
         forwarding_socket = self._upstream.open_connection("way", self._listener)
         return await asyncio.get_running_loop().create_unix_connection(protocol, sock=forwarding_socket)
 
@@ -241,6 +244,7 @@ class _RelayingBroker(Broker):
         return await self._read_stored_entries(store)
 
     async def _create_device(self, entry: Entry, options: Options) -> Device:
+        """Connect to the server process, and return a relay that sends entries to its audit device for ``entry``."""
         connection = self._upstream.open_connection("audit", entry.path, entry.salt)
         return (await self._loop.create_unix_connection(Relay, sock=connection))[1]
 

@@ -76,6 +76,9 @@ class WorkerRole(Role):
         return self._upstream.changes.alone or await self._upstream.entries.is_current()
 
     async def catch_up(self) -> None:
+        """Wait until this worker has loaded the server's latest changes. Gives up silently if the server is
+        unavailable.
+        """
         with suppress(StoreError, Unavailable):
             if await self.is_current():
                 self._upstream.read_changes()

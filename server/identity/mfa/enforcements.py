@@ -89,6 +89,9 @@ async def _check_targets(req: CoreRequest, updates: dict[str, tuple[str, ...]], 
 
 
 def _format_enforcement(namespace: Namespace, enforcement: Enforcement) -> dict[str, Any]:
+    """Format a login enforcement for the API, with its namespace. Options that Vault lacks are included only if they
+    are enabled.
+    """
     data = asdict(enforcement)
     for name in ("with_key_only", "self_enrollment"):
         if not data[name]:

@@ -40,6 +40,7 @@ class TotpSettings(StoredSettings):
     max_validation_attempts: Annotated[int, Field("How many consecutive wrong codes are allowed per period.")] = 5
 
     def check(self) -> None:
+        """Raise InvalidRequest for the first TOTP setting that is missing, out of range or unsupported."""
         for invalid, problem in (
             (not self.issuer, "issuer must be set"),
             (self.period <= 0, "period must be greater than zero"),
@@ -96,6 +97,7 @@ class OktaSettings(StoredSettings):
     username_format: _UserName = ""
 
     def wire(self) -> dict[str, Any]:
+        """Return the settings in the format of the API, without the API token."""
         host_fields: dict[str, Any] = {"base_url": self.base_url} if self.production is None else {
             "production": self.production
         }  # fmt: skip
@@ -146,6 +148,7 @@ class Method(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Decode a stored MFA method, using the settings class for its kind."""
         values = orjson.loads(raw)
         return cls(values["id"], values["name"], from_stored(METHOD_TYPES[values["kind"]], values["settings"]))
 
@@ -195,5 +198,6 @@ class Secret(StoredRecord):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Decode a stored secret, including its nested TOTP key."""
         values = tuples(orjson.loads(raw))
         return from_stored(cls, values | {"totp": from_stored(Totp, values["totp"])})

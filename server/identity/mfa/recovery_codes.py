@@ -29,5 +29,6 @@ def find(code: str, hashes: Iterable[str]) -> str | None:
 
 
 def _hash(code: str) -> str:
+    """Return the hex SHA-256 hash of a recovery code, ignoring case, hyphens and whitespace."""
     normalized = "".join(code.replace("-", "").lower().split())
     return hashlib.sha256(normalized.encode("utf-8", "surrogatepass")).hexdigest()

@@ -158,6 +158,7 @@ class SelfServiceRoutes(Engine):
 
 
 async def _entity_status(req: CoreRequest, entity_id: str) -> dict[str, Any]:
+    """Return an entity's name and 2FA status in the format of the API. Raises NotFound if it does not exist."""
     profile = existing(await req.tenant.identity.profile(req.root, entity_id))
     return {"name": profile.entity.name} | (await two_factor_status(req.tenant, req.root, profile)).wire()
 

@@ -41,6 +41,7 @@ class Key(Settings):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Decode a stored key, including its key pairs and retired public keys."""
         values = tuples(orjson.loads(raw))
         for name in ("signing", "following"):
             values[name] = values[name] and from_stored(KeyPair, values[name])

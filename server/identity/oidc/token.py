@@ -194,6 +194,7 @@ def _token_path(provider: str) -> str:
 
 
 async def _sign_claims(key: Key, claims: dict[str, Any]) -> str:
+    """Sign ``claims`` with the key's current signing pair in a worker thread, and return the JWT."""
     assert key.signing is not None
     return await asyncio.to_thread(signing.sign, key.signing, claims)
 
