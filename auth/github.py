@@ -154,6 +154,9 @@ class Github(ReadableConfig[Config]):
         return Response(auth=await self._authenticate(req, p.token.strip()))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
+        """Authenticate again with the GitHub token from the login, and return the new result for the renewal. Raises
+        InvalidRequest if the user's policies have changed.
+        """
         current = await self._authenticate(req, auth.internal["token"])
         names = {name.lower() for name in current.policies}  # Tokens store policy names in lowercase.
         if names - {"default"} != set(auth.policies) - {"default"}:
@@ -254,6 +257,9 @@ def _reject_malformed_response() -> Iterator[None]:
 
 
 def _map_prefix(kind: str) -> str:
+    """Return the storage prefix of the policy mappings for ``kind``. Raises UnsupportedPath unless it is ``teams`` or
+    ``users``.
+    """
     if kind not in ("teams", "users"):
         raise UnsupportedPath
     return f"{kind}/"

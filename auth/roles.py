@@ -50,6 +50,7 @@ class StoredRole(Settings):
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
+        """Decode a role, including its nested token settings, from its stored JSON."""
         stored = orjson.loads(raw)
         return from_stored(cls, tuples(stored) | {"settings": TokenSettings.load(stored["settings"])})
 
@@ -57,6 +58,10 @@ class StoredRole(Settings):
         return self.settings.wire() | Settings.wire(self)
 
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
+        """Return a copy of the role with the parameters of a write request applied; ``data`` is passed on to the token
+        settings. An empty string resets a field in ``never_empty`` to its default. Raises InvalidRequest if the result
+        is invalid.
+        """
         assert isinstance(p, TokenParams)
         updates = {name: getattr(p, name) for name in p.given & self.specs().keys()}
         updates |= {name: getattr(type(self)(), name) for name in self.never_empty if updates.get(name) == ""}
@@ -84,6 +89,7 @@ class StoredRoles(Generic[R], Engine):
             cls._role_cache = Memo(lambda key, raw: stored.load(raw), _ROLE_CACHE_SIZE)
 
     async def get_role(self, storage: ReadView, name: str) -> R | None:
+        """Return the stored role ``name``, or None if it does not exist."""
         raw = await storage.get(f"role/{name}")
         return None if raw is None else self._role_cache(f"{self.context.uuid}/{name}", raw)
 

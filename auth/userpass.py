@@ -148,6 +148,9 @@ class Userpass(Engine):
         )
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
+        """Return ``auth`` with the user's current TTLs for a token renewal. Raises InvalidRequest if the user was
+        deleted or the user's policies have changed.
+        """
         user = await self._get_user(req.storage, auth.internal["username"])
         if user is None:
             raise InvalidRequest("the user of this token has been deleted; it cannot be renewed")
@@ -157,6 +160,7 @@ class Userpass(Engine):
         return {"username": meta.get("username", "")}
 
     async def _get_user(self, storage: ReadView, name: str) -> User | None:
+        """Return the stored user ``name``, or None if it does not exist."""
         raw = await storage.get(f"user/{name}")
         return None if raw is None else self._user_cache(f"{self.context.uuid}/{name}", raw)
 

@@ -28,6 +28,9 @@ class Partition:
 
 
 def _partition(regions: str, domain: str, dual_stack: str, home: str, iam: str = "") -> Partition:
+    """Build the description of an AWS partition. ``regions`` is a regular expression for the prefix of its region
+    names, ``home`` is its default region, and ``iam`` is its IAM host, by default ``iam.HOME.DOMAIN``.
+    """
     return Partition(
         re.compile(rf"{regions}-[a-z]+-[0-9]{{1,2}}"), domain, dual_stack, home, iam or f"iam.{home}.{domain}"
     )

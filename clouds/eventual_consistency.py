@@ -27,10 +27,16 @@ class EventuallyConsistent(Engine):
     """Repeats the ``@revoke`` and ``@recover`` handlers later for objects that may not have been visible yet."""
 
     async def revoke(self, req: Request, lease: Lease) -> None:
+        """Revoke the lease, and schedule a second cleanup if its cloud object is so new that it may not have been
+        visible yet.
+        """
         await super().revoke(req, lease)
         self.schedule_recheck(req.storage, Intent(lease.kind, lease.internal, lease.id, lease.issue_time))
 
     async def recover(self, req: Request, intent: Intent) -> None:
+        """Clean up after the interrupted operation ``intent``, and schedule a second cleanup if its cloud object may
+        not have been visible yet.
+        """
         await super().recover(req, intent)
         self.schedule_recheck(req.storage, intent)
 

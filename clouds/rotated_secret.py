@@ -101,6 +101,9 @@ class RotatedSecret(StoredConfig[S]):
         return replace(config, due=config.next_rotation(self.clock.time())) if config.due else config
 
     async def due(self, storage: View, id: str) -> None:
+        """Handle the timer ``id``: start the scheduled rotation of the root credentials, or complete the pending
+        rotation stored under that ID.
+        """
         if id == _ROTATION_TIMER:
             await self._rotate_if_due(storage)
         else:

@@ -71,6 +71,7 @@ class Cubbyhole(Engine):
             req.storage.delete(key)
 
     async def entry_exists(self, req: Request, p: EntryPath) -> bool:
+        """Return whether the calling token's cubbyhole has a secret at ``p.path``."""
         key = _token_prefix(req) + p.path
         return paths.is_secret(key) and await req.storage.get(key) is not None
 

@@ -55,12 +55,18 @@ class _EcKey(ExternalPrivateKey):
         return cast(ec.EllipticCurve, self._public.curve)
 
     def sign(self, data: bytes, signature_algorithm: Any) -> bytes:
+        """Hash ``data`` locally with the hash of ``signature_algorithm``, and return the external key's ECDSA signature
+        of the digest.
+        """
         hash_ = signature_algorithm.algorithm
         return self.sign_digest(digest(data, hash_), hash_, "")
 
 
 class _RsaKey(ExternalPrivateKey):
     def sign(self, data: bytes, padding_: Any, algorithm: Any) -> bytes:
+        """Hash ``data`` locally with ``algorithm``, and return the external key's RSA signature of the digest, using
+        PSS or PKCS #1 v1.5 according to ``padding_``.
+        """
         pads: Padding = "pss" if isinstance(padding_, padding.PSS) else "pkcs1v15"
         return self.sign_digest(digest(data, algorithm), algorithm, pads)
 
@@ -91,6 +97,7 @@ def public_key(spki: bytes) -> ec.EllipticCurvePublicKey | rsa.RSAPublicKey:
 
 
 def digest(data: bytes, hash_: hashes.HashAlgorithm) -> bytes:
+    """Return the digest of ``data`` under the algorithm ``hash_``."""
     hashing = hashes.Hash(hash_)
     hashing.update(data)
     return hashing.finalize()

@@ -105,6 +105,9 @@ class _Evaluator:
         return "".join(map(self._render_node, body))
 
     def _render_node(self, node: nodes.Node) -> str:
+        """Return the output of a text, action or ``if`` node of the template. Raises InvalidRequest for any other
+        node.
+        """
         match node:
             case nodes.Text():
                 return node.text
@@ -122,6 +125,9 @@ class _Evaluator:
                 raise _undefined_function(node.keyword)
 
     def _evaluate_pipeline(self, pipeline: nodes.Pipeline) -> _Value:
+        """Evaluate a template pipeline such as ``.RoleName | truncate 8``, passing each result as the last argument of
+        the next function, and return the final value.
+        """
         if pipeline.variables:
             raise InvalidRequest(f"cannot read {pipeline.variables[0][:32]!r}")
         piped: list[_Value] = []
@@ -137,6 +143,9 @@ class _Evaluator:
         return piped[0]
 
     def _evaluate_operand(self, operand: nodes.Expression) -> _Value:
+        """Return the value of a literal, a field, a function without arguments or a nested pipeline. Raises
+        InvalidRequest for unknown fields and unsupported operands.
+        """
         match operand:
             case nodes.Literal(value=str() | int() as value) if _SUPPORTED_LITERAL.fullmatch(operand.source):
                 return value

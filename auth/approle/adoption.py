@@ -43,6 +43,9 @@ async def _adopt_secret_ids(old: OldMount, new: NewMount, role: Role, prefix: st
 
 
 def _convert_role(name: str, old: Mapping[str, Any]) -> Role:
+    """Convert a role as the old server stored it, including its legacy CIDR fields. The role ID and HMAC key are kept,
+    so existing credentials remain valid.
+    """
     legacy_cidrs = old.get("bound_cidr_list") or ""  # A comma-separated string in old versions.
     cidrs = (
         old.get("secret_id_bound_cidrs") or old.get("bound_cidr_list_list") or [*filter(None, legacy_cidrs.split(","))]
@@ -69,6 +72,9 @@ def _original_role_name(old: OldMount, role: Role) -> str:
 
 
 def _convert_secret_id(old: Mapping[str, Any]) -> SecretId:
+    """Convert the entry of a secret ID as the old server stored it. If both the current and the legacy use count are
+    set, the lower one applies.
+    """
     uses = [count for name in ("secret_id_num_uses", "SecretIDNumUses") if (count := old.get(name))]
     return SecretId(
         old["secret_id_accessor"],

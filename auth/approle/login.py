@@ -64,6 +64,9 @@ class AppRole(RoleSettings, SecretIds):
         return Response(auth=auth)
 
     async def login_role(self, req: Request, p: LoginParams) -> str:
+        """Return the name of the role with the login's role ID, or an empty string if there is none. The secret ID is
+        not checked.
+        """
         role = await self.get_role_by_id(req.storage, p.role_id)
         return "" if role is None else role.name
 
@@ -91,6 +94,9 @@ class AppRole(RoleSettings, SecretIds):
         return {**entry.metadata, "role_name": role.name}, entry.token_bound_cidrs
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
+        """Return ``auth`` with the role's current TTLs for a token renewal, even if the role's policies have changed.
+        Raises InvalidRequest if the role was deleted.
+        """
         role = await self.get_role(req.storage, auth.internal.get("role_name", ""))
         if role is None:
             raise InvalidRequest("the role of this token has been deleted, so the token cannot be renewed")

@@ -90,6 +90,7 @@ class Roles(Engine):
         self._names_by_role_id: dict[str, str] = {}  # cache: role names by role id
 
     async def setup(self, storage: View) -> None:
+        """Load the mount's salt from storage, generating and storing a random one on first use."""
         salt = await storage.get("salt")
         if salt is None:
             salt = secrets.token_bytes(32)

@@ -88,6 +88,7 @@ class SecretId:
 
 
 def _decode(key: str, raw: bytes) -> SecretId:
+    """Decode the stored JSON entry of a secret ID. The cache key, ``key``, is not used."""
     stored = orjson.loads(raw)
     for name in ("cidr_list", "token_bound_cidrs"):
         stored[name] = tuple(stored[name])

@@ -100,6 +100,7 @@ def _convert_bindings(role: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _convert_access_list_entry(stored: Mapping[str, Any]) -> AccessListEntry:
+    """Convert an identity access list entry from the old server, with its timestamps as seconds since the epoch."""
     return AccessListEntry(
         role=stored["role"],
         client_nonce=stored["client_nonce"],

@@ -117,6 +117,9 @@ def _is_valid_signature(keys: Sequence[Key], signature: bytes, message: bytes, d
 
 
 def _decode_base64(text: str, description: str) -> bytes:
+    """Decode a base64 login parameter. Raises InvalidRequest, naming it as ``description``, if it is too long or
+    malformed.
+    """
     if len(text) > _MAX_ENCODED_LENGTH:
         raise InvalidRequest(f"{description} is too long")
     return decode(text.strip(), f"failed to base64 decode {description}")

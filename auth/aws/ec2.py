@@ -130,6 +130,7 @@ class Ec2Logins(Instances, RoleTags, Certificates):
         return replace(renewed, max_ttl=min_limit(renewed.max_ttl, tag_max_ttl))
 
     async def _get_access_list_entry(self, storage: ReadView, id: str) -> AccessListEntry | None:
+        """Return the identity access list entry of the EC2 instance ``id``, or None if there is none."""
         raw = await storage.get(ACCESS_LIST_PREFIX + id)
         return None if raw is None else from_stored(AccessListEntry, orjson.loads(raw))
 

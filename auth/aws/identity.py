@@ -46,6 +46,7 @@ class Identity(Settings):
     ] = _EC2_METADATA.default_fields
 
     def check(self) -> None:
+        """Raise InvalidRequest if a setting that selects the entity alias has an unsupported value."""
         for name, allowed in _ALIASES.items():
             if (value := getattr(self, name)) not in allowed:
                 raise InvalidRequest(f'{name} of "{value[:64]}" not in set of allowed values: {list(allowed)}')

@@ -56,11 +56,17 @@ class AwsLogins(IamLogins, Ec2Logins):
         return Response(auth=await self.ec2_login(req, p.role or document.ami, document, nonce))
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
+        """Convert the internal data and metadata of a token migrated from Vault or OpenBao to the data needed to renew
+        it.
+        """
         from .adoption import adopted_login
 
         return adopted_login(internal, meta)
 
     async def login_role(self, req: Request, p: LoginParams) -> str:
+        """Return the name of the role that a login requests. Without ``role``, verify the caller's identity and return
+        the lowercase name of the IAM principal, or the instance's AMI ID.
+        """
         if p.role:
             return p.role
         if _is_iam(p):

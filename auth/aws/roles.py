@@ -86,6 +86,7 @@ class Role(StoredRole):
     ] = False
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, including its role ID and the IDs of its bound IAM principals."""
         return StoredRole.wire(self) | {
             "role_id": self.role_id, "bound_iam_principal_id": self.bound_iam_principal_id
         }  # fmt: skip

@@ -107,6 +107,9 @@ class AccessLists(Engine):
         req.storage.delete(ACCESS_LIST_PREFIX + p.instance_id)
 
     async def _get_tidy_settings(self, storage: ReadView, prefix: str) -> TidySettings:
+        """Return the periodic tidy settings of the access list or deny list stored under ``prefix``, or the defaults if
+        none are stored.
+        """
         raw = await storage.get(f"tidy/{prefix}")
         return TidySettings() if raw is None else TidySettings.load(raw)
 

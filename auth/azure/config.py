@@ -37,6 +37,9 @@ class Config(AzureAccess):
     max_retry_delay: Annotated[int, Field("Maximum delay between retries.", SIGNED_SECONDS)] = 60
 
     def with_defaults(self) -> Config:
+        """Return a copy with missing settings filled in from the environment. Raises InvalidRequest if neither
+        ``resource`` nor ``AZURE_AD_RESOURCE`` is set.
+        """
         completed = AzureAccess.with_defaults(self)
         resource = self.resource or os.environ.get("AZURE_AD_RESOURCE", "")
         if not resource:

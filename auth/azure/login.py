@@ -66,6 +66,7 @@ class AzureLogins(Roles):
         return p.role
 
     async def cleanup(self) -> None:
+        """Release the mount's resources, including the cached keys that verify access tokens."""
         await super().cleanup()
         await self._close_keys()
 

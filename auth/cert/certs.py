@@ -109,7 +109,7 @@ class Entry(StoredRole):
 
     @property
     def ocsp_retries(self) -> int:
-        """The effective value of ``ocsp_max_retries``."""
+        """The number of times to retry an OCSP request: ``ocsp_max_retries``, clamped to the supported range."""
         return min(max(self.ocsp_max_retries, 0), _MAX_OCSP_RETRIES)
 
     def check(self) -> None:
@@ -153,10 +153,12 @@ class Entries(Engine):
     _entry_cache = Memo(lambda key, raw: Entry.load(raw), 1000)
 
     async def get_entry(self, storage: ReadView, name: str) -> Entry | None:
+        """Return the certificate role ``name``, or None if it does not exist."""
         raw = await storage.get(f"cert/{name}")
         return None if raw is None else self._entry_cache(f"{self.context.uuid}/{name}", raw)
 
     async def get_config(self, storage: ReadView) -> Config:
+        """Return the mount's configuration, or the defaults if none is stored."""
         raw = await storage.get("config")
         return Config() if raw is None else Config.load(raw)
 

@@ -50,6 +50,7 @@ class Crl:
 
 
 def _decode(key: str, raw: bytes) -> Crl:
+    """Decode a stored CRL from JSON. The cache key, ``key``, is not used."""
     stored = orjson.loads(raw)
     return Crl(frozenset(stored["serials"]), stored["url"], stored["ends"])
 
@@ -66,11 +67,13 @@ class Crls(Entries):
         self._fetched_crls: dict[tuple[str, str], Crl] = {}  # Fetched CRLs that supersede the stored ones.
 
     async def cleanup(self) -> None:
+        """Stop refreshing CRLs and close the HTTP client."""
         for refresher in self._refreshers.values():
             await refresher.close()
         await self.client.close()
 
     async def get_crl(self, storage: ReadView, name: str) -> Crl | None:
+        """Return the stored CRL ``name``, or None if it does not exist."""
         raw = await storage.get(f"crl/{name}")
         return None if raw is None else self._crl_cache(f"{self.context.uuid}/{name}", raw)
 

@@ -61,6 +61,9 @@ class CertLogins(Crls):
         )
 
     async def login_role(self, req: Request, p: LoginParams) -> str:
+        """Return the certificate role that a login names, or else the first role that trusts the client certificate and
+        whose constraints it meets. Returns an empty string if none matches.
+        """
         if p.name:
             return p.name
         certificates = _client_certificates(req)
@@ -70,6 +73,12 @@ class CertLogins(Crls):
         return ""
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
+        """Return ``auth`` with the certificate role's current TTLs for a token renewal. Raises InvalidRequest if the
+        role was deleted or its policies have changed.
+
+        Unless ``disable_binding`` is set, the client must present the certificate it logged in with, which is validated
+        again.
+        """
         if not (await self.get_config(req.storage)).disable_binding:
             certificates = _client_certificates(req)
             if not _is_login_certificate(certificates[0], auth.internal):
@@ -83,6 +92,9 @@ class CertLogins(Crls):
         return entry.settings.renewed(auth)
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
+        """Convert the data of a token migrated from Vault or OpenBao to what a renewal needs: the role name, and the
+        key IDs (and, if necessary, serial number) that identify the login certificate.
+        """
         ids = {name: b64decode(internal.get(name, "")).hex(":") for name in ("subject_key_id", "authority_key_id")}
         number = {} if ids["subject_key_id"] else {"serial_number": meta.get("serial_number", "")}
         return {"name": meta.get("cert_name", ""), "properties": ids | number}

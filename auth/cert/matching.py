@@ -73,6 +73,9 @@ def _subject_values(certificate: x509.Certificate, oid: x509.ObjectIdentifier) -
 
 
 def _subject_alt_names(certificate: x509.Certificate, kind: type[x509.GeneralName]) -> list[str]:
+    """Return the certificate's subject alternative names of the type ``kind`` as strings, or an empty list if it has
+    none.
+    """
     try:
         names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     except x509.ExtensionNotFound:

@@ -41,6 +41,9 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
 
 
 def _convert_config(stored: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the credentials, custom endpoints and metadata selections of the old server's configuration, under this
+    server's field names.
+    """
     key = stored.get("credentials")
     endpoints = {service: url for service in SERVICES if (url := stored.get(f"{service}_custom_endpoint"))}
     selections = {
@@ -55,6 +58,9 @@ def _convert_config(stored: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _convert_role(stored: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the fields of an old server's role that need conversion: legacy single values as lists, labels as
+    ``key:value`` strings, and ``allow_gce_inference``.
+    """
     lists = {
         name: stored.get(name) or [*filter(None, [stored.get(single)])]
         for name, single in _LEGACY_SINGULAR_FIELDS.items()

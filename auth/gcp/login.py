@@ -64,6 +64,9 @@ class GcpLogins(Roles):
         return p.role
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
+        """Check with Google Cloud that the token's service account and instance still satisfy its role, and return
+        ``auth`` with the role's current TTLs for the renewal.
+        """
         role = await self.role_for_token(req.storage, auth)
         google, instance_fields = await self.google(req.storage), auth.internal["instance"]
         account = await google.service_account(auth.internal["account"])
@@ -71,6 +74,9 @@ class GcpLogins(Roles):
         return role.settings.renewed(auth)
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
+        """Convert the internal data and metadata of a token migrated from Vault or OpenBao to the data needed to renew
+        it.
+        """
         from .adoption import adopted_login
 
         return adopted_login(internal, meta)
@@ -85,6 +91,7 @@ class GcpLogins(Roles):
         return self._cached_verifier[1]
 
     async def cleanup(self) -> None:
+        """Release the mount's resources, including the cached JWT verifier."""
         await super().cleanup()
         if self._cached_verifier is not None:
             await self._cached_verifier[1].close()

@@ -95,6 +95,9 @@ class Role(StoredRole):
         return dict(label.split(":", 1) for label in self.bound_labels)
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, with its role ID and without the fields that apply only to the other
+        role type.
+        """
         inapplicable = _FIELDS_BY_TYPE["gce" if self.type == "iam" else "iam"]
         data = {
             name: value for name, value in StoredRole.wire(self).items() if name not in (*inapplicable, "bound_labels")
@@ -179,5 +182,8 @@ class Roles(StoredRoles[Role], ConfigRoutes):
         return role
 
     def _validate_and_store(self, req: Request, name: str, role: Role) -> None:
+        """Store the role under ``name`` in the request's transaction. Raises InvalidRequest if its settings are
+        invalid.
+        """
         role.check()
         req.storage.put(f"role/{name}", role.dump())

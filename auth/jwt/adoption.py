@@ -31,6 +31,9 @@ async def adopt(engine: CelEngine, old: OldMount, new: NewMount) -> None:
 
 
 async def _adopt_cel_role(engine: CelEngine, old: OldMount, new: NewMount, key: str) -> None:
+    """Migrate the CEL role that the old server stored at ``key``. If its program is invalid here, the role is still
+    stored, and is reported as needing correction.
+    """
     stored = old.json(key)
     role = CelRole(name=stored["name"])
     values = {name: getattr(role, name) for name in CelRole.specs if name != "name"}

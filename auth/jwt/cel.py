@@ -131,6 +131,9 @@ class CelLogins(CelEngine, OidcLogins):
         return Response(auth=_build_auth(result.value, name))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
+        """Return ``auth`` with the TTLs for a token renewal. A token from a CEL role keeps the TTLs of its login, and
+        the program does not run again. Raises InvalidRequest if the role was deleted.
+        """
         if "cel_role" not in auth.internal:
             return await super().renew_login(req, auth)
         if await self.cel_role(req.storage, auth.internal["cel_role"]) is None:

@@ -60,6 +60,7 @@ class Config(Settings):
     ] = field(default_factory=dict, repr=False)
 
     def wire(self) -> dict[str, Any]:
+        """Return the configuration as API response data, with the secrets in ``provider_config`` redacted."""
         return Settings.wire(self) | {
             "provider_config": redact_provider_config(self.provider_config),
             "status": "valid",

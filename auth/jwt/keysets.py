@@ -69,6 +69,7 @@ class KeySet:
         self._refresher = Refresher(clock, _MIN_FETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS)
 
     async def close(self) -> None:
+        """Stop refreshing the keys, and close the provider handler and all HTTP clients."""
         await self._refresher.close()
         await self.product.close()
         for client in (self.client, *(client for _, client in self._pairs)):

@@ -39,11 +39,15 @@ class JwtLogins(CelLogins):
         return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
+        """Return the data needed to renew a token migrated from Vault or OpenBao: the name of its role or CEL role."""
         if internal.get("role_type") == "cel":
             return {"cel_role": internal["role"]}
         return {"role": internal.get("role", "")}
 
     async def login_role(self, req: Request, p: LoginParams | CallbackParams | PollParams) -> str:
+        """Return the name of the role that a login requests. OIDC callbacks and polls carry it in the encrypted
+        ``state``; JWT logins use ``role``, or else the configured default role.
+        """
         if isinstance(p, CallbackParams | PollParams):
             return (await states.decrypt(req.storage, p.state, self.clock.time())).role
         config = None if p.role else await self.config(req.storage)

@@ -56,6 +56,9 @@ def confirmation_page(state: State, sealed_state: str, secret: str) -> Response:
 
 
 def _render_page(title: str, body: str, status: int = 200) -> Response:
+    """Return an HTML page as a response with security headers. ``title`` is escaped here, but ``body`` must already be
+    safe HTML.
+    """
     text = _PAGE_TEMPLATE.format(title=html.escape(title), body=body)
     return Response(
         body=text.encode(), content_type="text/html; charset=utf-8", headers=_SECURITY_HEADERS, status=status

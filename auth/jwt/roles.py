@@ -92,6 +92,7 @@ class Role(StoredRole):
     ] = False
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, omitting ``poll_interval`` if it is not set."""
         data = StoredRole.wire(self)
         if not self.poll_interval:
             del data["poll_interval"]

@@ -98,6 +98,7 @@ def _used_key(state: State) -> str:
 
 
 async def _cipher(storage: View) -> AESGCM:
+    """Return an AES-GCM cipher with the mount's stored key for encrypting OIDC ``state`` parameters."""
     key = await storage.get(_KEY)
     assert key is not None, "setup has made it"
     return AESGCM(key)

@@ -44,6 +44,7 @@ class Role(StoredRole):
     ] = "serviceaccount_uid"
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, omitting ``audience`` if it is not set."""
         data = StoredRole.wire(self)
         if not self.audience:
             del data["audience"]

@@ -129,6 +129,9 @@ class Config(StoredRole, DirectorySettings):
         return self.userfilter or USER_FILTER
 
     def wire(self) -> dict[str, Any]:
+        """Return the configuration as API response data, without the client TLS certificate and with ``userattr`` in
+        lowercase.
+        """
         data = StoredRole.wire(self)
         del data["client_tls_cert"]
         # Lowercase as in Vault; otherwise Terraform shows a permanent diff.
@@ -139,6 +142,9 @@ class Config(StoredRole, DirectorySettings):
         return name if self.case_sensitive_names else name.lower()
 
     def warnings(self) -> list[str]:
+        """Return a warning if the user search filter omits ``{{.UserAttr}}``, because different users could then share
+        an entity alias.
+        """
         if "userattr" in (name.lower() for name in _VARIABLE.findall(self.search_filter)):
             return []
         return ["userfilter does not contain {{.UserAttr}}: different users could get the same entity alias"]

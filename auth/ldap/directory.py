@@ -76,6 +76,9 @@ class Directory(DirectoryConnection):
                 self.settings = replace(self._config, url=",".join(self.remaining_urls))
 
     def _log_in(self, username: str, password: str) -> User:
+        """Verify the password by binding as the user, and return the user's entity alias and groups. Raises
+        CredentialsRejected if the user is unknown or the password is wrong.
+        """
         with self.connected():
             if self._uses_user_search:
                 dn, alias = self._search_user(username)
@@ -144,11 +147,15 @@ class Directory(DirectoryConnection):
         self.bind_with_any(config.binddn, (config.bindpass, config.next_bindpass, config.previous_bindpass))
 
     def _bind_anonymously(self) -> None:
+        """Rebind the connection without credentials. Raises DirectoryError if the directory rejects anonymous binds."""
         self.connection.user = self.connection.password = None
         if not self.connection.rebind(authentication=ldap3.ANONYMOUS, read_server_info=False):
             raise DirectoryError(f"the directory does not allow anonymous searches: {self.result}")
 
     def _bind_for_groups(self) -> None:
+        """Switch to the identity that searches for groups: anonymous or the service account, as configured. Otherwise,
+        stay bound as the user.
+        """
         if self._config.anonymous_group_search:
             self._bind_anonymously()
         elif self._config.binddn and self._config.bindpass:

@@ -56,6 +56,9 @@ class LdapLogins(LoginRoutes):
         return True
 
     async def _rotate(self) -> None:
+        """Replace the bind account's password in the directory and in the configuration, holding the rotation lock.
+        Raises InvalidRequest if ``binddn`` or ``bindpass`` is not set.
+        """
         async with self._rotation_lock:
             config = await self.system.transact(self.config)
             if config is None or not (config.binddn and config.bindpass):

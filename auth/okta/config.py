@@ -35,7 +35,9 @@ class Config(StoredRole):
 
     @property
     def url(self) -> str:
-        """The URL of the organization."""
+        """The HTTPS base URL of the Okta organization, built from ``org_name`` and ``base_url`` (or the default
+        domain).
+        """
         return f"https://{self.org_name}.{self.base_url or _DEFAULT_DOMAIN}"
 
     def check(self) -> None:
@@ -48,12 +50,16 @@ class Config(StoredRole):
             raise InvalidRequest("base_url must be the domain without the organization, such as oktapreview.com")
 
     def wire(self) -> dict[str, Any]:
+        """Return the configuration as API response data, with ``organization`` as an alias of ``org_name`` and without
+        an unset ``base_url``.
+        """
         data = StoredRole.wire(self) | {"organization": self.org_name}
         if not self.base_url:
             del data["base_url"]
         return data
 
     def warnings(self) -> list[str]:
+        """Return a warning for the API response if ``bypass_okta_mfa`` is set."""
         if not self.bypass_okta_mfa:
             return []
         return ["bypass_okta_mfa is set: Okta MFA is skipped, and users whose password has expired may still log in"]

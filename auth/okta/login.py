@@ -99,6 +99,7 @@ class OktaLogins(Members, ConfigRoutes):
         return {"correct_answer": self._challenge_numbers[p.nonce]}
 
     async def _require_config(self, storage: ReadView) -> Config:
+        """Return the mount's configuration. Raises InvalidRequest if it has not been configured."""
         config = await self.config(storage)
         if config is None:
             raise InvalidRequest("Okta auth method not configured")

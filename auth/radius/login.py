@@ -70,6 +70,7 @@ class RadiusLogins(Users, ConfigRoutes):
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}
 
     async def _require_config(self, storage: ReadView) -> Config:
+        """Return the mount's configuration. Raises InvalidRequest if it has not been configured."""
         config = await self.config(storage)
         if config is None:
             raise InvalidRequest("radius backend not configured")

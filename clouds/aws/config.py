@@ -67,7 +67,9 @@ class AwsConfig(AutomatedRotation):
         return config
 
     def warnings(self) -> list[str]:
-        """Return warnings about the configuration."""
+        """Return a warning if only one of ``access_key`` and ``secret_key`` is set, because the server's own
+        credentials are then used.
+        """
         if bool(self.access_key) == bool(self.secret_key):
             return []
         missing = "secret_key" if self.access_key else "access_key"

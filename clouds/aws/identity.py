@@ -170,6 +170,7 @@ async def _fetch_from_instance(http: BaseHttpClient, metadata: str) -> ExpiringC
 
 
 def _read_token_file(file: str) -> str:
+    """Return the token in ``file`` without surrounding whitespace. Raises ValueError if the file cannot be read."""
     try:
         return Path(file).read_text().strip()
     except (OSError, UnicodeDecodeError) as error:

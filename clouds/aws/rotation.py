@@ -81,12 +81,18 @@ class AwsRoot(RotatedSecret[C]):
                 await delete_orphaned_keys(api, user, {config.access_key}, intent.time)
 
     def with_new_secret(self, config: C, pending: Mapping[str, Any]) -> C | None:
+        """Return the configuration with the new access key of the ``pending`` rotation, or None if it has since been
+        given an unrelated key.
+        """
         # Earlier versions stored the new key in the configuration immediately.
         if config.access_key == pending["old"] and "secret" in pending:
             return replace(config, access_key=pending["new"], secret_key=pending["secret"])
         return config if config.access_key == pending["new"] else None
 
     async def delete_old_secret(self, config: C, pending: Mapping[str, Any]) -> None:
+        """Delete the IAM access key that the ``pending`` rotation replaces, if it still exists, authenticating with
+        ``config``.
+        """
         api = self._create_client(config)
         if pending["old"] in await list_access_keys(api, pending["user"]):
             await delete_access_key(api, pending["user"], pending["old"])

@@ -66,6 +66,9 @@ class AzureClient:
         form: bytes | None = None, headers: Mapping[str, str] = NOTHING, seconds: float = DEFAULT_TIMEOUT_SECONDS,
         **retries: Any,
     ) -> dict[str, Any]:  # fmt: skip
+        """Send an HTTP request to Azure and return its JSON response. ``seconds`` is the timeout, and ``retries``
+        override the configured retry settings.
+        """
         return await json_api.request_json(
             self._client, self._service, method, url, token=token, body=body, form=form, headers=headers,
             retries={**self.access.retries, **retries}, seconds=seconds, explains=self._explains,

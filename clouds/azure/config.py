@@ -66,7 +66,9 @@ class AzureAccess(AutomatedRotation):
 
     @property
     def retries(self) -> Mapping[str, Any]:
-        """Keyword arguments for ApiRetries."""
+        """The retry settings for requests to Azure, as keyword arguments for ``ApiRetries``. Empty unless a subclass
+        overrides it.
+        """
         return NOTHING
 
     def with_defaults(self) -> Self:

@@ -85,6 +85,9 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         await applications.remove_secret_named(application["id"], intent.details["name"])
 
     def with_new_secret(self, config: A, pending: Mapping[str, Any]) -> A | None:
+        """Return the configuration with the new client secret of the ``pending`` rotation, or None if it now refers to
+        a different application.
+        """
         if config.client_id != pending["client_id"]:
             return None
         # Earlier versions did not store these fields.
@@ -94,6 +97,9 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         )
 
     async def delete_old_secret(self, config: A, pending: Mapping[str, Any]) -> None:
+        """Remove the client secret that the ``pending`` rotation replaces from the application. Nothing is removed
+        unless the rotation recorded exactly one old secret.
+        """
         applications = Applications(self.create_azure_client(config))
         application = await _configured_application(applications, config)
         if len(pending["old"]) == 1:

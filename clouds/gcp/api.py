@@ -237,6 +237,7 @@ class GoogleMount(StoredConfig[G]):
         return self._google
 
     def create_google_client(self, config: GoogleConfig) -> GoogleClient:
+        """Return a Google Cloud API client that authenticates with ``config`` and shares the mount's HTTP client."""
         allowed = self.context.server_credentials
         return GoogleClient(config, self.clock, self._client, server_credentials=allowed, explains=self.explains)
 

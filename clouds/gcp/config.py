@@ -77,6 +77,7 @@ class GoogleConfig(AutomatedRotation):
         return changed_address_warnings(p, "custom_endpoint", "credentials") if changed else []
 
     def wire(self) -> dict[str, Any]:
+        """Return the configuration as API response data, including the non-secret fields of the service account key."""
         data = AutomatedRotation.wire(self)
         if not self.custom_endpoint:
             del data["custom_endpoint"]

@@ -61,6 +61,9 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
                 await delete_key(google, account, key)
 
     def with_new_secret(self, config: G, pending: Mapping[str, Any]) -> G | None:
+        """Return the configuration with the new service account key of the ``pending`` rotation, or None if it has
+        since been given an unrelated key.
+        """
         current_id = parse_key(config.credentials)["private_key_id"] if config.credentials else ""
         # Earlier versions stored the new key in the configuration immediately.
         if current_id == pending["old"] and "credentials" in pending:
@@ -68,6 +71,9 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
         return config if current_id == pending["new"] else None
 
     async def delete_old_secret(self, config: GoogleConfig, pending: Mapping[str, Any]) -> None:
+        """Delete the service account key that the ``pending`` rotation replaces, if it still exists, authenticating
+        with ``config``.
+        """
         google, account = self.create_google_client(config), _account_path_for_key(parse_key(config.credentials))
         if pending["old"] in await list_keys(google, account):
             await delete_key(google, account, pending["old"])

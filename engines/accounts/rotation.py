@@ -58,6 +58,7 @@ class AccountEngine(Engine):
 
     @property
     def system(self) -> System:
+        """The mount's interface to the server, which provides transactions, intents and timers."""
         assert self.context.system is not None
         return self.context.system
 

@@ -68,6 +68,9 @@ class Role(Settings):
     ] = "client"  # fmt: skip
 
     def check(self) -> None:
+        """Raise InvalidRequest if the token type is unknown, ``policy`` is not base64, or client tokens would have no
+        permissions.
+        """
         if self.token_type not in ("client", "management"):
             raise InvalidRequest('token_type must be "client" or "management"')
         decode(self.policy, "policy is not base64")
@@ -174,6 +177,10 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
         return Response(warnings=warnings) if warnings else None
 
     async def issue_token(self, req: Request, name: str, role: Role) -> Response:
+        """Create a Consul ACL token for the role ``name``, and return it with a lease. A client role with an inline
+        ``policy`` gets a legacy token. An intent is recorded first, so that the token is deleted if the request does
+        not complete.
+        """
         server, description = await self.get_client(), self.token_name("Vault {} {} {}", name, req)
         if role.policy and role.token_type == "client":
             secret = str(uuid4())
@@ -221,6 +228,9 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
             await (await self.get_client()).delete_legacy_token(lease.internal["token"])
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert a token lease migrated from Vault to a lease kind (``token`` or ``legacy``) and its internal data.
+        Returns None if there is no token to revoke.
+        """
         token, role = internal.get("token"), internal.get("role", "")
         if secret_type != "token" or not token:
             return None

@@ -72,6 +72,9 @@ class Role(Settings):
     type: str = "client"
 
     def check(self) -> None:
+        """Raise InvalidRequest unless the role is for client tokens with policies, or for management tokens without
+        any.
+        """
         if self.type not in ("client", "management"):
             raise InvalidRequest('type must be "client" or "management"')
         if self.type == "client" and not self.policies:
@@ -164,6 +167,9 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
         self.store_role(req, p.name, base_role.changed(p))
 
     async def issue_token(self, req: Request, name: str, role: Role) -> Response:
+        """Create a Nomad ACL token for the role ``name``, and return it with a lease that has the TTLs from
+        ``config/lease``. An intent is recorded first, so that the token is deleted if the request does not complete.
+        """
         server = await self.get_client()
         access = await self.system.transact(self.config)
         max_name_length = (
@@ -213,5 +219,8 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
             await server.delete_token(accessor)
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert a token lease migrated from Vault to a lease kind and internal data with the token's accessor.
+        Returns None if there is no token to revoke.
+        """
         accessor = internal.get("accessor_id")
         return ("token", {"accessor": accessor}) if secret_type == "token" and accessor else None

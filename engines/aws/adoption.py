@@ -70,6 +70,9 @@ def _convert_settings(settings_class: type[S], stored: Mapping[str, Any], **extr
 
 
 def _convert_role(stored: Mapping[str, Any]) -> Role:
+    """Convert a role as the old server stored it. Raises InvalidRequest if it is invalid, or was marked invalid
+    there.
+    """
     if stored.get("invalid_data"):
         raise InvalidRequest("it was already invalid on the old server")
     legacy = bool(stored.get("prohibit_flexible_cred_path"))
@@ -77,6 +80,9 @@ def _convert_role(stored: Mapping[str, Any]) -> Role:
 
 
 def _convert_static_role(stored: Mapping[str, Any], key: Mapping[str, Any], now: float) -> StaticRole:
+    """Convert an old server's static role together with its current access key, ``key``. The next rotation is due when
+    that key expires (by the role's schedule if it has no expiry), but not before ``now``.
+    """
     key_fields = {"id": stored.get("id") or "", "access_key": key["access_key"], "secret_key": key["secret_key"]}
     role = _convert_settings(StaticRole, stored, **key_fields)
     expires = epoch_seconds(key.get("expiration")) or role.next_rotation(now)

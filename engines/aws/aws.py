@@ -16,6 +16,9 @@ class Aws(CredentialRoutes, StaticRoleRoutes):
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert the lease of an IAM user migrated from Vault to a lease kind and its internal data. Returns None for
+        other leases, such as STS credentials, which cannot be revoked.
+        """
         if secret_type != "access_keys" or internal.get("is_sts"):
             return None
         return "creds", {"username": internal["username"]}

@@ -53,6 +53,9 @@ class RootConfig(AwsConfig):
 
     @property
     def home_region(self) -> str:
+        """The default AWS region: the configured one, or else that from the environment, or else that of the standard
+        partition.
+        """
         variables = (os.environ.get(name) for name in ("AWS_REGION", "AWS_DEFAULT_REGION"))
         return self.region or next(filter(None, variables), PARTITIONS["aws"].home)
 
@@ -61,6 +64,7 @@ class RootConfig(AwsConfig):
         return partition_of(self.home_region)
 
     def endpoints(self) -> Sequence[tuple[str, str]]:
+        """Return the setting name and URL of each custom endpoint, including the STS fallback endpoints."""
         fallback = [("sts_fallback_endpoints", endpoint) for endpoint in self.sts_fallback_endpoints]
         return [*AwsConfig.endpoints(self), *fallback]
 
@@ -74,6 +78,9 @@ class RootConfig(AwsConfig):
         ]
 
     def check(self) -> None:
+        """Raise InvalidRequest if the connection settings are invalid, the STS fallback endpoints and regions differ in
+        number, or the username template cannot be rendered.
+        """
         AwsConfig.check(self)
         if len(self.sts_fallback_endpoints) != len(self.sts_fallback_regions):
             raise InvalidRequest("sts_fallback_endpoints and sts_fallback_regions must have the same length")
@@ -135,6 +142,7 @@ class ConfigRoutes(AwsRoot[RootConfig]):
         return Response(warnings=warnings) if warnings else None
 
     async def lease_config(self, storage: ReadView) -> LeaseConfig:
+        """Return the lease settings for IAM users (``config/lease``), or the defaults if none are stored."""
         raw = await storage.get(LEASE_CONFIG_KEY)
         return LeaseConfig() if raw is None else LeaseConfig.load(raw)
 

@@ -53,6 +53,9 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         return response
 
     async def _create_credentials(self, req: Request, p: CredentialParams) -> Response:
+        """Issue credentials for the role ``p.name``: a new IAM user, or STS credentials (assumed role, federation token
+        or session token) with a non-renewable lease.
+        """
         role, api = await self.system.transact(lambda view: self._role_and_api(view, p.name))
         kind = _credential_type(role, is_sts=req.path.startswith("sts/"))
         display_name = req.client.display_name if req.client else ""
@@ -116,6 +119,9 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
 
     @renew("creds")
     async def renew_user(self, req: Request, lease: Lease, increment: int) -> Lease:
+        """Return the lease of an IAM user with the currently configured TTLs, for a renewal. Raises InvalidRequest if
+        its role was deleted.
+        """
         if "role" in lease.internal:  # older leases do not record the role
             await self.role_to_renew(req.storage, lease.internal["role"])
         return await self._with_configured_ttl(lease)
@@ -129,6 +135,9 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         """Do nothing, because STS credentials cannot be revoked."""
 
     async def recover(self, req: Request, intent: Intent) -> None:
+        """Clean up after an interrupted request for credentials. If AWS refused to create the IAM user, nothing is
+        deleted, because a user with that name belongs to someone else.
+        """
         if intent.kind == "creds" and intent.details["username"] in self._rejected_users:
             self._rejected_users.remove(intent.details["username"])  # an existing user with this name is not ours
         else:

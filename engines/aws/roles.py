@@ -81,6 +81,9 @@ class Role(Settings):
         raise InvalidRequest(f"unable to parse supplied data: {text[:256]!r} is not the ARN of a role or policy")
 
     def check(self) -> None:
+        """Raise InvalidRequest if the credential type is missing, a setting does not apply to it, or the STS TTLs, user
+        path or permissions boundary are invalid.
+        """
         if not self.credential_types:
             raise InvalidRequest("did not supply credential_type")
         for name, types in _ALLOWED_TYPES_BY_SETTING.items():
@@ -94,6 +97,7 @@ class Role(Settings):
             raise InvalidRequest("permissions_boundary_arn must be the ARN of a policy")
 
     def warnings(self) -> list[str]:
+        """Return warnings about settings that are accepted but are deprecated, incomplete or without effect."""
         warnings = []
         if self.legacy:
             warnings.append(_LEGACY_WARNING)

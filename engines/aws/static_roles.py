@@ -57,6 +57,9 @@ class StaticRole(Schedule):
         return AssumedRole(self.assume_role_arn, self.external_id, self.assume_role_session_name)
 
     def check(self) -> None:
+        """Raise InvalidRequest if the username or rotation schedule is missing or invalid, or the settings for assuming
+        a role are inconsistent.
+        """
         if not self.username:
             raise InvalidRequest('missing "username" parameter')
         if not (self.rotation_period or self.rotation_schedule):
@@ -80,6 +83,7 @@ class StaticRoleRoutes(ConfigRoutes):
         self._locks = NamedLocks()  # serializes changes to each role
 
     async def static_role(self, storage: ReadView, name: str) -> StaticRole | None:
+        """Return the stored static role ``name``, or None if it does not exist."""
         raw = await storage.get(f"static-role/{name}")
         return None if raw is None else StaticRole.load(raw)
 
@@ -106,6 +110,9 @@ class StaticRoleRoutes(ConfigRoutes):
             return await self._write_static_role(req, p)
 
     async def _write_static_role(self, req: Request, p: StaticRoleParams) -> dict[str, Any]:
+        """Create or update a static role, and return its response data. A new role gets an access key immediately.
+        Raises InvalidRequest if an update would point the role at a different IAM user.
+        """
         old = await self.system.transact(lambda view: self.static_role(view, p.name))
         changes = {name: getattr(p, name) for name in p.given & StaticRole.specs().keys()}
         role = replace(old or StaticRole(), **normalize_schedule_changes(changes))
@@ -151,6 +158,9 @@ class StaticRoleRoutes(ConfigRoutes):
         return {"access_key": role.access_key, "secret_key": role.secret_key, "expiration": rfc3339(role.due)}
 
     async def due(self, storage: View, id: str) -> None:
+        """Handle the timer ``id``: rotate a static role's access key if it is due, and schedule a retry on failure.
+        Other timers go to the base class.
+        """
         if not id.startswith(_SCHEDULE_PREFIX):
             await super().due(storage, id)
             return
@@ -232,6 +242,9 @@ async def _user_id(api: AwsApi[RootConfig], role: StaticRole) -> str:
 
 
 def _to_response_data(name: str, role: StaticRole) -> dict[str, Any]:
+    """Return a static role's name, user ID and settings as API response data, omitting optional fields that are
+    empty.
+    """
     data = {"name": name, "id": role.id, **role.wire()}
     optional = ("metadata", "rotation_schedule", "rotation_window")
     return {key: value for key, value in data.items() if value or key not in optional}

@@ -69,6 +69,9 @@ def adopted_lease(secret_type: str, internal: Mapping[str, Any]) -> tuple[str, M
 
 
 def _principal_fields(stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Extract the service principal's object ID, its role assignment IDs and ``permanently_delete`` from a Vault
+    record, under this server's field names.
+    """
     return {
         "principal": stored.get("sp_object_id") or "",
         "assignments": stored.get("role_assignment_ids") or (),

@@ -37,6 +37,9 @@ class Config(AzureAccess):
     ] = True
 
     def check(self) -> None:
+        """Raise InvalidRequest if the connection settings are invalid, or both ``client_secret`` and
+        ``identity_token_audience`` are set.
+        """
         AzureAccess.check(self)
         if self.identity_token_audience and self.client_secret:
             raise InvalidRequest("only one of 'client_secret' or 'identity_token_audience' can be set")
@@ -51,6 +54,7 @@ class Config(AzureAccess):
         return warnings
 
     def wire(self) -> dict[str, Any]:
+        """Return the configuration as API response data, with the client secret's expiration date if it is known."""
         data = AzureAccess.wire(self)
         if self.client_secret_ends:
             data["root_password_expiration_date"] = rfc3339(int(self.client_secret_ends))

@@ -40,6 +40,9 @@ class CredentialRoutes(AzureRoles):
         return response
 
     async def _create_credentials(self, req: Request, p: CredentialParams) -> Response:
+        """Create a client secret for the role's shared application, or else a new service principal, and return the
+        credentials with a lease. Raises InvalidRequest if the role does not exist or uses the mount's own application.
+        """
         role = await self.current_role(p.role)
         if role is None:
             raise InvalidRequest(f"role '{p.role}' does not exist")
@@ -93,6 +96,9 @@ class CredentialRoutes(AzureRoles):
             await applications.remove_secret_named(record["application"], record["name"])
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert a lease migrated from Vault to a lease kind and its internal data, or return None if there is nothing
+        to revoke.
+        """
         from .adoption import adopted_lease
 
         return adopted_lease(secret_type, internal)

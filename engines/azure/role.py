@@ -55,6 +55,9 @@ class Role(Settings):
     persistent: Mapping[str, Any] = field(default_factory=dict)
 
     def check(self) -> None:
+        """Raise InvalidRequest if the TTLs or tags are invalid, options conflict with ``application_object_id``, or the
+        role has no Azure roles, groups or existing application.
+        """
         limits = {"ttl": self.ttl, "max_ttl": self.max_ttl, "explicit_max_ttl": self.explicit_max_ttl}
         for shorter, longer in (("ttl", "max_ttl"), ("ttl", "explicit_max_ttl"), ("max_ttl", "explicit_max_ttl")):
             if 0 < limits[longer] < limits[shorter]:
@@ -94,6 +97,7 @@ class Role(Settings):
         return frozenset(group["object_id"] for group in self.azure_groups)
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, including the object ID of its persistent application if it has one."""
         data = Settings.wire(self)
         if self.persistent:
             data["managed_application_object_id"] = self.shared_application

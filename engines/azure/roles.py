@@ -131,6 +131,10 @@ class AzureRoles(PrincipalLifecycle, StoredRoles[Role]):
             await self._save_role(name, role)
 
     async def _save_role(self, name: str, role: Role, *, settles: Intent | None = None) -> None:
+        """Store the role in its own transaction. ``settles`` is an intent that the same transaction marks as complete,
+        so that it is not rolled back.
+        """
+
         async def keep(view: View) -> None:
             view.put(ROLE_PREFIX + name, role.dump())
 

@@ -55,6 +55,9 @@ class StaticRole(Settings):
     due: float = 0.0
 
     def check(self) -> None:
+        """Raise InvalidRequest if ``application_object_id`` is missing, the rotation period is under an hour, or the
+        grace period is too long for seamless rotation.
+        """
         if not self.application_object_id:
             raise InvalidRequest("missing required field 'application_object_id'")
         if self.period < _HOUR:

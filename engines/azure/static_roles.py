@@ -48,6 +48,7 @@ class StaticRoleParams(StaticRoleName, fields_of=StaticRole):
 
 class StaticRoleRoutes(CredentialRoutes):
     async def static_role(self, storage: ReadView, name: str) -> StaticRole | None:
+        """Return the stored static role ``name``, or None if it does not exist."""
         raw = await storage.get(f"static-roles/{name}")
         return None if raw is None else StaticRole.load(raw)
 
@@ -202,6 +203,9 @@ class StaticRoleRoutes(CredentialRoutes):
         return role
 
     async def due(self, storage: View, id: str) -> None:
+        """Handle the timer ``id``: if a static role is due, create its next secret and remove retired ones, and
+        schedule a retry on failure. Other timers go to the base class.
+        """
         if not id.startswith(_SCHEDULE_PREFIX):
             await super().due(storage, id)
             return

@@ -27,6 +27,9 @@ class DatabaseAccount:
         return await self.server.can_log_in(self.username, password)
 
     async def set_password(self, password: str) -> None:
+        """Set the user's password in the database, or the public key if ``password`` is a private key. Raises Refused
+        if custom rotation statements left the old password in effect.
+        """
         credential = to_database_credential(self.credential_type, password)
         await self.server.set_credential(self.statements, self.username, credential)
         if (

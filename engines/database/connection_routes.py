@@ -67,6 +67,7 @@ class ConnectionRoutes(AccountEngine):
         self.root = RootPasswordRotator(self)
 
     async def cleanup(self) -> None:
+        """Close all cached plugin instances and wait for them to finish, ignoring errors."""
         self._shutting_down.set()
         for name in tuple(self._servers):
             self._close(name)
@@ -363,6 +364,7 @@ class RootPasswordRotator(PasswordRotator[Connection]):
     engine: ConnectionRoutes
 
     async def load_record(self, view: ReadView, name: str) -> Connection | None:
+        """Return the stored database connection ``name``, or None if it does not exist."""
         raw = await view.get(f"config/{name}")
         return None if raw is None else Connection.load(raw)
 
@@ -382,11 +384,15 @@ class RootPasswordRotator(PasswordRotator[Connection]):
         return root_rotation_event(name)
 
     async def check_rotatable(self, name: str, record: Connection) -> None:
+        """Raise CaveauError if the connection has no root user to rotate, or the database connection cannot be
+        verified.
+        """
         _, server = await self.engine.connect_locked(name)
         _ = record.root_user  # Raises if there is no root user to rotate.
         await server.verify()
 
     async def get_account(self, name: str, record: Connection) -> DatabaseAccount:
+        """Connect to the database, and return the connection's root user as an account whose password can be set."""
         _, server = await self.engine.connect_locked(name)
         return DatabaseAccount(server, record.root_user, record.root_rotation_statements)
 
@@ -399,5 +405,8 @@ class RootPasswordRotator(PasswordRotator[Connection]):
             yield
 
     def on_rotated(self, name: str, account: Account, record: Connection) -> None:
+        """Update the cached connection settings after a root password rotation, so that the open plugin instance
+        remains in use.
+        """
         assert isinstance(account, DatabaseAccount)
         self.engine.update_cached_settings(name, account.server, record)

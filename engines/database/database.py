@@ -17,6 +17,9 @@ class Database(CredentialRoutes, StaticRoleRoutes, RootUserRoutes):
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert the lease of a database user migrated from Vault to a lease kind and the internal data needed to drop
+        the user. Returns None for other secret types.
+        """
         if secret_type != "creds":
             return None
         user = {name: internal[name] for name in ("username", "role", "db_name")}

@@ -51,6 +51,7 @@ class Role(Settings):
     max_ttl: Annotated[int, Field("Maximum TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, with the secrets in ``credential_config`` redacted."""
         data = Settings.wire(self)
         del data["credential_config"]
         return data | redact_credential_config(self.credential_config)

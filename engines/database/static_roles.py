@@ -59,7 +59,9 @@ class StaticRole(AutomatedRotation):
     rotated: float = 0.0
 
     def check(self) -> None:
-        """Check the settings. Raises InvalidRequest."""
+        """Raise InvalidRequest if the connection name, username or rotation schedule is missing or invalid, or the
+        credential type is ``client_certificate``.
+        """
         if not self.db_name:
             raise InvalidRequest("database name is a required field")
         if not self.username:
@@ -73,6 +75,7 @@ class StaticRole(AutomatedRotation):
             raise InvalidRequest("rotation_period is required to create static accounts")
 
     def wire(self) -> dict[str, Any]:
+        """Return the role's settings and last rotation time as API response data, without its password."""
         return {
             "credential_type": self.credential_type,
             **redact_credential_config(self.credential_config),
@@ -117,12 +120,16 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
         await self.engine.connect_for_role(name, record)
 
     async def get_account(self, name: str, record: StaticRole) -> DatabaseAccount:
+        """Connect to the role's database, and return its user as an account whose credential can be set."""
         _, server = await self.engine.connect(record.db_name, (record.username, record.password))
         return DatabaseAccount(
             server, record.username, record.rotation_statements, record.credential_type, record.password
         )
 
     async def generate_password(self, name: str, record: StaticRole) -> str:
+        """Generate the role's next password or RSA private key according to its credential settings, without applying
+        it.
+        """
         connection, _ = await self.engine.connect(record.db_name, (record.username, record.password))
         return await self.engine.generate_secret(record.credential_type, record.credential_config, connection)
 
@@ -138,6 +145,7 @@ class StaticRoleRoutes(ConnectionRoutes):
         self.static = StaticPasswordRotator(self)
 
     async def static_role(self, storage: ReadView, name: str) -> StaticRole | None:
+        """Return the stored static role ``name``, or None if it does not exist."""
         raw = await storage.get(f"static-role/{name}")
         return None if raw is None else StaticRole.load(raw)
 

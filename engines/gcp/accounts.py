@@ -76,6 +76,7 @@ def apply_params(account: Account, p: AccountParams) -> Account:
 
 
 def account_warnings(account: Account, p: AccountParams) -> list[str]:
+    """Return a warning if the request sets ``token_scopes`` for an account that does not issue access tokens."""
     if p.token_scopes and account.secret_type != TOKEN:
         return [f"token_scopes have no effect, since the secret_type is {account.secret_type}"]
     return []

@@ -55,6 +55,9 @@ async def _store_config(view: View, engine: ConfigRoutes, config: Config) -> Non
 
 
 def _convert_config(stored: Mapping[str, Any]) -> Config:
+    """Convert the configuration as Vault stored it, dropping unknown fields. Raises InvalidRequest if the result is
+    invalid.
+    """
     named = {_RENAMED_FIELDS.get(name, name): value for name, value in stored.items() if value is not None}
     settings: dict[str, Any] = {
         name: seconds(value) if name in _DURATION_FIELDS else value

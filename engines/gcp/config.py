@@ -49,11 +49,17 @@ class Config(GoogleConfig):
     ] = 0
 
     def check(self) -> None:
+        """Raise InvalidRequest if the connection settings are invalid, or ``username_template`` does not produce a
+        valid service account ID.
+        """
         GoogleConfig.check(self)
         if self.username_template:
             self.account_id("my-roleset", "token", 0.0)
 
     def warnings(self) -> list[str]:
+        """Return warnings if ``identity_token_audience`` is set, or if ``username_template`` has no random or time
+        component and so repeats names.
+        """
         names_repeat = self.username_template and not re.search("random|unix_time", self.username_template)
         return [_NO_FEDERATION_WARNING] * bool(self.identity_token_audience) + [_REPEATING_NAMES_WARNING] * bool(
             names_repeat

@@ -15,6 +15,9 @@ class Gcp(RolesetRoutes, StaticAccountRoutes, SecretRoutes, ImpersonatedAccountR
     """Generate access tokens and keys for Google Cloud service accounts."""
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert the lease of a service account key migrated from Vault to a lease kind and its internal data. Returns
+        None for access tokens, which need no lease.
+        """
         from .adoption import adopted_lease
 
         return adopted_lease(secret_type, internal)

@@ -42,6 +42,7 @@ class ImpersonatedAccountParams(Name, fields_of=ImpersonatedAccount):
 
 class ImpersonatedAccountRoutes(ConfigRoutes):
     async def impersonated(self, storage: ReadView, name: str) -> ImpersonatedAccount | None:
+        """Return the stored impersonated account ``name``, or None if it does not exist."""
         raw = await storage.get(f"impersonated-account/{name}")
         return None if raw is None else ImpersonatedAccount.load(raw)
 

@@ -59,6 +59,9 @@ async def update_roles(
 
 
 async def _read_policy(google: GoogleClient, resource: Resource) -> dict[str, Any]:
+    """Fetch the IAM policy of a resource. For a BigQuery dataset, fetch the dataset itself, which contains its access
+    list.
+    """
     if resource.is_dataset:
         return await google.request("GET", resource.service, resource.path, {"accessPolicyVersion": "3"})
     method, path, query, body = resource.get_policy_request
@@ -66,6 +69,9 @@ async def _read_policy(google: GoogleClient, resource: Resource) -> dict[str, An
 
 
 async def _write_policy(google: GoogleClient, resource: Resource, policy: Mapping[str, Any]) -> None:
+    """Replace the IAM policy of a resource. For a BigQuery dataset, update its access list, provided that its ETag has
+    not changed.
+    """
     if resource.is_dataset:
         headers, body = {"If-Match": str(policy.get("etag"))}, {"access": policy["access"]}
         query = {"accessPolicyVersion": "3"}

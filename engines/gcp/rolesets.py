@@ -178,5 +178,6 @@ def _email(id: str, project: str) -> str:
 
 
 def _display_name(roleset: str) -> str:
+    """Return the display name for a roleset's service account, truncated to Google's length limit."""
     name = f"Service account for Vault secrets backend role set {roleset}"
     return name if len(name) <= _MAX_DISPLAY_NAME_LENGTH else f"{name[: _MAX_DISPLAY_NAME_LENGTH - 3]}..."

@@ -79,12 +79,18 @@ class SecretRoutes(Provisioning):
         return token_response(*token, now)
 
     async def _issue_key(self, req: Request, storage_key: str, p: KeyParams) -> Response:
+        """Create and return a leased service account key for the account stored at ``storage_key``, and publish an
+        event for the success or failure.
+        """
         with notify_on_failure(self.system, [_CREATE_EVENT], req.path, {"name": p.name}):
             response = await self._create_key(req, storage_key, p)
         req.notify(_CREATE_EVENT, lambda: {"name": p.name})
         return response
 
     async def _create_key(self, req: Request, storage_key: str, p: KeyParams) -> Response:
+        """Create a service account key for the roleset or static account stored at ``storage_key``, and return it with
+        a lease. An intent ensures that the key is deleted if the request does not complete.
+        """
         account = _require_secret_type(await self.current_account(storage_key), storage_key, KEY)
         google, config = await self.current_google(), await self.system.transact(self.config_or_default)
         async with self.new_key(google, account.email, account.project, p.key_algorithm, p.key_type) as new:

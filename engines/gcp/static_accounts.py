@@ -94,6 +94,9 @@ class StaticAccountRoutes(Provisioning):
         self.system.notify("gcp/static-account-rotate-key", req.path, lambda: {"name": p.name})
 
     async def _create(self, google: GoogleClient, storage_key: str, desired: Account) -> None:
+        """Set up a new static account: grant the IAM roles that it lacks, create a key if it issues access tokens, and
+        store it at ``storage_key``. An intent undoes the changes on failure.
+        """
         account = replace(desired, granted=await _missing_roles(google, desired.email, desired.bindings))
         async with self.system.intend("account", {"place": storage_key, **cleanup_details(account)}) as intent:
             await self.grant(google, account.email, account.granted)

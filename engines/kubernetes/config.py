@@ -63,6 +63,9 @@ class Config(Cluster):
             ) from None
 
     def warnings(self) -> list[str]:
+        """Return warnings if the API server's address cannot be determined or does not use TLS, or
+        ``kubernetes_ca_cert`` contains no certificate.
+        """
         warnings = []
         try:
             url = self.with_resolved_host().url
@@ -97,6 +100,7 @@ class ConfigRoutes(ReadableConfig[Config]):
 
     @property
     def system(self) -> System:
+        """The mount's interface to the server, which provides transactions, intents and timers."""
         assert self.context.system is not None
         return self.context.system
 

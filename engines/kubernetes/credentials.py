@@ -51,6 +51,10 @@ class CredentialRoutes(ConfigRoutes, KubernetesRoles):
         return response
 
     async def _create_token(self, req: Request, p: CredentialParams) -> Response:
+        """Create a service account token for the role ``p.name``, and return it with a non-renewable lease. Unless the
+        role names an existing service account, first create one with its RBAC objects, which are deleted with the
+        lease.
+        """
         role = await self.system.transact(lambda view: self.role(view, p.name))
         if role is None:
             raise InvalidRequest(f"role '{p.name}' does not exist")

@@ -69,6 +69,9 @@ class Role(Settings):
     metadata: Annotated[dict[str, str] | None, Field("Notes about the role.", PAIRS)] = None
 
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
+        """Return a copy of the role with the parameters of a write request applied, and with its namespaces, audiences
+        and role types normalized. Raises InvalidRequest if the result is invalid.
+        """
         role = replace(self, **{name: getattr(p, name) for name in p.given & self.specs().keys()})
         kind, reference = role.kubernetes_role_type, role.kubernetes_role_ref_type
         role = replace(
@@ -108,6 +111,9 @@ class Role(Settings):
         return self.kubernetes_role_ref_type or self.kubernetes_role_type
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, omitting ``kubernetes_role_ref_type`` and ``metadata`` if they are not
+        set.
+        """
         data = Settings.wire(self)
         for name in ("kubernetes_role_ref_type", "metadata"):  # only new versions of Vault have them
             if not data[name]:

@@ -119,6 +119,9 @@ class Config(AutomatedRotation, DirectorySettings):
         return warnings
 
     def wire(self) -> dict[str, Any]:
+        """Return the configuration as API response data, with the time of the last ``bindpass`` rotation, and without
+        the client TLS certificate or unset optional fields.
+        """
         data = AutomatedRotation.wire(self)
         for name in ("client_tls_cert", *(name for name in _ONLY_IF_SET if not data[name])):
             del data[name]

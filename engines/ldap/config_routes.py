@@ -53,6 +53,7 @@ class RootPasswordRotator(PasswordRotator[Config]):
     engine: ConfigRoutes
 
     async def load_record(self, view: ReadView, name: str) -> Config | None:
+        """Return the mount's configuration, or None if there is none. ``name`` is ignored."""
         raw = await view.get(KEY)
         return None if raw is None else Config.load(raw)
 
@@ -72,6 +73,9 @@ class RootPasswordRotator(PasswordRotator[Config]):
         return RotationEvent(["ldap/root-rotate"], "rotate-root", {"data_path": KEY})
 
     async def check_rotatable(self, name: str, record: Config) -> None:
+        """Raise InvalidRequest if ``binddn`` or ``bindpass`` is not set, or the directory is Active Directory without
+        TLS.
+        """
         if not (record.binddn and record.bindpass):
             raise InvalidRequest("there is no password to rotate: set binddn and bindpass first")
         check_encrypted(record)

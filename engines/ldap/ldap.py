@@ -18,6 +18,9 @@ class Ldap(CredentialRoutes, StaticRoleRoutes, CheckOutRoutes):
     """
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
+        """Convert a dynamic account's lease or a library check-out migrated from Vault to a lease kind and its internal
+        data. Returns None for other leases.
+        """
         if secret_type == "creds":
             return "creds", convert_lease_data(internal)
         if "service_account_name" in internal:

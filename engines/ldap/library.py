@@ -40,7 +40,9 @@ class LibrarySet(Settings):
     ] = False
 
     def check(self) -> None:
-        """Check the settings. Raises InvalidRequest."""
+        """Raise InvalidRequest if the set has no service accounts or lists one twice, or ``ttl`` exceeds
+        ``max_ttl``.
+        """
         if not self.service_account_names:
             raise InvalidRequest("'service_account_names' must be provided")
         if len({account_key(name) for name in self.service_account_names}) < len(self.service_account_names):

@@ -83,6 +83,7 @@ class LibraryPasswordRotator(PasswordRotator[LibraryAccount]):
     engine: ConfigRoutes
 
     async def load_record(self, view: ReadView, name: str) -> LibraryAccount | None:
+        """Return the stored state of the library service account ``name``, or None if there is none."""
         raw = await view.get(f"service-account/{name}")
         return None if raw is None else LibraryAccount.load(raw)
 
@@ -115,6 +116,9 @@ class LibraryPasswordRotator(PasswordRotator[LibraryAccount]):
         return await self.engine.generate_password(await self.engine.require_config())
 
     def rotation_event(self, name: str, record: LibraryAccount) -> RotationEvent:
+        """Return the check-in event to publish when the account's password is rotated. An account that is not yet
+        ``ready`` publishes none.
+        """
         types = ["ldap/library-check-in"] if record.ready else []
         details = {"name": record.set_name, "service_account": record.username}
         return RotationEvent(types, f"library/{record.set_name}/check-in", details)

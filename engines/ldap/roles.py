@@ -48,7 +48,9 @@ class Role(Settings):
     max_ttl: Annotated[int, Field("Maximum TTL of accounts. 0 uses the mount's setting.", SECONDS)] = 0
 
     def check(self) -> None:
-        """Check the settings. Raises InvalidRequest."""
+        """Raise InvalidRequest if the creation or deletion LDIF is missing, an LDIF template yields no changes, or a
+        template cannot be rendered with sample values.
+        """
         for name in ("creation_ldif", "deletion_ldif"):
             if not getattr(self, name):
                 raise InvalidRequest(f"missing {name}")
@@ -69,6 +71,7 @@ class Role(Settings):
         ]
 
     def wire(self) -> dict[str, Any]:
+        """Return the role as API response data, omitting ``password_policy`` if it is not set."""
         data = Settings.wire(self)
         if not self.password_policy:
             del data["password_policy"]

@@ -38,12 +38,15 @@ class StaticRole(AutomatedRotation):
     created: bool = False
 
     def check(self) -> None:
-        """Check the settings. Raises InvalidRequest."""
+        """Raise InvalidRequest if the username is missing or the rotation schedule is invalid."""
         if not self.username:
             raise InvalidRequest("username is a required field to manage a static account")
         AutomatedRotation.check(self)
 
     def wire(self) -> dict[str, Any]:
+        """Return the role's settings and its last and next rotation times as API response data, without its
+        passwords.
+        """
         return {
             "dn": self.dn,
             **({"last_vault_rotation": rfc3339(self.rotated)} if self.rotated else {}),
@@ -64,12 +67,16 @@ class _StaticAccount:
     self_managed: bool
 
     async def accepts_password(self, password: str) -> bool:
+        """Return whether the account can bind to the directory with ``password``."""
         role = self.role
         return await self.engine.run_in_directory(
             lambda directory: directory.can_bind(role.username, role.dn, password)
         )
 
     async def set_password(self, password: str) -> None:
+        """Set the account's password in the directory: as the account itself on a self-managed mount, and otherwise as
+        the mount's bind account.
+        """
         role = self.role
         if self.self_managed:
             await self.engine.run_in_directory(
@@ -88,10 +95,12 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
     engine: ConfigRoutes
 
     async def load_record(self, view: ReadView, name: str) -> StaticRole | None:
+        """Return the stored static role ``name``, or None if it does not exist."""
         raw = await view.get(f"static-role/{name}")
         return None if raw is None else StaticRole.load(raw)
 
     def put_record(self, view: View, name: str, record: StaticRole) -> None:
+        """Store the static role, marked as created, and record it as the owner of its directory account."""
         claim(view, record.username, f"static-role/{name}")
         view.put(f"static-role/{name}", replace(record, created=True).dump())
 
@@ -99,6 +108,9 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
         return record.password
 
     def with_password(self, record: StaticRole, password: str, now: float) -> StaticRole:
+        """Return a copy of the role after a rotation to ``password`` at ``now``, with the previous password kept and
+        the next rotation time set.
+        """
         return replace(
             record, password=password, last_password=record.password, rotated=now, due=record.due_after(now)
         )  # fmt: skip

@@ -91,6 +91,9 @@ async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
 
 
 async def _convert_authorities(old: OldMount, new: NewMount) -> Authorities:
+    """Read the issuers, keys and defaults of the old mount, or its legacy CA bundle if it has no issuers. Entries that
+    cannot be converted are skipped and reported on ``new``.
+    """
     keys: dict[str, Key] = {}
     for id_ in old.names("config/key/"):
         with skip_on_error(new, f"key/{id_}"):
@@ -115,6 +118,9 @@ async def _convert_authorities(old: OldMount, new: NewMount) -> Authorities:
 
 
 async def _convert_key(stored: Mapping[str, Any]) -> Key:
+    """Convert a CA key as the old server stored it: either a PEM private key, or a reference to an external key with
+    its public key.
+    """
     if reference := stored.get("external_key_ref"):
         public = load_pem_public_key(stored["public_key"].encode())
         spki = public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
@@ -123,6 +129,9 @@ async def _convert_key(stored: Mapping[str, Any]) -> Key:
 
 
 def _convert_issuer(stored: Mapping[str, Any], keys: Mapping[str, Key]) -> Issuer:
+    """Convert an issuer as the old server stored it. It is linked to its key only if that is in ``keys``, and loses the
+    CRL signing usage if it may not sign CRLs.
+    """
     urls = stored.get("aia_uris")
     usage = tuple(name for name in USAGES if stored["usage"] & _USAGES[name] == _USAGES[name])
     issuer = Issuer(
@@ -141,6 +150,7 @@ def _convert_issuer(stored: Mapping[str, Any], keys: Mapping[str, Key]) -> Issue
 
 
 def _convert_urls(stored: Mapping[str, Any]) -> Urls:
+    """Convert the AIA, CRL and OCSP URLs of a mount or an issuer as the old server stored them."""
     lists = {name: tuple(stored.get(name) or ()) for name in URL_FIELDS}
     return Urls(**lists, templates=bool(stored.get("enable_templating")))
 
@@ -152,6 +162,7 @@ def _revocation_time(stored: Mapping[str, Any]) -> float:
 
 
 async def _adopt_settings(engine: Pki, old: OldMount, new: NewMount) -> None:
+    """Migrate the mount's URL, cluster, CRL and auto-tidy settings, and schedule auto-tidy accordingly."""
     if urls := old.json("urls"):
         await new.put(URLS, to_stored(_convert_urls(urls)))
     if cluster := old.json(CLUSTER):
@@ -206,6 +217,9 @@ def _convert_cidr(stored: Mapping[str, str] | str) -> str:
 
 
 async def _adopt_revocations(authorities: Authorities, old: OldMount, new: NewMount) -> None:
+    """Migrate the revoked certificates, mark the CRLs of their CAs for rebuilding, and carry over the CRL numbers.
+    Entries that cannot be converted are skipped and reported.
+    """
     changed: dict[str, str] = {}
     for storage_key in old.keys("revoked/"):
         name = storage_name(storage_key.removeprefix("revoked/"))

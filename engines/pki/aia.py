@@ -48,7 +48,9 @@ class Urls:
 
     @cached_property
     def extensions(self) -> Extensions:
-        """The extensions with these URLs."""
+        """The non-critical X.509 extensions that carry these URLs: authority information access, CRL distribution
+        points and freshest CRL. Those without URLs are omitted.
+        """
         descriptions = [
             x509.AccessDescription(method, x509.UniformResourceIdentifier(url))
             for method, urls in (

@@ -147,6 +147,7 @@ class Issuer:
 
     @cached_property
     def self_signed(self) -> bool:
+        """Whether the certificate names itself as its issuer and is signed by its own key."""
         return self.certificate.issuer == self.certificate.subject and is_issued_by_parent(
             self.certificate, self.certificate
         )
@@ -167,6 +168,9 @@ class Issuer:
         return usage is None or usage.crl_sign
 
     def _extension(self, kind: type[E]) -> E | None:
+        """Return the value of the certificate's extension of the type ``kind``, or None if it is absent or
+        malformed.
+        """
         try:
             return self.certificate.extensions.get_extension_for_class(kind).value
         except (x509.ExtensionNotFound, ValueError):
@@ -235,12 +239,12 @@ class Authorities:
 
     @property
     def issuer_names(self) -> dict[str, str]:
-        """Ids by name."""
+        """A mapping from issuer name to issuer ID, for the issuers that have a name."""
         return {issuer.name: issuer.id for issuer in self.issuers.values() if issuer.name}
 
     @property
     def key_names(self) -> dict[str, str]:
-        """Ids by name."""
+        """A mapping from key name to key ID, for the keys that have a name."""
         return {key.name: key.id for key in self.keys.values() if key.name}
 
     def signer(self, ref: str, now: float) -> tuple[Issuer, Key]:
@@ -340,15 +344,18 @@ class Authorities:
         )
 
     def without_issuer(self, issuer: Issuer) -> Authorities:
+        """Return a copy without ``issuer``. If it was the default issuer, the copy has no default."""
         remaining = {id_: other for id_, other in self.issuers.items() if id_ != issuer.id}
         default = "" if self.default_issuer == issuer.id else self.default_issuer
         return replace(self, issuers=remaining, default_issuer=default)
 
     def without_key(self, key: Key) -> Authorities:
+        """Return a copy without ``key``. If it was the default key, the copy has no default."""
         remaining = {id_: other for id_, other in self.keys.items() if id_ != key.id}
         return replace(self, keys=remaining, default_key="" if self.default_key == key.id else self.default_key)
 
     def encode(self) -> bytes:
+        """Serialize the issuers, keys (including private keys) and defaults as JSON for storage."""
         issuers = [{**stored_fields(issuer), "der": _base64(issuer.der)} for issuer in self.issuers.values()]
         keys = [
             {**stored_fields(key), "pkcs8": _base64(key.pkcs8), "known": _base64(key.known)}
@@ -358,6 +365,7 @@ class Authorities:
 
     @classmethod
     def decode(cls, raw: bytes) -> Authorities:
+        """Restore the issuers, keys and defaults from the stored JSON that ``encode`` produced."""
         stored: dict[str, Any] = orjson.loads(raw)
         issuers = [
             from_stored(Issuer, {

@@ -176,6 +176,9 @@ def _pem_data(text: str, revoked: float = 0) -> dict[str, Any]:
 
 
 def _certificate_summary(certificate: x509.Certificate) -> dict[str, Any]:
+    """Return a certificate's common name, DNS names, issuer, key type and size, and validity period as API response
+    data.
+    """
     common_names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     try:
         sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value

@@ -107,6 +107,9 @@ def _certificate_names(certificate: x509.Certificate) -> Names:
 
 
 def _parse_constraint(field: str, text: str, parse: Callable[[str], x509.GeneralName]) -> x509.GeneralName:
+    """Convert the text of a name constraint with ``parse``. Raises InvalidRequest, naming the request parameter
+    ``field``, if it is malformed.
+    """
     try:
         return parse(text)
     except ValueError as error:

@@ -164,6 +164,7 @@ def first_value(encoded: bytes) -> bytes:
 
 
 def _tbs_cert_list(crl: bytes) -> _TbsCertList:
+    """Parse a DER-encoded CRL and return its signed content (``TBSCertList``), without verifying the signature."""
     tbs: _TbsCertList = asn1.decode_der(_Signed, crl).content.parse(_TbsCertList)
     return tbs
 

@@ -125,6 +125,7 @@ def _require_ca_der(certificate: x509.Certificate, number: int) -> bytes:
 
 
 def _require_pem_bundle(p: BundleFields) -> str:
+    """Return the request's PEM bundle. Raises InvalidRequest if it is empty."""
     if not p.pem_bundle:
         raise InvalidRequest("'pem_bundle' and 'certificate' parameters were empty")
     return p.pem_bundle

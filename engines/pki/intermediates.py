@@ -178,6 +178,9 @@ def subordinate_path_length(issuer: x509.Certificate, requested: int) -> int | N
 
 
 def _parse_skid(text: str) -> bytes:
+    """Decode a subject key identifier from hexadecimal, ignoring colons and hyphens. Raises InvalidRequest if it is
+    malformed.
+    """
     try:
         return bytes.fromhex(text.replace(":", "").replace("-", ""))
     except ValueError:

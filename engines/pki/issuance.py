@@ -110,6 +110,7 @@ class IssuanceBase(Store):
         return (await self.authorities(storage)).issuer(ref) is not None
 
     async def require_role(self, storage: ReadView, name: str) -> RoleFields:
+        """Return the role ``name``. Raises InvalidRequest if it does not exist."""
         role = await self.role(storage, name)
         if role is None:
             raise InvalidRequest(f"unknown role: {name[:128]}")
@@ -238,6 +239,9 @@ class IssuanceBase(Store):
         return key.private if not key.external else private_key(await self.external_key(key.external), key.public)
 
     async def external_key(self, reference: str) -> ExternalKey:
+        """Return the key of ``sys/external-keys`` that ``reference`` (``CONFIG:KEY``) names. Raises InvalidRequest if
+        there is none, or this mount may not use it.
+        """
         system = self.context.system
         assert system is not None
         return await system.external_key(reference)

@@ -119,6 +119,9 @@ class IssueRoutes(IssuanceBase):
     async def _sign_leaf(
         self, req: Request, p: Leaf, role: RoleFields, names: Names, key: PublicKey
     ) -> IssuedCertificate:
+        """Sign a leaf certificate for ``names`` and the public ``key`` under the role's rules, with the issuer from the
+        request path, or else the role's.
+        """
         return await self.sign(
             req.storage,
             names,

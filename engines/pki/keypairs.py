@@ -62,6 +62,9 @@ async def generate(key_type: str, bits: int) -> PrivateKey:
 
 
 def _generate_ml_dsa(bits: int) -> PrivateKey:
+    """Generate an ML-DSA private key. ``bits`` selects the parameter set (44, 65 or otherwise 87) and is not a key
+    size.
+    """
     if bits == 44:
         return mldsa.MLDSA44PrivateKey.generate()
     return mldsa.MLDSA65PrivateKey.generate() if bits == 65 else mldsa.MLDSA87PrivateKey.generate()

@@ -137,6 +137,9 @@ class KeyRoutes(CaGenerationBase):
         return {"default": key.id}
 
     async def _create_key(self, req: Request, p: KeyFields, exported: str) -> Key:
+        """Generate or look up the key that a request describes, save it among the mount's keys, and return it.
+        ``exported`` is the key mode from the path, such as internal, exported or kms.
+        """
         authorities, key = await self.resolve_key(await self.authorities(req.storage), p, exported)
         self.save_authorities(req.storage, authorities)
         return key

@@ -50,6 +50,10 @@ def check(
 
 
 def _is_common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
+    """Return whether the role allows ``name`` as a common name, given its ``cn_validations`` and the allowed
+    ``domains``. ``display_name`` is that of the caller's token. Unless validation is disabled, a trailing dot raises
+    InvalidRequest.
+    """
     validations = role.cn_validations
     if "disabled" in validations:
         return True

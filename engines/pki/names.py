@@ -170,6 +170,7 @@ def alternative_names(texts: Iterable[str]) -> Names:
 
 
 def parse_ip_sans(texts: Iterable[str]) -> tuple[Address, ...]:
+    """Parse the requested IP subject alternative names. Raises InvalidRequest if one is not an IP address."""
     parsed = []
     for text in texts:
         address = ip_address(text.strip())
@@ -211,6 +212,7 @@ def parse_other_sans(texts: Iterable[str], label: str = "requested other SAN") -
 
 
 def is_oid(text: str) -> bool:
+    """Return whether ``text`` is a valid object identifier in dotted decimal notation."""
     if not _OID.fullmatch(text) or (text[0] in "01" and int(text.split(".")[1]) > 39):
         return False
     try:

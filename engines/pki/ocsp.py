@@ -171,5 +171,6 @@ async def _sign_response(builder: Any, key: PrivateKey, name: str) -> bytes:
 
 
 def _error_response(status: ocsp.OCSPResponseStatus) -> Response:
+    """Return an unsigned, DER-encoded OCSP error response for ``status``, with the matching HTTP status code."""
     body = ocsp.OCSPResponseBuilder.build_unsuccessful(status).public_bytes(Encoding.DER)
     return Response(status=_ERRORS[status], body=body, content_type=_CONTENT_TYPE)

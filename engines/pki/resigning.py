@@ -98,6 +98,9 @@ def _copy_entry(entry: x509.RevokedCertificate) -> x509.RevokedCertificate:
 
 
 def _parse_revoked_entry(raw: Any, number: int) -> x509.RevokedCertificate:
+    """Convert an item of the ``revoked_certs`` parameter to a CRL entry; ``number`` identifies it in error messages.
+    Raises InvalidRequest if its serial number, time or extensions are invalid.
+    """
     label = f"entry {number} of revoked_certs"
     if not isinstance(raw, Mapping):
         raise InvalidRequest(f"{label} must be an object")
@@ -119,6 +122,9 @@ def _parse_revoked_entry(raw: Any, number: int) -> x509.RevokedCertificate:
 
 
 def _parse_extensions(raw: Any, label: str) -> Extensions:
+    """Convert request objects with ``id``, ``value`` and ``critical`` to X.509 extensions. Raises InvalidRequest, with
+    ``label`` as a prefix, if one is malformed, repeated, or reserved for the issuer.
+    """
     extensions: list[tuple[x509.ExtensionType, bool]] = []
     for extension in raw if isinstance(raw, list) else [raw]:
         try:

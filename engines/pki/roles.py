@@ -58,6 +58,9 @@ class RoleRoutes(Store):
         req.storage.delete(ROLES + p.name)
 
     async def _validate_and_save_role(self, storage: View, name: str, fields: dict[str, Any]) -> Response:
+        """Validate ``fields``, fill in defaults and store them as the role ``name``. Returns the role in a response,
+        with warnings such as for an issuer that does not exist.
+        """
         warnings = validate_and_fill_defaults(fields)
         if not (await self.authorities(storage)).issuer(fields["issuer_ref"]):
             warnings.append(

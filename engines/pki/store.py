@@ -65,6 +65,7 @@ class Store(Engine):
         return await system.transact(work)
 
     async def authorities(self, storage: ReadView) -> Authorities:
+        """Return all issuers and keys of the mount, or an empty collection if none are stored."""
         raw = await storage.get(AUTHORITIES)
         return _NO_AUTHORITIES if raw is None else self._authorities("", raw)
 
@@ -77,11 +78,13 @@ class Store(Engine):
         return {} if raw is None else orjson.loads(raw)
 
     async def cluster(self, storage: ReadView) -> Cluster:
+        """Return the mount's base URLs from ``config/cluster``, without trailing slashes."""
         return from_stored(
             Cluster, {name: url.rstrip("/") for name, url in (await self.settings(storage, CLUSTER)).items()}
         )
 
     async def role(self, storage: ReadView, name: str) -> RoleFields | None:
+        """Return the stored role ``name``, or None if it does not exist."""
         raw = await storage.get(ROLES + name)
         return None if raw is None else self._roles(name, raw)
 
@@ -96,7 +99,7 @@ class Store(Engine):
         return _expand_url_templates(urls, issuer_id, await self.cluster(storage)) if urls.templates else urls
 
     def store_certificate(self, storage: View, serial: str, der: bytes) -> None:
-        """Store an issued certificate."""
+        """Store a newly issued certificate, in DER, under its serial number."""
         storage.put(CERTIFICATES + storage_name(serial), der, new=True)
 
     async def stored_der(self, storage: ReadView, serial: str) -> bytes | None:
@@ -111,6 +114,9 @@ class Store(Engine):
 
 @lru_cache(64)
 def _expand_url_templates(urls: Urls, issuer_id: str, cluster: Cluster) -> Urls:
+    """Return ``urls`` with the ``{{issuer_id}}``, ``{{cluster_path}}`` and ``{{cluster_aia_path}}`` placeholders filled
+    in.
+    """
     return urls.expand_templates(
         {"issuer_id": issuer_id, "cluster_path": cluster.path, "cluster_aia_path": cluster.aia_path}
     )

@@ -202,6 +202,7 @@ class TidyRoutes(CrlStore):
         self.schedule_tidying(storage, stored, 0.0)
 
     async def cleanup(self) -> None:
+        """Cancel a running tidy operation and wait for it to stop, and then release the mount's other resources."""
         await tasks.cancel_and_wait(self._task)
         await super().cleanup()
 
@@ -209,6 +210,7 @@ class TidyRoutes(CrlStore):
         """Remove unused ACME data, and count it in ``run``. Overridden in ``acme.cleanup``."""
 
     async def _auto_tidy_settings(self, storage: ReadView) -> dict[str, Any]:
+        """Return the ``config/auto-tidy`` settings, with defaults for those that are not stored."""
         stored = await self.settings(storage, SETTINGS)
         defaults = AutoTidyFields()
         return {name: stored.get(name, getattr(defaults, name)) for name in AutoTidyFields.specs}
@@ -346,6 +348,7 @@ class TidyRoutes(CrlStore):
 
 
 async def _count_entries(storage: ReadView, prefix: str) -> int:
+    """Count the names directly under ``prefix`` in storage, listing them one page at a time."""
     count, after = 0, ""
     while names := await storage.list(prefix, after, 1000):
         count, after = count + len(names), names[-1]

@@ -82,6 +82,7 @@ def _with_cluster_defaults(stored: dict[str, str]) -> dict[str, str]:
 
 
 def _describe_urls(urls: Urls) -> dict[str, Any]:
+    """Return the AIA, CRL and OCSP URLs as API response data, with ``templates`` renamed to ``enable_templating``."""
     data = urls.dump()
     return {"enable_templating": data.pop("templates"), **data}
 

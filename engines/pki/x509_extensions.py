@@ -119,6 +119,9 @@ def policies(texts: Iterable[str]) -> x509.CertificatePolicies | None:
 
 
 def _parse_policy(text: str) -> x509.PolicyInformation:
+    """Parse a certificate policy, given as an OID or as a JSON object with ``oid`` and optionally ``cps`` and
+    ``notice``. Raises ValueError if it is invalid.
+    """
     stored: Any = {"oid": text}
     if text.startswith("{"):
         stored = orjson.loads(text)

@@ -145,6 +145,9 @@ class RootAccount:
         self._login = login
 
     async def accepts_password(self, password: str) -> bool:
+        """Return whether the root user can log in to the management API with ``password``. Raises AccountError for API
+        errors other than a 401.
+        """
         try:
             await self._rabbitmq.verify_admin(replace(self._login, passwords=(password,)))
         except ApiError as error:
@@ -154,6 +157,9 @@ class RootAccount:
         return True
 
     async def set_password(self, password: str) -> None:
+        """Set the root user's password in RabbitMQ. Raises ChangeRejected for a 4xx response, and AccountError if the
+        outcome is unknown.
+        """
         try:
             await self._rabbitmq.change_password(self._login, password)
         except ApiError as error:

@@ -59,23 +59,27 @@ class Issuers:
         return Issuers(remaining, self.default if self.default in remaining else "")
 
     def encode(self) -> bytes:
+        """Serialize the issuers, including their private keys, and the default issuer's ID as JSON for storage."""
         return orjson.dumps(
             {"default": self.default, "issuers": [_encode_issuer(issuer) for issuer in self.all.values()]}
         )
 
     @classmethod
     def decode(cls, raw: bytes) -> Issuers:
+        """Restore the issuers from the stored JSON that ``encode`` produced."""
         values = orjson.loads(raw)
         return cls({stored["id"]: _decode_issuer(stored) for stored in values["issuers"]}, values["default"])
 
 
 def _encode_issuer(issuer: Issuer) -> dict[str, str]:
+    """Return the stored form of an issuer, with its private key as base64-encoded PKCS #8."""
     key = issuer.key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
     return {"id": issuer.id, "name": issuer.name, "public_key": issuer.public_key,
             "key": base64.b64encode(key).decode()}  # fmt: skip
 
 
 def _decode_issuer(values: dict[str, Any]) -> Issuer:
+    """Restore an issuer, including its private key, from the stored form that ``_encode_issuer`` produced."""
     key = load_private_key(base64.b64decode(values["key"]))
     assert isinstance(key, PrivateKey)
     return Issuer(values["id"], values["name"], values["public_key"], key)

@@ -118,6 +118,9 @@ def validate_role(p: RoleFields) -> dict[str, Any]:
 
 
 def _parse_key_lengths(lengths: dict[str, Any]) -> dict[str, list[int]]:
+    """Normalize ``allowed_user_key_lengths`` to a list of sizes for each key type. Raises InvalidRequest if a size is
+    not an integer.
+    """
     try:
         return {name: COMMA_INTS.parse(sizes) for name, sizes in lengths.items()}
     except ValueError as error:

@@ -212,6 +212,9 @@ def _principal_warnings(p: CertificateParams, principals: Sequence[str]) -> list
 
 
 def _is_host_allowed(role: RoleFields, name: str, domains: Sequence[str]) -> bool:
+    """Return whether the host ``name`` is one of ``domains`` (with ``allow_bare_domains``) or a subdomain of one (with
+    ``allow_subdomains``).
+    """
     if role.allow_bare_domains and name in domains:
         return True
     return role.allow_subdomains and any(name.endswith(f".{domain}") for domain in domains)

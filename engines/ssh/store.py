@@ -33,6 +33,7 @@ class Store(Engine):
         self._roles = Memo(lambda _, raw: from_stored(RoleFields, orjson.loads(raw)), 1000)
 
     async def issuers(self, storage: ReadView) -> Issuers:
+        """Return all issuers of the mount, or an empty collection if none are stored."""
         raw = await storage.get(ISSUERS)
         return _NO_ISSUERS if raw is None else self._issuers("", raw)
 
@@ -40,6 +41,7 @@ class Store(Engine):
         storage.put(ISSUERS, issuers.encode())
 
     async def role(self, storage: ReadView, name: str) -> RoleFields | None:
+        """Return the stored role ``name``, or None if it does not exist."""
         raw = await storage.get(ROLES + name)
         return None if raw is None else self._roles(name, raw)
 

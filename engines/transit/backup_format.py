@@ -176,6 +176,9 @@ def parse_info(stored: Mapping[str, Any] | None) -> dict[str, Any] | None:
 
 
 def _parse_key_type(policy: Mapping[str, Any]) -> KeyType:
+    """Return the key type for the numeric ``type`` in a backup's ``policy`` object. Raises InvalidRequest if it is
+    unknown.
+    """
     number = policy.get("type", 0)
     name = "hmac" if number == _VAULT_HMAC and policy.get("key_size") else _TYPE_NAMES.get(number)
     if name is None:
@@ -201,6 +204,9 @@ def _version_entry(**values: Any) -> dict[str, Any]:
 
 
 def _dump_version(version: Version) -> dict[str, Any]:
+    """Return the backup entry of a key version, with its key material, HMAC key, creation time and certificate
+    chain.
+    """
     dumpers = {"": _dump_symmetric, "ed25519": _dump_ed25519, "ecdsa": _dump_ecdsa, "rsa": _dump_rsa}
     return _version_entry(
         hmac_key=b64encode_as_string(version.hmac_key),
@@ -245,12 +251,18 @@ def _dump_symmetric(version: Version) -> dict[str, Any]:
 
 
 def _load_symmetric(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, None]:
+    """Return the symmetric key in a backup entry, and None in place of a public key. Raises InvalidRequest if its size
+    is wrong for ``type_``.
+    """
     key = decode(entry["key"])
     check_size(type_, len(key))
     return key, None
 
 
 def _dump_ed25519(version: Version) -> dict[str, Any]:
+    """Return the backup fields of an Ed25519 key version: the public key and, if there is a private key, its seed
+    followed by the public key.
+    """
     public = public_text(version.public)
     if not version.material:
         return {"public_key": public}
@@ -263,6 +275,9 @@ def _dump_ed25519(version: Version) -> dict[str, Any]:
 
 
 def _load_ed25519(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKey | None]:
+    """Read an Ed25519 key from a backup entry. Returns ``(PKCS #8 private key, None)``, or ``(b"", public key)`` if
+    there is no private key. Raises InvalidRequest if the two do not match.
+    """
     if not entry.get("key"):
         return b"", Ed25519PublicKey.from_public_bytes(decode(entry["public_key"]))
     seed_and_public = decode(entry["key"])
@@ -273,6 +288,9 @@ def _load_ed25519(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, Publ
 
 
 def _dump_ecdsa(version: Version) -> dict[str, Any]:
+    """Return the backup fields of an ECDSA key version: the public key, its coordinates and, if there is one, the
+    private scalar.
+    """
     public = version.public
     assert isinstance(public, ec.EllipticCurvePublicKey)
     point = public.public_numbers()
@@ -285,6 +303,9 @@ def _dump_ecdsa(version: Version) -> dict[str, Any]:
 
 
 def _load_ecdsa(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKey | None]:
+    """Read an ECDSA key from a backup entry. Returns ``(PKCS #8 private key, None)``, or ``(b"", public key)`` if there
+    is no private key.
+    """
     point = ec.EllipticCurvePublicNumbers(entry["ec_x"], entry["ec_y"], _CURVES[type_.name])
     if entry.get("ec_d") is None:
         return b"", point.public_key()
@@ -292,6 +313,9 @@ def _load_ecdsa(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, Public
 
 
 def _dump_rsa(version: Version) -> dict[str, Any]:
+    """Return the backup fields of an RSA key version in Go's JSON layout: the private key, or only the public key if
+    there is none.
+    """
     if not version.material:
         public = version.public
         assert isinstance(public, rsa.RSAPublicKey)
@@ -306,6 +330,9 @@ def _dump_rsa(version: Version) -> dict[str, Any]:
 
 
 def _load_rsa(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, PublicKey | None]:
+    """Read an RSA key from a backup entry. Returns ``(PKCS #8 private key, None)``, or ``(b"", public key)`` if there
+    is no private key. The caller must still validate the private key fully.
+    """
     numbers = entry.get("rsa_key") or entry["rsa_public_key"]
     public = rsa.RSAPublicNumbers(numbers["E"], numbers["N"])
     key = public.public_key()

@@ -64,6 +64,9 @@ def item_input(item: Item, problem: str = "missing input") -> bytes:
 
 
 def _parse_field(wire: Wire, name: str, value: Any) -> Any:
+    """Convert the value of a batch item's field ``name`` to the parameter type ``wire``; None becomes that type's zero
+    value. Raises InvalidRequest if it cannot be converted.
+    """
     try:
         return wire.zero() if value is None else wire.parse(value)
     except (TypeError, ValueError, OverflowError) as error:

@@ -84,6 +84,7 @@ def _select_version(key: Key, p: CsrParams | ChainParams, error_prefix: str) -> 
 
 
 def _parse_csr_template(text: str) -> x509.CertificateSigningRequest:
+    """Parse the PEM CSR that serves as the template for a new one. Raises InvalidRequest if it is malformed."""
     try:
         return x509.load_pem_x509_csr(text.encode())
     except ValueError:
@@ -115,6 +116,9 @@ def _hash_for_key(key: PrivateKey) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA
 
 
 def _parse_chain(text: str) -> list[x509.Certificate]:
+    """Parse a PEM certificate chain, without verifying it. Raises InvalidRequest if it is empty, too long or
+    malformed.
+    """
     if len(text) > MAX_CHAIN_LENGTH:
         raise InvalidRequest(f"the certificate chain must have at most {MAX_CHAIN_LENGTH} characters")
     if not text:
@@ -138,6 +142,9 @@ def _chain_mismatch(chain: list[x509.Certificate], version: Version) -> str:
 
 
 def _is_ca_certificate(certificate: x509.Certificate) -> bool:
+    """Return whether the certificate's basic constraints mark it as a CA. Missing or malformed extensions count as
+    False.
+    """
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except (x509.ExtensionNotFound, ValueError, *_EXTENSION_ERRORS):
@@ -145,5 +152,6 @@ def _is_ca_certificate(certificate: x509.Certificate) -> bool:
 
 
 def _spki(key: Any) -> bytes:
+    """Return a public key as a DER-encoded SubjectPublicKeyInfo."""
     spki: bytes = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     return spki

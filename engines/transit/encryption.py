@@ -39,12 +39,16 @@ class XChaCha20Poly1305:
         self._key = key
 
     def encrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
+        """Encrypt ``data``, and return the ciphertext followed by the tag that authenticates it and
+        ``associated_data``.
+        """
         cipher = ChaCha20_Poly1305.new(key=self._key, nonce=nonce)
         cipher.update(associated_data or b"")
         sealed, tag = cipher.encrypt_and_digest(data)
         return sealed + tag
 
     def decrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
+        """Verify and decrypt ``data``, a ciphertext followed by its tag. Raises InvalidTag if authentication fails."""
         if len(data) < _TAG_BYTES:
             raise InvalidTag
         cipher = ChaCha20_Poly1305.new(key=self._key, nonce=nonce)
@@ -91,6 +95,9 @@ class SymmetricCipher:
         self._nonce_key = nonce_key
 
     def seal(self, data: bytes, associated_data: bytes | None) -> bytes:
+        """Encrypt ``data``, and return the nonce followed by the ciphertext. The nonce is random, or derived from
+        ``data`` for convergent encryption.
+        """
         size = self.nonce_size
         nonce = hmac.digest(self._nonce_key, data, "sha256")[:size] if self._nonce_key else urandom(size)
         return nonce + self.encrypt(nonce, data, associated_data)
@@ -120,6 +127,9 @@ class _DerivedCipher(SymmetricCipher):
         self._version, self._context = ref(version), context  # Weak, because the version caches this object.
 
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
+        """Decrypt ``sealed``. If that fails, retry with the key from the other key derivation function. Raises
+        InvalidRequest if neither works.
+        """
         try:
             return super().open(sealed, associated_data)
         except InvalidRequest:
@@ -149,6 +159,9 @@ class _RsaCipher:
         self._padding = scheme
 
     def seal(self, data: bytes, associated_data: bytes | None) -> bytes:
+        """Encrypt ``data`` with the RSA public key. Raises InvalidRequest if it is too long for the key, or if there is
+        associated data.
+        """
         self._reject_associated_data(associated_data)
         try:
             return self._version.public.encrypt(data, self._padding)  # type: ignore[union-attr]
@@ -158,6 +171,9 @@ class _RsaCipher:
             ) from None
 
     def open(self, sealed: bytes, associated_data: bytes | None) -> bytes:
+        """Decrypt ``sealed`` with the RSA private key. Raises InvalidRequest if decryption fails, or if there is
+        associated data.
+        """
         self._reject_associated_data(associated_data)
         private = self._version.private
         try:
@@ -230,6 +246,9 @@ def get_cipher(key: Key, version: Version, context: bytes, padding: str = "") ->
 
 
 def _create_symmetric_cipher(key: Key, version: Version, context: bytes) -> Cipher:
+    """Return the AEAD cipher for a key version. For a derived key, the encryption key (and the nonce key for convergent
+    encryption) is derived from ``context``, and an empty one raises InvalidRequest.
+    """
     if not key.derived:
         return SymmetricCipher(version.type.name, version.material, b"")
     if not context:

@@ -164,6 +164,9 @@ class CipherRoutes(KeyRoutes):
         return _add_padding_warning(result, key, p.padding_scheme)
 
     async def _encrypt(self, key: Key, plaintext: bytes, p: Encrypt | DataKey) -> dict[str, Any]:
+        """Encrypt ``plaintext`` with the options in ``p``, and return the response data with the ciphertext. External
+        keys are resolved first and used in a thread.
+        """
         arguments = plaintext, p.context, p.associated_data, p.key_version, p.padding_scheme
         if key.type is not EXTERNAL:
             return encrypt(key, *arguments)
@@ -241,7 +244,10 @@ def encrypt(
 
 
 def decrypt(key: Key, ciphertext: str, context: str, associated_data: str, padding: str = "") -> bytes:
-    """Decrypt ``ciphertext``. Raises InvalidRequest."""
+    """Decrypt ``ciphertext`` with the key version that its prefix names, and return the plaintext. ``context`` and
+    ``associated_data`` are base64, and ``padding`` applies to RSA. Raises InvalidRequest if the input is invalid or the
+    key cannot decrypt it.
+    """
     if not ciphertext:
         raise InvalidRequest(_NO_CIPHERTEXT)
     if not key.type.encrypts:
@@ -262,6 +268,7 @@ def rewrap(
 
 
 def _encrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
+    """Encrypt the base64 ``plaintext`` of one batch item with that item's options, and return its result."""
     return encrypt(
         key,
         decode(batch.text_field(item, "plaintext")),
@@ -273,12 +280,16 @@ def _encrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
 
 
 def _decrypt_item(key: Key, item: batch.Item) -> dict[str, Any]:
+    """Decrypt the ``ciphertext`` of one batch item, and return its result with the plaintext in base64."""
     text = batch.text_field
     sealed, context, data = text(item, "ciphertext"), text(item, "context"), text(item, "associated_data")
     return {"plaintext": b64encode_as_string(decrypt(key, sealed, context, data, text(item, "padding_scheme")))}
 
 
 def _rewrap_item(key: Key, item: batch.Item) -> dict[str, Any]:
+    """Re-encrypt the ``ciphertext`` of one batch item with the requested key version (the latest by default), and
+    return its result.
+    """
     requested_version = batch.typed_field(item, "key_version", INT)
     paddings = batch.text_field(item, "decrypt_padding_scheme"), batch.text_field(item, "encrypt_padding_scheme")
     return rewrap(

@@ -98,6 +98,9 @@ def export_version(version: Version, kind: str, format_: str) -> str:
 
 
 def _export_public_key(key: PublicKey, format_: str) -> str:
+    """Encode a public key for export: base64 DER if ``format_`` is ``der``, and otherwise PEM. Ed25519 keys default to
+    their raw bytes in base64.
+    """
     if isinstance(key, Ed25519PublicKey) and format_ in ("", "raw"):
         return b64encode_as_string(key.public_bytes_raw())
     if format_ == "der":
@@ -106,6 +109,9 @@ def _export_public_key(key: PublicKey, format_: str) -> str:
 
 
 def _export_private_key(key: PrivateKey, format_: str) -> str:
+    """Encode a private key for export: PKCS #8 for the formats ``der`` (in base64) and ``pem``. The default is raw
+    bytes in base64 for Ed25519, and traditional OpenSSL PEM for other keys.
+    """
     if format_ == "der":
         return b64encode_as_string(pkcs8(key))
     if isinstance(key, Ed25519PrivateKey) and format_ in ("", "raw"):

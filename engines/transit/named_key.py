@@ -280,11 +280,13 @@ class Key:
             raise InvalidRequest(f"{role and f'for {role} key: '}refusing to use soft-deleted key")
 
     def encode(self) -> bytes:
+        """Serialize the key's settings and all its versions, including key material, as JSON for storage."""
         versions = {str(number): version.dump() for number, version in self.versions.items()}
         return to_stored({**stored_fields(self), "type": self.type.name, "versions": versions})
 
     @classmethod
     def decode(cls, raw: bytes) -> Key:
+        """Restore a key and its versions from the stored JSON that ``encode`` produced."""
         stored: dict[str, Any] = orjson.loads(raw)
         type_ = stored["type"] = EXTERNAL if stored["type"] == EXTERNAL.name else KEY_TYPES[stored["type"]]
         stored["versions"] = {int(n): Version.load(type_, version) for n, version in stored["versions"].items()}

@@ -55,6 +55,9 @@ class SchemeParams(KeyName, batch.BatchParams):
 
     @property
     def scheme(self) -> Scheme:
+        """The signature scheme that the request's hash, signature algorithm, marshaling, salt length and ``prehashed``
+        parameters select.
+        """
         return parse_scheme(
             self.hash_name, self.signature_algorithm, self.marshaling_algorithm, self.salt_length, self.prehashed
         )
@@ -151,6 +154,9 @@ def signing_key(key: Key, version: Version, context: bytes) -> PrivateKey:
 
 
 def _sign_item(key: Key, signature_scheme: Scheme, requested_version: int, item: batch.Item) -> dict[str, Any]:
+    """Sign the ``input`` of one batch item, using its ``context`` for key derivation, and return its result with the
+    signature.
+    """
     return sign(
         key, signature_scheme, batch.item_input(item), batch.text_field(item, "context"), requested_version, "publickey"
     )

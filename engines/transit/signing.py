@@ -143,6 +143,9 @@ class Scheme:
         return key.sign_digest(hashed, self.hash, "pss")
 
     def _ecdsa_algorithm(self, data: bytes) -> ECDSA:
+        """Return the ECDSA algorithm with which to sign or verify ``data``. If the scheme is prehashed or has no hash,
+        ``data`` is treated as a digest of any length.
+        """
         if self.prehashed or self.hash is None:
             return ECDSA(Prehashed(_Digest(len(data))))
         return ECDSA(self.hash)

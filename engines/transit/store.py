@@ -52,11 +52,12 @@ class KeyStore(Engine):
         self._key_cache = Memo(lambda _, raw: Key.decode(raw), limit or _DEFAULT_CACHE_SIZE)
 
     async def cache_size(self, storage: ReadView) -> int:
+        """Return the configured number of keys to cache, or 0 for the default size."""
         raw = await storage.get(CACHE)
         return 0 if raw is None else int(raw)
 
     async def settings(self, storage: ReadView) -> dict[str, Any]:
-        """Return the mount's settings (``config/keys``)."""
+        """Return the mount-wide key settings (``config/keys``), or an empty dictionary if none are stored."""
         raw = await storage.get(SETTINGS)
         return {} if raw is None else orjson.loads(raw)
 
@@ -67,6 +68,7 @@ class KeyStore(Engine):
         return await system.transact(work)
 
     async def find(self, storage: ReadView, name: str) -> Key | None:
+        """Return the key ``name`` from storage, reusing its cached decoded form, or None if it does not exist."""
         raw = await storage.get(POLICIES + name)
         return None if raw is None else self._key_cache(name, raw)
 

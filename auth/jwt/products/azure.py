@@ -41,6 +41,9 @@ class Azure(ProviderHandler):
             raise InvalidRequest("use_workload_identity needs oidc_client_id, and no oidc_client_secret")
 
     async def credentials(self, url: str) -> Mapping[str, str]:
+        """Return the client assertion parameters for a token request to ``url``, or none if workload identity is off.
+        Raises InvalidRequest if the server's own credentials may not be sent there.
+        """
         if not self.options.use_workload_identity:
             return {}
         check_recipients("Azure", url, allowed=self.server_credentials)

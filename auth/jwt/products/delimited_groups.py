@@ -18,6 +18,9 @@ class IbmIsam(ProviderHandler):
     separator: ClassVar[str | None] = None
 
     async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+        """Return the claims with the role's groups claim split into a list of names. They are unchanged if that claim
+        is not a string.
+        """
         groups = find_claim(claims, role.groups_claim) if role.groups_claim else None
         if not isinstance(groups, str):
             return claims

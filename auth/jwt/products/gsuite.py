@@ -66,6 +66,9 @@ class Gsuite(ProviderHandler):
         self._token, self._refresh_at = "", 0.0
 
     async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+        """Return the claims with the user's custom schema fields and groups added from the Google Directory API, if so
+        configured. Custom fields never override the token's claims.
+        """
         options = self.options
         member = get_user(claims, role.user_claim, pointer=role.user_claim_json_pointer)
         if options.fetch_user_info:

@@ -70,6 +70,9 @@ class Okta(ProviderHandler):
             raise InvalidRequest(self._filter_problem)
 
     async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+        """Return the claims with ``groups_filter`` applied to the groups. With ``fetch_groups``, the groups are first
+        fetched from Okta if the token's list is missing or may be truncated.
+        """
         if not role.groups_claim:
             return claims
         groups = find_claim(claims, role.groups_claim)

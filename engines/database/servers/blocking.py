@@ -78,6 +78,9 @@ class BlockingServer(DatabaseServer):
             raise error_type(self.format_error(error, secret)) from None
 
     async def can_log_in(self, username: str, secret: str) -> bool:
+        """Try to log in as ``username`` with ``secret``, and return whether the database accepted it. Raises
+        DatabaseFailed for errors other than a rejected login.
+        """
         try:
             await self.log_in(username, secret)
         except self.driver_errors as error:
@@ -101,6 +104,9 @@ class BlockingServer(DatabaseServer):
             _log.warning("the lease of %s is renewed, but its renew_statements have failed: %s", username, error)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Set a user's credential with ``statements``, or with the plugin's default rotation statements. For the root
+        user, later connections use the new password.
+        """
         root = self.root.name, self.root.password
         change = partial(self.run_statements, statements or self.rotation_statements, username)
         async with self.root.track_rotation(username, credential.password):

@@ -124,6 +124,9 @@ class Cassandra(DatabaseServer):
             await self._run(["SELECT role FROM system_auth.roles LIMIT 1"] if self._verify_with_query else [])
 
     async def exists(self, username: str) -> bool:
+        """Return whether Cassandra has a role named ``username``, even if the root user may not read
+        ``system_auth.roles``.
+        """
         _check_name(username)
         name = sql_quote(username, "'")
         query = f"SELECT role FROM system_auth.roles WHERE role = {name}"  # noqa: S608
@@ -148,6 +151,9 @@ class Cassandra(DatabaseServer):
         return True
 
     async def can_log_in(self, username: str, secret: str) -> bool:
+        """Open a test session as ``username`` with the password ``secret``, and return whether it was accepted. Raises
+        DatabaseFailed for errors other than failed authentication.
+        """
         try:
             await self._run_in_thread(lambda: self._open_session(username, secret).cluster.shutdown())
         except NoHostAvailable as error:
@@ -165,6 +171,9 @@ class Cassandra(DatabaseServer):
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
+        """Drop the user with ``statements``, or with the default statement. A rejected statement is ignored if the user
+        no longer exists.
+        """
         try:
             await self._fill_and_run(statements or _DROP, username)
         except Refused:  # Cassandra checks only one replica for the user's existence.
@@ -172,6 +181,9 @@ class Cassandra(DatabaseServer):
                 raise
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Set a user's password with ``statements``, or with the default statement. For the root user, close the
+        session so that the next one uses the new password.
+        """
         change = partial(self._fill_and_run, statements or _SET_PASSWORD, username)
         if statements:
             await change_password(self, self._root, username, credential, change)

@@ -65,6 +65,7 @@ class ConnectionPool:
         return self._lifetime > 0 and asyncio.get_running_loop().time() - opened_at > self._lifetime
 
     async def close(self) -> None:
+        """Mark the pool as closed and close its idle connections, without waiting for those in use."""
         self._closed = True
         idle, self._idle = self._idle, []
         for session, _ in idle:

@@ -71,6 +71,9 @@ class ConflictRetries(Retries):
     first = 0.05
 
     def is_temporary(self, status: int, body: bytes) -> bool:
+        """Return whether a response with this HTTP status and body should be retried: a version conflict, or any error
+        that the base policy retries.
+        """
         return (
             status == _CONFLICT
             or (status == _INTERNAL_ERROR and b"version conflict" in body)
@@ -122,6 +125,9 @@ class Elasticsearch(DatabaseServer):
         return any(results)
 
     async def can_log_in(self, username: str, secret: str) -> bool:
+        """Return whether the server accepts ``username`` with the password ``secret``, by sending an authenticated
+        request.
+        """
         if username == self._root.name:  # Product detection would log in with the root user's old password.
             return await self._api.accepts_credentials((username, secret), "GET", "/")
         return await self._api.accepts_credentials(
@@ -129,6 +135,9 @@ class Elasticsearch(DatabaseServer):
         )
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
+        """Create a user with the roles listed in the JSON creation statement. If it has a role definition, also create
+        a role named after the user. ``expiration`` is ignored.
+        """
         statement, paths = parse_json_statement(statements, _EXAMPLE), await self._security_paths()
         definition, roles = statement.get("elasticsearch_role_definition"), statement.get("elasticsearch_roles")
         if not (definition or roles):
@@ -145,12 +154,16 @@ class Elasticsearch(DatabaseServer):
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
+        """Delete the user and the role of the same name, if they exist. ``statements`` is ignored."""
         paths = await self._security_paths()
         async with self._write_lock(paths):
             for path in (paths.roles, paths.users):
                 await self._run("DELETE", path + quote(username, safe=""))
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Set a user's password through the security API; ``statements`` is ignored. Raises Refused if the user does
+        not exist.
+        """
         paths, password = await self._security_paths(), credential.password
         path = paths.users + quote(username, safe="")
         async with self._write_lock(paths), self._root.track_rotation(username, password):

@@ -86,6 +86,9 @@ class ExternalPluginServer(DatabaseServer):
     async def create_with_generated_name(
         self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float
     ) -> str:
+        """Have the plugin create a user, and return the username that it generated from ``display_name`` and ``role``.
+        Raises DatabaseFailed if it returns none.
+        """
         request = database.NewUserRequest(
             username_config=database.UsernameConfig(display_name=display_name, role_name=role),
             password=credential.password,
@@ -100,16 +103,23 @@ class ExternalPluginServer(DatabaseServer):
         return username
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
+        """Have the plugin change the user's expiration to ``expiration`` (seconds since the epoch), using the renew
+        ``statements``.
+        """
         change = database.ChangeExpiration(
             new_expiration=Timestamp.from_seconds(expiration), statements=database.Statements(commands=statements)
         )
         await self._call(database.UPDATE_USER, database.UpdateUserRequest(username=username, expiration=change))
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
+        """Have the plugin delete the user, using the revocation ``statements``."""
         request = database.DeleteUserRequest(username=username, statements=database.Statements(commands=statements))
         await self._call(database.DELETE_USER, request)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Have the plugin set a user's password or public key. For the root user, wait for calls in flight first, and
+        then replace the plugin instance with one that uses the new password.
+        """
         self._check_allowed()
         request = database.UpdateUserRequest(username=username, credential_type=_credential_type(credential))
         commands = database.Statements(commands=statements)
@@ -128,6 +138,7 @@ class ExternalPluginServer(DatabaseServer):
             self._instance = _PluginConnection(self._plugin, self._plugins, self._details)
 
     async def close(self) -> None:
+        """Wait a limited time for calls in flight, and then stop the plugin instance."""
         await wait_at_most(_CLOSE_TIMEOUT_SECONDS, self._idle)
         await self._instance.close()
 
@@ -184,6 +195,7 @@ class _PluginConnection:
             return await self._plugin.call(method, request)
 
     async def close(self) -> None:
+        """Tell the plugin to close its database connection, and then stop it."""
         await self._plugin.clean_up(database.CLOSE, _CLOSE_TIMEOUT_SECONDS)
         await self._plugin.stop()
 

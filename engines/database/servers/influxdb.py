@@ -62,6 +62,9 @@ class InfluxDb(DatabaseServer):
         return await self._run(fill_placeholders(_FIND_USER, {"username": username}, INFLUXQL))
 
     async def can_log_in(self, username: str, secret: str) -> bool:
+        """Return whether InfluxDB accepts ``username`` with the password ``secret``, by sending a query as that
+        user.
+        """
         return await self._api.accepts_credentials(
             (username, secret), *_query_request(fill_placeholders(_FIND_USER, {"username": username}, INFLUXQL))
         )
@@ -77,6 +80,9 @@ class InfluxDb(DatabaseServer):
             await self._fill_and_run(statements or _DROP, username)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Set a user's password with ``statements``, or with the default statement. For the root user, later requests
+        use the new password.
+        """
         change = partial(self._fill_and_run, statements or _SET_PASSWORD, username)
         root = self._root.name, self._root.password
         async with self._root.track_rotation(username, credential.password):

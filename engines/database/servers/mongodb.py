@@ -106,6 +106,9 @@ class MongoDb(DatabaseServer):
         return bool(await self._find_user_databases(username))
 
     async def can_log_in(self, username: str, secret: str) -> bool:
+        """Return whether the user exists and can log in to its authentication database with the password ``secret``.
+        Raises DatabaseFailed for errors other than a rejected login.
+        """
         database = self._root_database if username == self._root.name else await self._auth_database(username)
         if not database:
             return False
@@ -121,6 +124,9 @@ class MongoDb(DatabaseServer):
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
+        """Create a user with the ``roles`` of the JSON creation statement, in its ``db`` (``admin`` by default).
+        ``expiration`` is ignored. Raises InvalidRequest if there are no roles.
+        """
         statement = parse_json_statement(statements, _EXAMPLE)
         roles = statement.get("roles")
         if not roles or not isinstance(roles, list):
@@ -133,12 +139,18 @@ class MongoDb(DatabaseServer):
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
+        """Drop the user from the database that the JSON revocation statement names or, without a statement, from every
+        database in which it is found.
+        """
         target_database = parse_json_statement(statements, '{"db": "admin"}').get("db") or "admin" if statements else ""
         databases = await self._visible_user_databases(username, target_database or self._database)
         for database in [name for name in databases if name == target_database or not target_database]:
             await self._run(database, {"dropUser": username, **self._write_concern})
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Set a user's password with ``updateUser``; ``statements`` is ignored. For the root user, switch to a client
+        with the new password. Raises Refused if the user does not exist.
+        """
         is_root = username == self._root.name
         database = self._root_database if is_root else await self._auth_database(username)
         if not database:

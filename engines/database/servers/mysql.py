@@ -95,6 +95,9 @@ class MySql(BlockingServer):
         return bool(await self._accounts(username))
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Set a user's credential. For the root user without custom ``statements``, change only the ``user@host``
+        account that this connection is logged in as.
+        """
         if username == self.root.name and not statements:
             # There can be several accounts with this name, each for another host, and with a password of its own.
             # MariaDB accepts ALTER USER CURRENT_USER(), but does nothing.
@@ -104,6 +107,9 @@ class MySql(BlockingServer):
         await super().set_credential(statements, username, credential)
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
+        """Run the revocation ``statements`` or, if there are none, drop the user's accounts for all hosts. Does nothing
+        if the user does not exist.
+        """
         try:
             accounts = await self._accounts(username)
         except Refused:  # Assume the usual host '%'. If the user has another one, the database rejects the statement.
@@ -136,6 +142,7 @@ class MySql(BlockingServer):
         credential: Credential = NO_CREDENTIAL,
         expiration: float = 0.0,
     ) -> None:
+        """Fill in the username, credential and expiration placeholders of the SQL statements, and execute them."""
         values = placeholder_values(username, credential, expiration)
         if credential.subject:
             values["subject"] = f"/CN={username}"  # the notation of REQUIRE SUBJECT
@@ -203,11 +210,17 @@ class MySql(BlockingServer):
         return isinstance(error, pymysql.OperationalError) and error.args[0] in _LOGIN_REJECTED_CODES
 
     def is_statement_rejected(self, error: Exception) -> bool:
+        """Return whether a driver error means that MySQL rejected the statement, as opposed to a failure with an
+        unknown outcome.
+        """
         return isinstance(error, _REJECTION_ERRORS) or (
             isinstance(error, pymysql.Error) and error.args[0] in _REJECTION_CODES
         )
 
     def format_error(self, error: Exception, secret: str = "") -> str:
+        """Return a one-line message for a driver error, with the server's name and the error code, and with ``secret``
+        redacted.
+        """
         text = (
             redact_secret(str(error.args[-1] if error.args else error), secret).partition("\n")[0]
             or type(error).__name__

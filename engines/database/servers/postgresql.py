@@ -153,6 +153,9 @@ class PostgreSql(DatabaseServer):
             pass
 
     async def exists(self, username: str) -> bool:
+        """Return whether PostgreSQL has a role named ``username``. Raises InvalidRequest if the name is so long that it
+        would be truncated.
+        """
         if len(username.encode()) > self.max_username_bytes:  # the database would truncate it, and not find this name
             raise InvalidRequest(f"PostgreSQL names must be at most {self.max_username_bytes} bytes long")
         async with self._session() as session:
@@ -170,6 +173,9 @@ class PostgreSql(DatabaseServer):
         return user_info
 
     async def can_log_in(self, username: str, secret: str) -> bool:
+        """Return whether PostgreSQL accepts the password ``secret`` for the user, even if the user may not connect to
+        this database. Raises DatabaseFailed for errors other than a rejected login.
+        """
         try:
             session = await self._url.connect(**self._options | {"user": username, "password": secret})
         except asyncpg.InsufficientPrivilegeError:  # the password is right, but the user may not use this database
@@ -188,11 +194,17 @@ class PostgreSql(DatabaseServer):
         await self._run(statements or _EXTEND, username, expiration=expiration)
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
+        """Drop the user with ``statements``, or with the default revocation statements. Does nothing if the user does
+        not exist.
+        """
         user_info = await self._find_user(username)
         if user_info is not None:
             await self._run(statements or _default_drop_statements(**user_info), username)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Set a user's password with ``statements``, or with the default statement. For the root user, later
+        connections use the new password.
+        """
         change = partial(self._run, statements or _SET_PASSWORD, username)
         root = self._root.name, self._root.password
         async with self._root.track_rotation(username, credential.password):
@@ -245,6 +257,7 @@ class PostgreSql(DatabaseServer):
             ) from None
 
     async def _connect(self) -> Any:
+        """Open and return an asyncpg connection as the root user."""
         # Without a password, asyncpg would look for one in the server's environment and home directory.
         return await self._root.run(
             lambda user, password: self._url.connect(**self._options, user=user, password=password),

@@ -78,12 +78,16 @@ class Redis(DatabaseServer):
         self._tls = tls_context(settings.ca_cert, "ca_cert", insecure=settings.insecure_tls) if tls else None
 
     async def verify(self) -> None:
+        """Check that the configured nodes can be queried, and set a warning if they report more nodes than are
+        configured.
+        """
         replies = await self._run(("ROLE",), ("CLUSTER", "INFO"), optional=True)
         node_count = max(_count_nodes(*reply) for reply in replies)
         if node_count > len(self._nodes):
             self.warnings = [_UNLISTED_NODES_WARNING.format(most=node_count)]
 
     async def exists(self, username: str) -> bool:
+        """Return whether any reachable node has an ACL user named ``username``."""
         replies = await self._run(("ACL", "GETUSER", username), skip_unreachable=True)
         return any(user is not None for (user,) in replies)
 
@@ -99,6 +103,9 @@ class Redis(DatabaseServer):
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
+        """Create an ACL user with the rules in ``statements`` and the given password on all reachable nodes.
+        ``expiration`` is ignored.
+        """
         rules = [rule for statement in statements for rule in _parse_rules(statement)]
         # The password comes last, so that no rule adds another one.
         command = ("ACL", "SETUSER", username, "reset", "on", *rules, "resetpass", _password_hash_rule(credential))
@@ -111,6 +118,9 @@ class Redis(DatabaseServer):
         await self._run(("ACL", "DELUSER", username), save=True)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
+        """Replace a user's password on all nodes; ``statements`` is ignored. Raises Refused, before changing anything,
+        if a node reports that the user does not exist.
+        """
         new_root_password = credential.password if username == self._root.name else ""
         get_user = ("ACL", "GETUSER", username)
         try:

@@ -112,10 +112,16 @@ class SqlServer(BlockingServer):
         await self._run(lambda execute: None)
 
     async def exists(self, username: str) -> bool:
+        """Return whether the server has a login named ``username`` or, for a contained database, a user of that
+        name.
+        """
         find = fill_placeholders(self._statements.find, {"name": username}, TSQL)
         return bool(await self._run(lambda execute: execute(find)))
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
+        """Drop the login or contained user with ``statements``, or in the default way if there are none. Does nothing
+        if it does not exist.
+        """
         if not await self.exists(username):
             return
         if statements or self._contained:
@@ -124,6 +130,9 @@ class SqlServer(BlockingServer):
             await self._run(lambda execute: _drop_login(execute, username), autocommit=True)
 
     async def log_in(self, username: str, password: str) -> None:
+        """Test the credentials by opening a connection, to ``master`` unless the database is contained. Raises the
+        driver's error on failure.
+        """
         # Every login can open the master database, but not necessarily the connection's database.
         options = self._options if self._contained else {**self._options, "database": "master"}
         await self._run_in_thread(options, username, password, lambda execute: None)
@@ -188,6 +197,9 @@ class SqlServer(BlockingServer):
         return isinstance(error, mssql_python.Error) and error.driver_error == _STATEMENT_REJECTED
 
     def format_error(self, error: Exception, secret: str = "") -> str:
+        """Return a one-line message for a driver error, with the server's address, without the driver's prefixes, and
+        with ``secret`` redacted.
+        """
         text = _DRIVER_PREFIXES.sub("", getattr(error, "ddbc_error", "") or str(error)).partition("\n")[0]
         return f"SQL Server at {self._address}: {redact_secret(text, secret)}"
 

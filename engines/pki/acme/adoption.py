@@ -71,6 +71,9 @@ async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMoun
 
 
 def _convert_settings(stored: Mapping[str, Any]) -> AcmeSettings:
+    """Convert the ACME configuration as the old server stored it, with ``max_ttl`` changed from nanoseconds to
+    seconds.
+    """
     return AcmeSettings(
         enabled=bool(stored.get("enabled")),
         allowed_issuers=tuple(stored.get("allowed_issuers=") or stored.get("allowed_issuers") or ()),
@@ -93,6 +96,9 @@ def _convert_eab_key(id_: str, stored: Mapping[str, Any]) -> EabKey:
 
 
 def _convert_account(id_: str, stored: Mapping[str, Any]) -> Account:
+    """Convert an ACME account as the old server stored it, keeping its ID, public key, status and external account
+    binding.
+    """
     times = (stored["account-created-date"], stored["account-max-cert-expiry"], stored["account-revoked-date"])
     created, last, revoked = map(parse_rfc3339, times)
     eab = stored.get("eab")

@@ -77,6 +77,9 @@ def _authorization_url(directory: Directory, authorization: Authorization) -> st
 
 
 def _authorization_json(directory: Directory, authorization: Authorization) -> dict[str, Any]:
+    """Return the authorization object that ACME clients receive (RFC 8555 section 7.1.4), with challenge URLs under
+    ``directory``.
+    """
     body = {
         "identifier": authorization.identifier,
         "status": authorization.status,
@@ -87,6 +90,9 @@ def _authorization_json(directory: Directory, authorization: Authorization) -> d
 
 
 def _challenge_json(directory: Directory, authorization: Authorization, challenge: Challenge) -> dict[str, Any]:
+    """Return the challenge object that ACME clients receive (RFC 8555 section 8), with its validation time or error if
+    it has one.
+    """
     body: dict[str, Any] = {
         "type": challenge.type,
         "url": directory.url(f"challenge/{authorization.id}/{challenge.type}"),

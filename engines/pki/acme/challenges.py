@@ -92,7 +92,9 @@ def _unverified_tls_context() -> ssl.SSLContext:
 
 
 async def dns_01(name: str, key_authorization: str, network: Network) -> None:
-    """Validate dns-01 (section 8.4)."""
+    """Validate a dns-01 challenge (RFC 8555 section 8.4). Raises IncorrectResponse unless a TXT record at
+    ``_acme-challenge.NAME`` contains the digest of the key authorization.
+    """
     record = f"_acme-challenge.{name}"
     expected = encode_urlsafe(hashlib.sha256(key_authorization.encode()).digest()).encode()
     if expected not in (records := await network.txt_records(record)):

@@ -75,6 +75,7 @@ class SettingsParams(Params, fields_of=AcmeSettings):
 
 class ConfigRoutes(IssuanceBase):
     async def acme_settings(self, storage: ReadView) -> AcmeSettings:
+        """Return the mount's ACME settings, or the defaults if none are stored."""
         raw = await storage.get(CONFIG)
         return AcmeSettings() if raw is None else AcmeSettings.load(raw)
 

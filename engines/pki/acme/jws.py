@@ -41,7 +41,7 @@ class Message:
 
     @property
     def protected(self) -> Mapping[str, Any]:
-        """The protected header."""
+        """The decoded protected header of the JWS, which cannot be trusted until the signature is verified."""
         return self.jws.header
 
     @property

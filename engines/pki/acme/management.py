@@ -59,6 +59,9 @@ class ManagementRoutes(OrderRoutes):
         return _describe_account(account)
 
     async def _describe_order(self, storage: ReadView, order: Order) -> dict[str, Any]:
+        """Summarize an ACME order for the management API: its ID, current status, identifiers, expiry and certificate
+        serial number.
+        """
         expiry = rfc3339(int(order.expires))
         return {
             "cert_expiry": expiry if order.certificate else "",
@@ -71,6 +74,7 @@ class ManagementRoutes(OrderRoutes):
 
 
 async def _require_account(storage: ReadView, p: KeyId) -> Account:
+    """Return the ACME account with the ID ``p.keyid``. Raises NotFound if it does not exist."""
     account = await Account.find(storage, p.keyid)
     if account is None:
         raise NotFound(f"ACME account {p.keyid} does not exist")
@@ -78,6 +82,9 @@ async def _require_account(storage: ReadView, p: KeyId) -> Account:
 
 
 def _describe_account(account: Account) -> dict[str, Any]:
+    """Summarize an ACME account for the management API: its ID, status, contacts, directory, external account binding,
+    and creation and revocation times.
+    """
     return {
         "contacts": account.contact,
         "created_time": rfc3339(int(account.created)) if account.created else "",

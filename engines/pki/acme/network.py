@@ -94,6 +94,9 @@ class Network:
 
 
 def _create_resolver(server: str) -> Resolver:
+    """Return an asynchronous DNS resolver that queries the address ``server``, or the system's name servers if it is
+    empty.
+    """
     from dns.asyncresolver import Resolver
 
     resolver = Resolver(configure=not server)  # without a server, read the system's configuration

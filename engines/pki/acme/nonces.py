@@ -30,6 +30,7 @@ class Nonces:
         self._oldest = 0
 
     def issue(self) -> str:
+        """Return a new nonce: the next counter value and its HMAC, in URL-safe base64."""
         number = next(self._counter).to_bytes(_COUNTER_BYTES)
         return encode_urlsafe(number + self._mac(number))
 

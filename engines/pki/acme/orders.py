@@ -247,6 +247,7 @@ def _parse_identifiers(identifiers: list[Any]) -> list[dict[str, str]]:
 
 
 def _normalize_address(text: str) -> str:
+    """Return the canonical text form of an IP address. Raises RejectedIdentifier if ``text`` is not one."""
     try:
         return str(ipaddress.ip_address(text))
     except ValueError:

@@ -35,6 +35,9 @@ class Record:
 
     @classmethod
     async def find(cls, storage: ReadView, *ids: str) -> Self | None:
+        """Load the record whose storage key is this type's prefix followed by ``ids``, joined with slashes. Returns
+        None if it does not exist.
+        """
         raw = await storage.get(f"{cls.prefix}{'/'.join(ids)}")
         return None if raw is None else from_stored(cls, orjson.loads(raw))
 

@@ -33,6 +33,7 @@ class Validation(AcmeBase):
         self._validation_tasks: dict[str, asyncio.Task[None]] = {}
 
     async def cleanup(self) -> None:
+        """Cancel the running challenge validations, and release the mount's other resources."""
         for task in self._validation_tasks.values():
             task.cancel()
         await super().cleanup()

@@ -116,6 +116,7 @@ class CelRoutes(CelEngine, IssuanceBase):
         return self._cel_response(issued, output, p, {"private_key": "", "private_key_type": ""})
 
     async def _require_cel_role(self, req: Request, p: CelRequestParams) -> Mapping[str, Any]:
+        """Return the stored CEL role that the request names. Raises InvalidRequest if it does not exist."""
         stored = await self.cel_role(req.storage, p.role)
         if stored is None:
             raise InvalidRequest("CEL role not found")

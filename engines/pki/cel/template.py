@@ -102,6 +102,9 @@ def _extended_key_usages(template: Values) -> list[x509.ObjectIdentifier]:
 
 
 def _basic_constraints(template: Values) -> x509.BasicConstraints:
+    """Build the basic constraints extension from the template's ``IsCA`` and ``MaxPathLen``. As in Go, a path length of
+    zero means unlimited unless ``MaxPathLenZero`` is set.
+    """
     if not template.get("IsCA"):
         return x509.BasicConstraints(False, None)
     max_path_length = int(template.get("MaxPathLen", 0))
@@ -124,6 +127,9 @@ def _subtrees(template: Values, kind: str) -> list[x509.GeneralName]:
 
 
 def _address(value: Values) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
+    """Convert the ``IP`` bytes of a CEL value to an IP address. Raises InvalidRequest unless there are 4 or 16
+    bytes.
+    """
     try:
         return ipaddress.ip_address(bytes_field(value, "IP"))
     except ValueError:
@@ -133,6 +139,7 @@ def _address(value: Values) -> ipaddress.IPv4Address | ipaddress.IPv6Address:
 
 
 def _network(value: Values) -> ipaddress.IPv4Network | ipaddress.IPv6Network:
+    """Convert a CEL value with an ``IP`` and a ``Mask`` to an IP network."""
     mask = int.from_bytes(bytes_field(value.get("Mask", {}), "IPMask"))
     return ipaddress.ip_network(f"{_address(value.get('IP', {}))}/{mask.bit_count()}")
 
@@ -153,6 +160,7 @@ def _format_url(value: Values) -> str:
 
 
 def _oid(arcs: Iterable[Any]) -> x509.ObjectIdentifier:
+    """Build an object identifier from its numeric components. Raises InvalidRequest if they do not form a valid one."""
     text = ".".join(map(str, arcs))
     if not is_oid(text):
         raise InvalidRequest(f"the program returned {text[:64]!r}, which is not an object identifier")
