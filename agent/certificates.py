@@ -91,6 +91,7 @@ class _PemBundle:
 
 
 def _is_ca(cert: x509.Certificate) -> bool:
+    """Return whether the certificate's basic constraints mark it as a CA. Without that extension, it is not one."""
     from cryptography import x509
 
     try:
@@ -123,6 +124,7 @@ def _csr_matches(csr: str, cert: x509.Certificate) -> bool:
 
 
 def _public_key_der(key: Any) -> bytes:
+    """Return a public key as DER-encoded SubjectPublicKeyInfo."""
     from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
     encoded: bytes = key.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)

@@ -130,6 +130,7 @@ def _without_templates(config: AgentConfig) -> AgentConfig:
 
 
 def _generate(run: Invocation) -> int:
+    """Run the command that generates an agent configuration, importing its module only now. Return the exit code."""
     from .generate import generate
 
     return generate(run)

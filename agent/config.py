@@ -184,6 +184,7 @@ class EnvTemplateConfig(TemplateConfig):
 
 
 def parse_signal(raw: Value) -> signal.Signals:
+    """Parse a signal name in any case, with or without the ``SIG`` prefix. Raises ValueError if it is unknown."""
     name = str(raw).strip().upper()
     try:
         return signal.Signals["SIG" + name.removeprefix("SIG")]

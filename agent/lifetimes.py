@@ -70,6 +70,9 @@ class Backoff:
         self._next = minimum
 
     def next(self) -> float:
+        """Return the seconds to wait before the next retry, with jitter, and double the following delay, up to the
+        maximum.
+        """
         pause, self._next = self._next, min(self._next * 2, self._maximum)
         return min(add_jitter(pause), self._maximum)
 

@@ -134,6 +134,7 @@ class _Reader(BlockReader):
         return values
 
     def read_telemetry(self, block: Block) -> TelemetryConfig:
+        """Parse a ``telemetry`` block. Directives that apply only to servers are reported and left out."""
         for item in block.items:
             if item.key in _SERVER_ONLY_TELEMETRY:
                 self.report_unknown(item, "telemetry", _SERVER_ONLY_TELEMETRY, [])
@@ -143,6 +144,7 @@ class _Reader(BlockReader):
         )
 
     def read_persist(self, type_: str, block: Block, line: int) -> PersistConfig:
+        """Parse a ``persist`` block, and record a problem if its type is not ``kubernetes`` or it has no path."""
         if type_ != "kubernetes":
             self.add_problem(line, f'persist "{type_[:32]}": must be "kubernetes"')
         persist = PersistConfig(**self.read_fields(PersistConfig, block, "persist", {}, ("type",)))
@@ -151,6 +153,9 @@ class _Reader(BlockReader):
         return persist
 
     def read_env_template(self, name: str, block: Block, line: int) -> EnvTemplateConfig:
+        """Parse the ``env_template`` block for the environment variable ``name``. Record a problem if the name is
+        invalid, or unless exactly one of ``source`` and ``contents`` is set.
+        """
         values = self.read_fields(EnvTemplateConfig, block, "env_template", _IGNORED_IN_TEMPLATES)
         template = EnvTemplateConfig(
             name=name, origin=with_location(self.source, line, f"env_template {name}"), **values
@@ -162,6 +167,9 @@ class _Reader(BlockReader):
         return template
 
     def read_listener(self, type_: str, block: Block, line: int) -> AgentListenerConfig:
+        """Parse a ``tcp`` or ``unix`` listener block, including its ``agent_api`` or ``proxy_api`` block. Invalid
+        settings, and ACME, which only servers support, are recorded as problems.
+        """
         if type_ not in ("tcp", "unix"):
             self.add_problem(line, f'listener "{type_[:32]}": must be "tcp" or "unix"')
         where, api_block_names = f'listener "{type_}"', ("agent_api", "proxy_api")
@@ -178,6 +186,9 @@ class _Reader(BlockReader):
         return AgentListenerConfig(listener=with_listener_defaults(listener, 0.0), api=AgentApiConfig(**api))
 
     def read_template(self, block: Block, line: int) -> FileTemplateConfig:
+        """Parse a ``template`` block, which needs a destination and either ``source`` or ``contents``. Unknown
+        directives in it are errors instead of warnings.
+        """
         self.unknown_names = "error"  # as in Vault
         values = self.read_fields(FileTemplateConfig, block, "template", _IGNORED_IN_TEMPLATES)
         self.unknown_names = "warn"
@@ -214,6 +225,9 @@ class _Reader(BlockReader):
                     self.add_problem(item.line, f'{key} needs a type: {key} "TYPE" {{ ... }}')
 
     def read_auto_auth(self, block: Block) -> AutoAuthConfig | None:
+        """Parse the ``auto_auth`` block with its sinks and its single method. Return None if it has no supported
+        method.
+        """
         values = self.read_fields(AutoAuthConfig, block, "auto_auth", {}, ("method", "sink", "sinks"))
         groups = [block, *(inner for _, inner, _ in block.blocks("sinks"))]
         values["sinks"] = tuple(
@@ -225,6 +239,9 @@ class _Reader(BlockReader):
         return AutoAuthConfig(method=methods[0], **values) if methods and methods[0] else None
 
     def read_method(self, type_: str, block: Block, line: int) -> MethodConfig | None:
+        """Parse an auto-auth ``method`` block, whose mount path defaults to ``auth/<type>``. If the type is not
+        supported, record a problem and return None.
+        """
         if type_ not in METHODS:
             reason = UNSUPPORTED_METHODS.get(type_, f"must be one of {', '.join(METHODS)}")
             self.add_problem(line, f'method "{type_[:32]}": {reason}')
@@ -239,6 +256,9 @@ class _Reader(BlockReader):
         return MethodConfig(method=method, **values)
 
     def read_sink(self, type_: str, block: Block, line: int) -> SinkConfig:
+        """Parse a ``sink`` block. Record a problem if it is not a file sink with a path, or if its encryption settings
+        are incomplete.
+        """
         sink = SinkConfig(**self.read_fields(SinkConfig, block, "sink", {}, ("type",)))
         if type_ != "file":
             self.add_problem(line, f'sink "{type_[:32]}": must be "file"')

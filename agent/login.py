@@ -77,6 +77,7 @@ class Login:
         self.successes = self.failures = 0
 
     def stop(self) -> None:
+        """Signal the auto-auth loop to exit, and wake it if it is sleeping. This does not wait for it."""
         self._stopped.set()
         self._woken.set()
 
@@ -94,6 +95,7 @@ class Login:
                 self._maintain_token(token)
 
     def _pause(self, seconds: float) -> None:
+        """Sleep for ``seconds``, but at most ``MAX_SLEEP_SECONDS``, or until another thread wakes the loop."""
         self._woken.wait(min(seconds, MAX_SLEEP_SECONDS))
         self._woken.clear()
 
@@ -219,6 +221,9 @@ class Login:
         return True
 
     def _has_new_credentials(self) -> bool:
+        """Return whether the auth method has new credentials to log in with. If they cannot be read, log a warning and
+        return False.
+        """
         try:
             return self._method.has_new_credentials()
         except (OSError, NoCredentials) as error:

@@ -106,6 +106,9 @@ class FilePersistence(Persistence):
         return True
 
     def put(self, name: str, value: Mapping[str, Any]) -> None:
+        """Store ``value`` under ``name``, and have the background thread save it to the file. Do nothing if writing is
+        disabled.
+        """
         if self._is_writing:
             self._values[name] = json.dumps(value)
             self._changed.set()
@@ -133,15 +136,20 @@ class FilePersistence(Persistence):
             time.sleep(_WRITE_INTERVAL_SECONDS)
 
     def stop(self) -> None:
+        """Make ``run`` save the pending changes and return. This does not wait for it."""
         self._stopping = True
         self._changed.set()
 
     def _write(self) -> None:
+        """Encrypt all values and write them to the cache file, which only its owner can read."""
         text = json.dumps(dict(self._values))  # a copy, because other threads may change it
         write_private(self._path, _encrypt(text.encode(), self._encryption_token))
 
 
 def _encrypt(text: bytes, account_token: str) -> bytes:
+    """Encrypt ``text`` with AES-GCM, using a key derived from the service account token. Return the format marker,
+    salt, nonce and ciphertext, concatenated.
+    """
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # slow to import
 
     salt, nonce = os.urandom(_SALT_BYTES), os.urandom(_NONCE_BYTES)
@@ -164,6 +172,7 @@ def _decrypt(blob: bytes, account_token: str) -> bytes:
 
 
 def _derive_key(account_token: str, salt: bytes) -> bytes:
+    """Derive the cache's 256-bit encryption key from the service account token with HKDF-SHA256."""
     from cryptography.hazmat.primitives.hashes import SHA256
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 

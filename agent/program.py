@@ -53,6 +53,7 @@ class CurrentToken(Method):
         self._used = ""
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
+        """Return an empty login path and the CLI's current token, which is used directly instead of logging in."""
         self._used = token_store.current_token()
         return "", {"token": self._used}
 
@@ -131,11 +132,17 @@ class ProgramAgent(Agent):
         return Supervisor(config, self.exit_codes.put, self._to_environment, self._change_signal)
 
     def targets(self) -> Sequence[Target]:
+        """Return the render targets for the secrets, and give the supervisor a live view of their environment
+        variables. Later targets override earlier ones.
+        """
         assert self.supervisor is not None
         self.supervisor.variables = ChainMap(*(target.variables for target in reversed(self._fields)))
         return self._fields
 
     def on_rendered(self) -> None:
+        """Start or update the child process now that all secrets are rendered. From then on, rendering errors are only
+        logged and no longer stop the agent.
+        """
         super().on_rendered()
         if self.renderer is not None:
             self.renderer.disable_exit_on_failure()

@@ -67,6 +67,9 @@ class FileTarget:
         return self._config
 
     def put(self, text: str) -> Command | None:
+        """Write the rendered text to the destination file. Return the template's command for the caller to run if the
+        file changed, and None otherwise.
+        """
         if not self._file.write(text.encode(errors="surrogateescape")):
             return None
         _log.info("rendered", extra=values(path=self.destination))
@@ -109,6 +112,7 @@ class _Failures:
         self.backoff = Backoff(retry_policy.min_backoff, retry_policy.max_backoff)
 
     def reset(self) -> None:
+        """Reset the error count and the retry backoff."""
         self.count = 0
         self.backoff.reset()
 
@@ -188,6 +192,7 @@ class Renderer:
         self._stopping = self._reload_requested = False
 
     def stop(self) -> None:
+        """Wake the rendering loop and make ``run`` return. This does not wait for it."""
         self._stopping = True
         self._woken.set()
 
@@ -206,7 +211,9 @@ class Renderer:
         self._woken.set()
 
     def run(self) -> None:
-        """Render until ``stop``. Raises RenderFailed."""
+        """Render each template when it is due, and all of them after the token changes, until ``stop`` is called.
+        Raises RenderFailed if a rendering error is fatal.
+        """
         current_token = ""
         while not self._stopping:
             if self._token != current_token:
@@ -223,6 +230,9 @@ class Renderer:
             self._woken.clear()
 
     def _read_templates(self) -> None:
+        """Reload the source of every template, and schedule those that changed for immediate rendering. Errors are only
+        logged.
+        """
         for rendering in self._renderings:
             try:
                 if rendering.read():

@@ -197,6 +197,9 @@ class Agent:
                 component.set_token(token)
 
     def on_rendered(self) -> None:
+        """Handle the completed rendering of all templates: start the child process, or restart it if its variables
+        changed, and mark the templates as done. With ``exit_after_auth``, no child is started.
+        """
         if self.supervisor is not None and not self.config.exit_after_auth:  # as in Vault
             self.supervisor.update()
         self.on_done("templates")

@@ -86,6 +86,9 @@ class Sources:
         self._entries.clear()
 
     def evict_unused(self, used: set[Key]) -> None:
+        """Remove every secret and file that is not in ``used`` from this cache and from the persistent cache. Also
+        discard restored entries that no template has claimed.
+        """
         for key in self._entries.keys() - used:
             del self._entries[key]
             self._saved.remove(key.saved_name)

@@ -76,6 +76,7 @@ class Lazy(NamedTuple):
     common: bool = False
 
     def load(self) -> Command | Group:
+        """Import the target module and return its command or group. Raises TypeError if the target is neither."""
         module, _, attribute = self.target.partition(":")
         command = getattr(import_module(module, __package__), attribute)
         if not isinstance(command, Command | Group):

@@ -93,6 +93,9 @@ def get_field(secret: Secret, name: str) -> Any:
 
 
 def _auth_rows(auth: dict[str, Any]) -> list[Row]:
+    """Return the key-value table rows for a response's ``auth`` block: the token, its accessor, TTL, policies and
+    metadata.
+    """
     duration = auth.get("lease_duration") or 0
     table = [
         ("token", auth.get("client_token") or ""),
@@ -108,6 +111,9 @@ def _auth_rows(auth: dict[str, Any]) -> list[Row]:
 
 
 def _mfa_rows(requirement: dict[str, Any]) -> list[Row]:
+    """Return the key-value table rows for a login's MFA requirement: the request ID and the methods of each
+    constraint.
+    """
     table = [("mfa_request_id", requirement.get("mfa_request_id", ""))]
     for name, constraint in sorted((requirement.get("mfa_constraints") or {}).items()):
         for method in constraint.get("any") or ():

@@ -72,5 +72,6 @@ def decode_text(raw: bytes) -> str:
 
 
 def _not_text_error(path: str) -> Unreadable:
+    """Return the error to raise when the file at ``path``, or standard input for ``-``, is not valid text."""
     name = "standard input" if path == "-" else path
     return Unreadable(f"{name} {NOT_TEXT_MESSAGE}")

@@ -88,11 +88,13 @@ class _Formatter:
         return self._tokens[self._position] if self._position < len(self._tokens) else _Token("end", "")
 
     def _next(self) -> _Token:
+        """Consume and return the next token."""
         token = self._peek()
         self._position += 1
         return token
 
     def _skip_newlines(self) -> int:
+        """Consume consecutive newline tokens, and return how many there were."""
         count = 0
         while self._peek().kind == "newline":
             self._next()

@@ -36,6 +36,7 @@ class HttpApi(Api):
         self._has_succeeded = False  # retries start only after one request has succeeded
 
     def close(self) -> None:
+        """Cancel the queued requests and close the connections, without waiting for running requests."""
         self._pool.shutdown(wait=False, cancel_futures=True)
         self._connections.close()
 
@@ -50,15 +51,20 @@ class HttpApi(Api):
         return other
 
     async def read(self, path: str, query: dict[str, Any] | None = None) -> dict[str, Any] | None:
+        """Read ``path`` with retries, and return the response's ``data``, or None if nothing exists there."""
         response = await self._call_with_retries(lambda: self._client.read(path, query))
         return None if response is None else response_data(response)
 
     async def list(self, path: str) -> Mapping[str, Any]:
+        """List ``path`` with retries. Return each key with its ``key_info``, which is empty if the server sends
+        none.
+        """
         data = response_data(await self._call_with_retries(lambda: self._client.list(path)))
         infos = data.get("key_info") or {}
         return {key: infos.get(key) or {} for key in data.get("keys") or ()}
 
     async def write(self, path: str, data: Mapping[str, Any]) -> dict[str, Any]:
+        """Write ``data`` to ``path``, report the server's warnings, and return the response data."""
         response_body, warnings = await self.send(path, data)
         self._report_warnings(path, warnings)
         return response_body
@@ -69,6 +75,7 @@ class HttpApi(Api):
         return response_data(response), (response or {}).get("warnings") or ()
 
     async def delete(self, path: str) -> None:
+        """Delete ``path`` with retries, and report the server's warnings."""
         response = await self._call_with_retries(lambda: self._client.delete(path))
         self._report_warnings(path, (response or {}).get("warnings") or ())
 

@@ -60,6 +60,7 @@ def print_totp_key(key: Mapping[str, Any]) -> None:
 
 
 def recovery_codes_text(codes: Iterable[str]) -> str:
+    """Return the message that lists the recovery codes and explains how to keep and use them."""
     lines = "\n".join(f"  {code}" for code in codes)
     return (
         "Keep these recovery codes in a safe place, separate from your phone. They are shown only once.\n"

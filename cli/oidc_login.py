@@ -159,6 +159,7 @@ class _CallbackHandler(http.server.BaseHTTPRequestHandler):
         self._handle_callback(urlsplit(self.path).query)
 
     def do_POST(self) -> None:  # response_mode=form_post
+        """Handle an OIDC callback whose parameters are in a form body, of which at most 1 MiB is read."""
         self._handle_callback(
             self.rfile.read(min(int(self.headers.get("Content-Length") or 0), 1 << 20)).decode("latin-1")
         )

@@ -133,6 +133,7 @@ class _UnixConnection(http.client.HTTPConnection):
         self._path = path
 
     def connect(self) -> None:
+        """Connect to the Unix socket instead of a TCP address."""
         if sys.platform != "win32":  # see parse_address
             self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
             self.sock.settimeout(self.timeout)
@@ -162,6 +163,7 @@ class _TLSConnection(http.client.HTTPSConnection):
             self._connect()
 
     def _connect(self) -> None:
+        """Open the TCP connection and perform the TLS handshake for the configured server name."""
         http.client.HTTPConnection.connect(self)
         self.sock = self._tls_context.wrap_socket(self.sock, server_hostname=self._server_name)
 
@@ -266,6 +268,9 @@ def _open_response(
 def _new_connection(
     address: Address, tls: TLS, timeout: float | None, proxy: Proxy | None
 ) -> http.client.HTTPConnection:
+    """Create an HTTP connection for the scheme of ``address``, without connecting yet. It uses ``proxy``, if given,
+    unless the address is a Unix socket.
+    """
     if address.scheme == "unix":
         return _UnixConnection(address.host, timeout)
     if address.scheme == "https":

@@ -51,6 +51,7 @@ def _represent_decimal(dumper: _Dumper, value: float) -> yaml.Node:
 
 
 def _represent_binary(dumper: _Dumper, data: bytes) -> yaml.Node:
+    """Represent bytes as a base64 ``!!binary`` scalar. Long values are wrapped in a literal block."""
     encoded = base64.b64encode(data).decode()
     if len(encoded) < _BINARY_LINE_LENGTH:
         return dumper.represent_scalar(_BINARY_TAG, encoded)
@@ -76,6 +77,9 @@ def dump(value: Any) -> str:
 
 
 def _sort_naturally(value: Any) -> Any:
+    """Return a copy of ``value`` with the keys of all nested maps in natural order, in which numbers compare by value.
+    Lists keep their order.
+    """
     if isinstance(value, dict):
         return {key: _sort_naturally(value[key]) for key in sorted(value, key=natural_sort_key)}
     return [_sort_naturally(item) for item in value] if isinstance(value, list | tuple) else value

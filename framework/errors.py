@@ -20,6 +20,7 @@ class CaveauError(Exception):
 
     @property
     def messages(self) -> list[str]:
+        """Return the ``errors`` list for the response body: this error's message, or nothing if it is empty."""
         text = str(self)
         return [text] if text else []
 

@@ -27,6 +27,7 @@ class Folder(Generic[R]):
         self.decode = Memo[R](lambda _, raw: record.load(raw), _CACHE_SIZE)
 
     async def get(self, view: ReadView, name: str) -> R | None:
+        """Return the stored record ``name``, or else the built-in one of that name, or None."""
         raw = await view.get(self.path + name)
         return self.builtin.get(name) if raw is None else self.decode(name, raw)
 

@@ -129,6 +129,9 @@ class HttpClient(BaseHttpClient):
     async def _send(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float, max_body_bytes: int
     ) -> Response:
+        """Send one request through the connection pool, and return the response with its body read into memory, subject
+        to ``max_body_bytes``.
+        """
         async with self.stream(method, url, headers=headers, body=body, timeout=timeout) as response:
             return Response(
                 response.status,
@@ -188,6 +191,7 @@ class HttpClient(BaseHttpClient):
             raise TransportError(describe_error(error), error) from None
 
     async def close(self) -> None:
+        """Close the aiohttp session and its pooled connections, if it is open."""
         if self._session is not None:
             await self._session.close()
             self._session = None

@@ -103,6 +103,7 @@ class _IncrementalParser:
 
     @property
     def value(self) -> Any:
+        """The parsed JSON value, once parsing is complete."""
         (value,) = self._long[0].value
         return value
 

@@ -114,6 +114,7 @@ def _format_small_number(match: re.Match[bytes]) -> bytes:
 
 
 def _unwrap_fragment(value: Any) -> Any:
+    """Convert a pre-serialized ``orjson.Fragment`` back to a Python value. Raises TypeError for any other object."""
     if isinstance(value, orjson.Fragment):
         return loads(orjson.dumps(value))
     raise TypeError(f"{type(value).__name__} has no JSON form")
@@ -132,6 +133,7 @@ def _loads_exact(raw: bytes) -> Any:
 
 
 def _parse_int(text: str) -> int:
+    """Parse a JSON integer of any size. Raises ValueError if it exceeds Python's limit on digits."""
     try:
         return int(text)
     except ValueError:  # Python limits the digits, to bound the conversion time
@@ -139,6 +141,7 @@ def _parse_int(text: str) -> int:
 
 
 def _parse_finite_float(text: str) -> float:
+    """Parse a JSON number as a float. Raises ValueError if it overflows to infinity."""
     number = float(text)
     if math.isinf(number):
         raise ValueError("number is out of range")

@@ -44,6 +44,7 @@ class Cluster(Settings):
 
     @property
     def url(self) -> str:
+        """The API server's base URL without a trailing slash. The scheme defaults to ``https``."""
         host = self.kubernetes_host.strip().rstrip("/")
         return host if "://" in host else f"https://{host}"
 
@@ -162,6 +163,9 @@ def parse_selector(text: str) -> Mapping[str, Any]:
 
 
 def _is_expression(expression: object) -> bool:
+    """Return whether this is a valid ``matchExpressions`` item of a label selector: it has a key and a known operator,
+    and has values only for ``In`` and ``NotIn``, which require them.
+    """
     if not isinstance(expression, dict) or not _is_string_list([expression.get("key"), expression.get("operator")]):
         return False
     operator, values = expression["operator"], expression.get("values") or []

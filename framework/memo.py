@@ -39,6 +39,9 @@ class Memo(Generic[T]):
         self._store(key, bytes(memoryview(raw)), value)  # an encoder's buffer may be many times as long (orjson)
 
     def _store(self, key: str, raw: bytes, value: T) -> None:
+        """Cache ``value`` with the bytes that it was decoded from. If the cache is full and ``key`` is new, clear it
+        first.
+        """
         if len(self._cache) >= self._limit and key not in self._cache:
             self._cache.clear()
         self._cache[key] = raw, value

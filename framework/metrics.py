@@ -251,12 +251,14 @@ class Metrics:
         return [value for read in list(self._gauges.values()) for value in read()]
 
     def all_counters(self) -> list[Counter]:
+        """Update the counters that are collected from registered callbacks, and return all counters."""
         for source in list(self._counts.values()):
             for key, value in source():
                 self._counter(key).value = value
         return list(self._counters.values())
 
     def all_timings(self) -> list[Timing]:
+        """Aggregate the pending samples, and return all timing series."""
         self.flush()
         return list(self._timings.values())
 

@@ -172,6 +172,9 @@ def _schema(spec: Spec) -> dict[str, Any]:
 
 
 def _body_schema(fields: list[Spec]) -> dict[str, Any]:
+    """Return the OpenAPI object schema of a request body with these parameters. Aliases appear as deprecated
+    properties.
+    """
     properties: dict[str, Any] = {}
     for spec in fields:
         schema = {**_schema(spec), "description": spec.field.doc}

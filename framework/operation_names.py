@@ -126,12 +126,16 @@ def _join_words(*words: str) -> str:
 
 
 def _singular(word: str) -> str:
+    """Return the singular of an English word, using simple suffix rules (``policies`` becomes ``policy``)."""
     if word.endswith("ies"):
         return f"{word[:-3]}y"
     return word[:-1] if word.endswith("s") and not word.endswith(("ss", "us")) else word
 
 
 def _plural(word: str) -> str:
+    """Return the plural of an English word, using simple suffix rules. Words that end in ``s`` or ``data`` are
+    unchanged.
+    """
     if word.endswith(("s", "data")) or not word:
         return word
     return f"{word[:-1]}ies" if re.search("[^aeiou]y$", word) else f"{word}s"

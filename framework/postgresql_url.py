@@ -164,6 +164,9 @@ class Url:
         return anonymous
 
     def _set_socket_options(self, connection: socket.socket) -> None:
+        """Apply the connection string's TCP options, such as keepalives, to a socket. Options that the platform lacks
+        are skipped.
+        """
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, min(self._numbers["keepalives"], 1))
         for name, option in _SOCKET_OPTIONS.items():
             if self._numbers[name] and hasattr(socket, option):
@@ -193,6 +196,9 @@ class _LoopProxy:
         return getattr(self._loop, name)
 
     async def create_connection(self, *arguments: Any, **options: Any) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        """Open a TCP connection on the real event loop, with the TLS context replaced if so configured, and pass its
+        socket to ``prepare``.
+        """
         if self._replace_context is not None and options.get("ssl"):
             options["ssl"] = self._replace_context(options["ssl"])
         transport, protocol = await self._loop.create_connection(*arguments, **options)
@@ -202,6 +208,7 @@ class _LoopProxy:
     async def create_unix_connection(
         self, factory: Callable[[], asyncio.Protocol], path: str
     ) -> tuple[asyncio.Transport, asyncio.Protocol]:
+        """Connect to a Unix socket, after checking ``path`` against the file access restrictions, if there are any."""
         if self._files is not None:
             self._files.check_url([path], {})
         return await self._loop.create_unix_connection(factory, path)
@@ -209,6 +216,7 @@ class _LoopProxy:
     async def start_tls(
         self, transport: asyncio.WriteTransport, protocol: asyncio.BaseProtocol, context: ssl.SSLContext, **options: Any
     ) -> asyncio.Transport | None:
+        """Upgrade a connection to TLS, replacing asyncpg's context if so configured."""
         if self._replace_context is not None:
             context = self._replace_context(context)
         return await self._loop.start_tls(transport, protocol, context, **options)
@@ -282,6 +290,9 @@ def _normalize_params(params: dict[str, str]) -> None:
 
 
 def _parse_number(name: str, value: str | int) -> int:
+    """Parse the connection parameter ``name`` as a non-negative integer of at most nine digits, and reject the URL
+    otherwise.
+    """
     text = str(value)
     if not text.isascii() or not text.isdigit() or len(text) > 9:
         raise _invalid_url(f"{name} must be a number, not {text!r}")

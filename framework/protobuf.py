@@ -84,6 +84,7 @@ class Message:
         return message
 
     def _to_library(self) -> dict[str, Any]:
+        """Return the fields that are set, by name, converted to the values that the ``protobuf`` library expects."""
         converters = _converters(type(self))
         return {name: converters[name].to_library(value) for name, value in vars(self).items() if value is not None}
 

@@ -50,6 +50,7 @@ def _getter(cls: Any) -> Callable[[Any], Any]:
 
 
 def _equal(self: Any, other: object) -> Any:
+    """Implement ``__eq__`` for records by comparing their field values. Return NotImplemented if the classes differ."""
     if self is other:
         return True
     values = _getter(self.__class__)
@@ -61,5 +62,6 @@ def _hash(self: Any) -> int:
 
 
 def _repr(self: Any) -> str:
+    """Implement ``__repr__`` for records as ``Class(field=value, ...)``, omitting fields with ``repr=False``."""
     parts = (f"{field.name}={getattr(self, field.name)!r}" for field in dataclasses.fields(self) if field.repr)
     return f"{type(self).__qualname__}({', '.join(parts)})"

@@ -86,6 +86,9 @@ class ApiRetries(Retries):
         self._repeatable, self._temporary = repeatable, (b"ateLimitExceeded", *temporary)
 
     def is_temporary(self, status: int, body: bytes) -> bool:
+        """Return whether a failed request may be retried. Rate limiting and the listed error codes always qualify;
+        timeouts, connection failures and transient statuses only for idempotent requests.
+        """
         if status == _TOO_MANY_REQUESTS or (status >= 400 and any(code in body for code in self._temporary)):
             return True
         return self._repeatable and status in (0, TIMEOUT, *TRANSIENT_STATUSES)

@@ -99,6 +99,9 @@ class Route(Declaration):
 
     @classmethod
     def of(cls, declaration: Declaration, handler: str, params: type[Params], doc: str) -> Route:
+        """Create a route from a decorator's declaration and its handler's name, parameter class and docstring. Record
+        which path parameters need normalizing.
+        """
         declared = {name: getattr(declaration, name) for name in Declaration.__slots__}
         wires = {name: params.specs[name].wire for name in captures(declaration.template)}
         normalized = tuple(name for name, wire in wires.items() if wire.ignores_case or wire.normalize)
@@ -117,7 +120,7 @@ class Route(Declaration):
 
     @property
     def description(self) -> str:
-        """The rest of the docstring."""
+        """The detailed help text: the handler's docstring after its first paragraph."""
         return inspect.cleandoc(self.doc).partition("\n\n")[2].strip()
 
     @property

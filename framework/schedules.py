@@ -33,6 +33,9 @@ class Schedule(Settings):
     rotation_window: Window = 0
 
     def check(self) -> None:
+        """Validate the rotation settings. Raises InvalidRequest if both a period and a cron expression are set, the
+        expression is invalid, a window has no expression, or a duration is too short.
+        """
         if self.rotation_period and self.rotation_schedule:
             raise InvalidRequest("rotation_period and rotation_schedule are mutually exclusive: set one of them")
         if self.rotation_schedule:

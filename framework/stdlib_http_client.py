@@ -61,6 +61,9 @@ class StdlibHttpClient(BaseHttpClient):
     async def _send(
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float, max_body_bytes: int
     ) -> Response:
+        """Send one request in a new thread and await its response, aborting the connection on timeout or cancellation.
+        Raises TransportError on network failures and timeouts.
+        """
         canceller = _Canceller()
         result: Future[Response] = Future()
         result.set_running_or_notify_cancel()  # from now on, only the thread completes it
@@ -132,6 +135,7 @@ class _Connection(HTTPConnection):
         self._tls, self._server_name, self._canceller = tls, server_name, canceller
 
     def connect(self) -> None:
+        """Connect, register the socket so that the request can be cancelled, and start TLS if there is a context."""
         super().connect()  # includes the tunnel through a proxy
         self._canceller.register(self.sock)
         if self._tls is not None:
@@ -151,6 +155,9 @@ class _Handler(AbstractHTTPHandler):
         return self.do_open(partial(_Connection, tls=None, server_name="", canceller=self._canceller), request)
 
     def https_open(self, request: Request) -> HTTPResponse:
+        """Send a request over a cancellable TLS connection, verified for the configured server name, the URL's host or
+        the HTTPS proxy.
+        """
         # A plain HTTP request also gets here if its proxy has an https:// URL. The TLS peer is then the proxy.
         url = urlsplit(request.full_url)
         name = (self._server_name or url.hostname) if url.scheme == "https" else urlsplit(f"//{request.host}").hostname
@@ -174,7 +181,9 @@ class _InvalidHeader(ValueError):
 
 
 def _transport_error(error: Exception) -> TransportError:
-    """Convert an exception from urllib."""
+    """Convert an exception from urllib to a TransportError with a readable message. If the response is not HTTP, its
+    contents are left out.
+    """
     if isinstance(error, URLError):
         if not isinstance(error.reason, OSError):
             return TransportError(str(error.reason))

@@ -32,6 +32,7 @@ class StoredConfig(Generic[C], Engine):
             cls._configs = Memo(lambda key, raw: record.load(raw), _CACHE_SIZE)
 
     async def config(self, storage: ReadView) -> C | None:
+        """Return the mount's stored configuration, or None if it has not been configured."""
         raw = await storage.get(KEY)
         return None if raw is None else self._configs(self.context.uuid, raw)
 

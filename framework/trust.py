@@ -122,12 +122,14 @@ def accept_short_wildcards(context: ssl.SSLContext, host: str) -> bool:
 
 class _HostnameCheckingSocket(ssl.SSLSocket):
     def do_handshake(self, block: bool = False) -> None:
+        """Perform the TLS handshake, and then verify the host name against the peer's certificate."""
         super().do_handshake(block)
         _check_hostname(self)
 
 
 class _HostnameCheckingObject(ssl.SSLObject):
     def do_handshake(self) -> None:
+        """Perform the TLS handshake, and then verify the host name against the peer's certificate."""
         super().do_handshake()
         _check_hostname(self)
 

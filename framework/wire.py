@@ -58,6 +58,9 @@ def format_duration(seconds: int) -> str:
 
 
 def _parse_duration_text(text: str) -> float:
+    """Parse a duration such as ``90``, ``7d`` or ``1h30m`` into seconds. It may have a sign, and empty text is 0.
+    Raises ValueError if it is invalid.
+    """
     if not text:
         return 0.0
     body, sign = (text[1:], -1.0) if text[0] == "-" else (text.removeprefix("+"), 1.0)
@@ -75,6 +78,7 @@ def _parse_duration_text(text: str) -> float:
 
 
 def _parse_seconds(raw: Any) -> int:
+    """Parse a duration into whole seconds, rounding down. Raises ValueError if it is invalid or negative."""
     seconds = parse_duration(raw)
     if seconds < 0:
         raise ValueError("cannot provide negative value")
@@ -82,6 +86,7 @@ def _parse_seconds(raw: Any) -> int:
 
 
 def _parse_string(raw: Any) -> str:
+    """Convert a string, number or boolean (as ``1`` or ``0``) to a string. Raises ValueError for other types."""
     if isinstance(raw, str):
         return raw
     if isinstance(raw, bool):
@@ -110,6 +115,7 @@ _RFC3339 = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)"
 
 
 def _parse_time_text(text: str) -> float:
+    """Parse a Unix timestamp or an RFC 3339 time into seconds since the epoch. Raises ValueError for other text."""
     if re.fullmatch(r"[+-]?[0-9]{1,18}", text):
         return float(text)
     if not _RFC3339.fullmatch(text):
@@ -121,6 +127,7 @@ _MAX_NAME_LENGTH = 255
 
 
 def _parse_lower_name(raw: Any) -> str:
+    """Convert a value to a lowercase name. Raises ValueError if it is too long."""
     name = _parse_string(raw).lower()
     if len(name) > _MAX_NAME_LENGTH:
         raise ValueError(f"a name must have at most {_MAX_NAME_LENGTH} characters")
@@ -128,6 +135,9 @@ def _parse_lower_name(raw: Any) -> str:
 
 
 def _parse_number(raw: Any) -> float:
+    """Convert a number or numeric string to a finite float; an empty string is 0. Raises ValueError for anything else,
+    including booleans.
+    """
     if isinstance(raw, str):
         raw = float(raw.strip() or 0) if len(raw) <= 64 else math.nan
     if isinstance(raw, bool) or not isinstance(raw, int | float):
@@ -138,6 +148,9 @@ def _parse_number(raw: Any) -> float:
 
 
 def _parse_int(raw: Any) -> int:
+    """Convert a boolean, whole number, or decimal or hexadecimal string to a signed 64-bit integer; an empty string is
+    0. Raises ValueError for anything else.
+    """
     if isinstance(raw, bool):
         return int(raw)
     if isinstance(raw, float) and raw.is_integer():
@@ -175,6 +188,7 @@ def parse_bool(raw: Any) -> bool:
 
 
 def _parse_comma_strings(raw: Any) -> list[str]:
+    """Convert a comma-separated string or a list to a list of stripped strings, without empty items."""
     items = raw.split(",") if isinstance(raw, str) else _parse_strings(raw)
     return [text for item in items if (text := item.strip())]
 
@@ -195,6 +209,7 @@ def _parse_strings(raw: Any) -> list[str]:
 
 
 def _parse_comma_ints(raw: Any) -> list[int]:
+    """Convert a comma-separated string, a list or a single value to a list of integers."""
     if isinstance(raw, list):
         return [_parse_int(item) for item in raw]
     if isinstance(raw, str):
@@ -240,6 +255,9 @@ def _parse_pairs(raw: Any) -> dict[str, str]:
 
 
 def _parse_list(raw: Any) -> list[Any]:
+    """Return a list unchanged, parse a JSON array from a string, or wrap a scalar in a list. Raises ValueError for a
+    map or a malformed array.
+    """
     if isinstance(raw, str) and raw.lstrip().startswith("["):
         try:
             raw = loads(raw.encode())

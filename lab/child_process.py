@@ -21,6 +21,9 @@ class ChildProcess:
         self._process: asyncio.subprocess.Process | None = None
 
     async def start(self, command: list[str]) -> None:
+        """Start ``command`` in its own session, with a pipe for standard input and its output appended to the log file.
+        Standard output is piped instead if ``captures_stdout`` is set.
+        """
         with self._log.open("ab") as log:
             self._process = await asyncio.create_subprocess_exec(
                 *command,
@@ -58,6 +61,7 @@ class ChildProcess:
             await self._process.wait()
 
     async def stop(self) -> None:
+        """Kill the process with SIGKILL, and wait for it to exit."""
         self.signal(signal.SIGKILL)
         await self.wait()
 
@@ -87,6 +91,9 @@ class CommandProcess(ChildProcess):
         return await asyncio.shield(exchange)
 
     async def _exchange(self, command: dict[str, Any]) -> Any:
+        """Send one command to the process as a JSON line, and return its result. Raises RuntimeError if the process
+        reports an error or has exited.
+        """
         process = self._process
         assert process is not None
         assert process.stdin is not None

@@ -72,6 +72,7 @@ class Clients:
         return float(_TIME.unpack_from(raw)[0]) if isinstance(raw, bytes) else -1.0
 
     def _spawn(self, client: Coroutine[None, None, None]) -> None:
+        """Run a load generator as a background task, and track it until it finishes."""
         task = asyncio.create_task(client)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)

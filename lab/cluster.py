@@ -57,6 +57,9 @@ class Cluster:
         self._clients: dict[str, tuple[Sequence[Writers], Sequence[Readers]]] = dict.fromkeys(names, ((), ()))
 
     async def start(self) -> None:
+        """Launch all nodes, bootstrap the first one, add the others to its cluster, and wait until the cluster is
+        ready.
+        """
         first, *others = self.nodes
         await asyncio.gather(*(host.launch() for host in self._hosts.values()))
         await self._hosts[first].call("bootstrap", address=self._address(first))
@@ -66,6 +69,7 @@ class Cluster:
         await self.recover()
 
     async def stop(self) -> None:
+        """Cancel pending restarts and kill all nodes."""
         for task in self._starting.values():
             task.cancel()
         await asyncio.gather(*self._starting.values(), return_exceptions=True)
@@ -103,25 +107,32 @@ class Cluster:
     # Fault injection
 
     async def set_links(self, links: Mapping[tuple[str, str], Link]) -> None:
+        """Apply network conditions to links, each keyed by the names of its source and target node."""
         numbers = self._numbers
         await self._network.set_links({(numbers[a], numbers[b]): link for (a, b), link in links.items()})
 
     async def set_disk_delays(self, delays: Mapping[str, float]) -> None:
+        """Set the extra disk sync delay of the given nodes, in seconds. Paused and killed nodes get theirs when they
+        return.
+        """
         self._delays |= delays
         await asyncio.gather(
             *(self._hosts[node].set_disk_delay(delays[node]) for node in delays if node not in self._unavailable)
         )
 
     async def pause(self, node: str) -> None:
+        """Suspend a node until ``resume`` is called, after waiting for its pending restart, if any."""
         await self._wait_for_restart(node)
         self._unavailable.add(node)
         self._hosts[node].pause()
 
     async def resume(self, node: str) -> None:
+        """Resume a paused node, and restore its disk delay and its clients."""
         self._hosts[node].resume()
         await self._mark_available(node)
 
     async def kill(self, node: str) -> None:
+        """Kill a node to simulate a crash, after waiting for its pending restart, if any."""
         await self._wait_for_restart(node)
         self._unavailable.add(node)
         await self._hosts[node].kill()
@@ -131,6 +142,7 @@ class Cluster:
         self._starting[node] = asyncio.create_task(self._restart(node))
 
     async def _restart(self, node: str) -> None:
+        """Launch a killed node, open its existing data, and restore its disk delay and its clients."""
         await self._hosts[node].launch()
         await self._hosts[node].call("open")
         await self._mark_available(node)
@@ -151,6 +163,7 @@ class Cluster:
         await self._start_clients(node)
 
     async def _start_clients(self, node: str) -> None:
+        """Make a node run the writers and readers that are currently assigned to it."""
         writers, readers = self._clients[node]
         await self._hosts[node].call("serve", writers=writers, readers=readers)
 

@@ -219,7 +219,9 @@ def _describe_machine() -> dict[str, str]:
 
 
 def compare(run: Invocation) -> int:
-    """Compare two reports."""
+    """Print a comparison of the two experiment report files in the arguments. Raises CommandError unless there are
+    exactly two readable reports.
+    """
     if len(run.args) != 2:
         raise CommandError("-compare needs two reports, for example: caveau lab -compare before.json after.json", 1)
     try:

@@ -26,6 +26,7 @@ class ProcessHost(CommandProcess):
         self._command_prefix = command_prefix
 
     async def launch(self) -> None:
+        """Start the node's process, with a new trace file for this launch."""
         trace = self._directory / f"{self._config['node']}.{len(self._traces)}.trace"
         await self.start(
             [*self._command_prefix, *python_command("process", json.dumps(self._config | {"trace": str(trace)}))]
@@ -44,6 +45,9 @@ class ProcessHost(CommandProcess):
     kill = CommandProcess.stop
 
     def drain_rows(self) -> Iterator[Sequence[Any]]:
+        """Yield the trace rows that the node has written since the last call, from the trace files of all its
+        launches.
+        """
         for trace, offset in self._traces.items():
             if trace.exists():  # the process may have exited before creating it
                 rows, self._traces[trace] = read(trace, offset)

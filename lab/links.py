@@ -87,6 +87,9 @@ class RelayNetwork:
         return "127.0.0.1", self._relayed.get((source, node, service)) or self._ports[node, service]
 
     async def start(self) -> None:
+        """Start the relay process, wait until it is ready, and apply the initial link conditions. Do nothing if no
+        route is relayed.
+        """
         if not self._relayed:
             return
         routes = [
@@ -106,6 +109,7 @@ class RelayNetwork:
         await self.set_links(dict.fromkeys(pairs, self._link))
 
     async def set_links(self, links: Mapping[Pair, Link]) -> None:
+        """Send new network conditions for the given node pairs to the relay process."""
         assert self._process is not None or not any(link.shaped for link in links.values())
         await self._send_command(encode_link_changes(links))
 
@@ -119,6 +123,7 @@ class RelayNetwork:
             await self._process.stdin.drain()
 
     async def stop(self) -> None:
+        """Make the relay process exit by closing its standard input, and wait for it."""
         if self._process is not None and self._process.stdin is not None:
             self._process.stdin.close()
             await self._process.wait()

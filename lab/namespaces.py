@@ -132,6 +132,7 @@ class Namespaces:
         await _run("ip", "-n", self._name(source), "route", action, "blackhole", f"{host}/32")
 
     async def start(self) -> None:
+        """Choose an unused IPv4 subnet, and run the commands that create the network namespaces and their links."""
         used = await _run("ip", "-4", "-brief", "address")
         self._nets["lab"] = random.choice([net for net in _LABS if f"{net}." not in used])
         for command in self.commands():
@@ -165,6 +166,7 @@ class Namespaces:
         await asyncio.to_thread(self._remove)
 
     def _remove(self) -> None:
+        """Delete the lab's network interfaces and namespaces, ignoring failures."""
         for kind in self._nets:
             for node in range(self._nodes):
                 _command_fails("ip", "link", "del", f"{self._tag}{kind[1]}{node}")

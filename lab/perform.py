@@ -85,6 +85,9 @@ class _ExperimentRunner:
         self._size = next(int(setting.value) for setting in experiment.settings if setting.about == "size")
 
     async def perform(self, settle_seconds: float) -> Run:
+        """Apply the initial conditions, wait ``settle_seconds``, and then start and end each event at its scheduled
+        time. Return the recorded run when the experiment is over.
+        """
         experiment, conditions, system = self._experiment, self._conditions, self._system
         await system.set_links(self._links)
         await system.set_disk_delays(self._disks)

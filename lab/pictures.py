@@ -75,6 +75,7 @@ def draw_running(directory: Path, commits: Sequence[Commit], text: Sequence[str]
 
 
 def _write_page(directory: Path, text: Sequence[str], names: Sequence[str]) -> Path:
+    """Write ``index.html`` with the paragraphs in ``text`` and the SVG charts in ``names``, and return its path."""
     page = directory / "index.html"
     paragraphs = "".join(f"<p>{html.escape(paragraph)}</p>\n" for paragraph in text)
     page.write_text(_PAGE + paragraphs + "".join(f'<img src="{name}.svg" alt="{_ALT[name]}">\n' for name in names))
@@ -95,6 +96,7 @@ def _figure(path: Path, height: float) -> Iterator[Axes]:
 
 
 def _legend(axes: Axes, names: Sequence[str]) -> None:
+    """Add a one-row legend above the chart, with the colour of each series in ``names``."""
     marks = [axes.barh(0, 0, color=_COLOURS[name]) for name in names]
     axes.legend(
         marks, names, loc="lower left", bbox_to_anchor=(0, 1), ncols=len(names), frameon=False, handlelength=1,

@@ -48,6 +48,7 @@ class SlowFile:
         return self._file.size
 
     def sync(self) -> None:
+        """Sync the file to disk, and then block for the configured extra delay."""
         self._file.sync()
         if delay := self._delay():
             time.sleep(delay)
@@ -98,6 +99,7 @@ class NodeProcess(Node):
         return cls(config, tls)
 
     async def open(self) -> None:
+        """Start the node's TCP echo server, and then open the Raft node."""
         self._echo = await asyncio.start_server(_echo, *self._config["echo"])
         await super().open()
 
@@ -127,6 +129,9 @@ class NodeProcess(Node):
         return await asyncio.to_thread(self._sync, size, count)
 
     def _sync(self, size: int, count: int) -> list[float]:
+        """Measure disk latency: write and sync ``size`` bytes to a temporary file ``count`` times, and return the
+        seconds that each took.
+        """
         file_size = max(1 << 20, size)
         directory = SlowDirectory(self._path / "probe", lambda: self._delay)
         file = directory.create("probe", file_size)
@@ -154,6 +159,9 @@ async def _echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
 
 
 async def main(config: str) -> None:
+    """Create a node from the JSON ``config`` and run the commands on standard input until it closes. Each command is a
+    JSON line that names a method, and its result or error is printed as one.
+    """
     node = await NodeProcess.create(json.loads(config))
     loop = asyncio.get_running_loop()
     while line := await loop.run_in_executor(None, sys.stdin.readline):

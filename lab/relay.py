@@ -60,6 +60,7 @@ class Endpoint(Receiver):
             self._transport.resume_reading()
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Store the new transport, resolve ``port`` with the peer's port, and register this endpoint as open."""
         assert isinstance(transport, asyncio.Transport)
         super().connection_made(transport)
         self._transport = transport
@@ -86,6 +87,9 @@ class Endpoint(Receiver):
             self._transport.pause_reading()
 
     def connection_lost(self, error: Exception | None) -> None:
+        """Relay the EOF over the link. The endpoint stays registered as open if it still has buffered data to
+        deliver.
+        """
         super().connection_lost(error)
         self.arrived(b"")
         if not self._buffered:
@@ -141,12 +145,14 @@ class Relays:
         self._listening: list[asyncio.Server] = []
 
     async def start(self) -> None:
+        """Start listening on the address of every route."""
         loop = asyncio.get_running_loop()
         for listen_host, port, host, upstream_port, source, target in self._routes:
             accept = partial(self._accept, host, upstream_port, (source, target), port)
             self._listening.append(await loop.create_server(accept, listen_host, port))
 
     def close(self) -> None:
+        """Stop listening, and abort all relayed connections."""
         for server in self._listening:
             server.close()
         for ends in self._ends.values():
@@ -165,6 +171,9 @@ class Relays:
         self._processes |= processes
 
     def _create_endpoint(self, pair: Pair) -> Endpoint:
+        """Create an endpoint that delays data according to the link from the first node of ``pair`` to the second. Its
+        acknowledgements are blocked if the reverse link is cut.
+        """
         acks_blocked = self._links[pair[::-1]].cut
         return Endpoint(TcpModel(self._links[pair], self._rng, acks_blocked), self._ends[pair])
 
@@ -207,6 +216,9 @@ def encode_link_changes(links: Mapping[Pair, Link]) -> str:
 
 
 async def main(routes: str) -> None:
+    """Start relays for the JSON ``routes`` and print ``ready``. Then apply link changes and process registrations from
+    standard input until it closes.
+    """
     relays = Relays([tuple(route) for route in json.loads(routes)], random.Random(1))
     await relays.start()
     print("ready", flush=True)

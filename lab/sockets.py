@@ -34,6 +34,7 @@ class Receiver(asyncio.BufferedProtocol):
         raise NotImplementedError
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """On Linux, keep a duplicate of the connection's socket and enable kernel receive timestamps on it."""
         if sys.platform == "linux":
             self._socket = transport.get_extra_info("socket").dup()
             self._socket.setsockopt(socket.SOL_SOCKET, _STAMPS, 1)

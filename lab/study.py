@@ -167,6 +167,9 @@ class _Trials:
         return load, before + await self._measure_baseline(effort, *lines)
 
     async def _measure_baseline(self, effort: Effort, *lines: str) -> Baseline:
+        """Apply the link and disk conditions in the experiment ``lines``, and return the baseline latencies measured
+        under them. ``effort`` determines the number of probes.
+        """
         conditions = Conditions(self._build_experiment(1.0, *lines))
         await self._running.set_links(conditions.links)
         await self._running.set_disk_delays(conditions.disks)

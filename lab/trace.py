@@ -39,6 +39,7 @@ class TraceFile:
         self._rows.append(row)
 
     def _write(self) -> None:
+        """Append the buffered trace rows to the file as msgpack, and clear the buffer."""
         rows, self._rows = self._rows, []
         os.write(self._file, b"".join(map(msgpack.packb, rows)))  # a tenth of the time that JSON takes
 
@@ -63,15 +64,20 @@ class TracingTransport:
         self.close = transport.close
 
     async def start(self, receiver: Receiver) -> None:
+        """Start the wrapped transport, so that incoming messages are traced before they reach ``receiver``."""
         self._receiver = receiver
         await self._transport.start(self)
 
     def send(self, node: str, message: Message) -> None:
+        """Send a message to ``node``, and record a ``sent`` trace row if it is of a traced kind."""
         if row := summarize_message(message, self._node, node, self._clock()):
             self._record(("sent", *row))
         self._transport.send(node, message)
 
     def on_message(self, node: str, message: Message) -> None:
+        """Pass a message from ``node`` to the receiver, and record a ``received`` trace row if it is of a traced
+        kind.
+        """
         if row := summarize_message(message, node, self._node, 0.0, self._clock()):
             self._record(("received", *row))
         self._receiver.on_message(node, message)

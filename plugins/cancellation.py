@@ -34,6 +34,9 @@ async def cancel_on_disconnect(req: Request) -> AsyncIterator[None]:
 
 
 async def _expire_on_disconnect(req: Request, deadline: asyncio.Timeout) -> None:
+    """Poll until the request's client has disconnected, and then make ``deadline`` expire immediately, which cancels
+    the call that it guards.
+    """
     await asyncio.sleep(CHECK_INTERVAL_SECONDS)
     while not req.client_disconnected:  # noqa: ASYNC110 - connections have no event, which would cost every request
         await asyncio.sleep(CHECK_INTERVAL_SECONDS)

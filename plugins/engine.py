@@ -77,6 +77,9 @@ class PluginEngine(HostedEngine):
         self._initialized = False
 
     async def setup(self, storage: View) -> None:
+        """Start the plugin and its periodic tasks for a new mount, on the active node only. Raises InvalidRequest if
+        the plugin does not start.
+        """
         if self.context.active:
             try:
                 await self._instance.start()
@@ -85,6 +88,9 @@ class PluginEngine(HostedEngine):
             self._tasks.spawn(self._run_periodic_tasks())
 
     async def resume(self, storage: View) -> None:
+        """Start the plugin of an existing mount in the background, with its periodic tasks, on the active node only.
+        This waits only briefly, and does not fail if the plugin does not start.
+        """
         if self.context.active:  # a plugin that does not start must not hold up the other mounts for long
             self._start_in_background()
             await wait_at_most(_UNSEAL_WAIT_SECONDS, self._start_attempted)
@@ -97,16 +103,23 @@ class PluginEngine(HostedEngine):
         await self._roll_back(immediate=True)
 
     async def cleanup(self) -> None:
+        """Cancel the background tasks, and shut down the plugin instance."""
         await cancel_and_wait(*self._tasks)
         await self._stop_instance()
 
     async def describe(self, path: str) -> Mapping[str, Any]:
+        """Return the plugin's help for ``path``. Raises NeedsLeader on a standby node, where the plugin does not
+        run.
+        """
         if not self.context.active:
             raise NeedsLeader
         response = await self._handle(Request("help", path, _NO_STORAGE), "help")
         return (response and response.data) or {}
 
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
+        """Return the route and path parameters for a request, adjusted for the plugin's special paths, such as
+        unauthenticated ones. If the active node does not know those yet, start the plugin and raise Unavailable.
+        """
         route, captures = super().match(op, path)
         if self._special_paths is not None:
             return self._special_paths.apply(route, _plugin_path(op, path)), captures
@@ -158,6 +171,9 @@ class PluginEngine(HostedEngine):
 
     @renew(LEASE_KIND, external=True)
     async def renew_secret(self, req: Request, lease: Lease, increment: int) -> Lease:
+        """Request a lease extension of ``increment`` seconds from the plugin. Return the renewed lease with its
+        original ID and issue time, or the old one if the plugin returns none.
+        """
         response = await self._handle(_with_lease_data(req, lease), "renew", lease=encode_lease(lease, increment))
         if response is None or response.lease is None:
             return lease
@@ -168,6 +184,7 @@ class PluginEngine(HostedEngine):
         await self._handle(_with_lease_data(req, lease), "revoke", lease=encode_lease(lease))
 
     async def login_role(self, req: Request, p: Any) -> str:
+        """Return the role that the plugin resolves for a login request, or an empty string if it has none or fails."""
         try:
             response = await self._handle(req, "resolve-role")
         except CaveauError:  # most plugins have no roles, and the login itself reports any real problem
@@ -175,6 +192,9 @@ class PluginEngine(HostedEngine):
         return str(((response and response.data) or {}).get("role", ""))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
+        """Have the plugin renew a token that it issued, and return the updated auth data, or ``auth`` if it returns
+        none.
+        """
         response = await self._handle(req, "renew", auth=encode_auth(auth))
         return response.auth if response and response.auth else auth
 
@@ -287,6 +307,7 @@ class PluginEngine(HostedEngine):
             _log.warning("the plugin at %s failed to roll back unfinished work: %s", self.context.mount_point, error)
 
     async def _stop_instance(self) -> None:
+        """Wait a limited time for in-flight requests, call the plugin's cleanup, and stop the instance."""
         await self._instance.drain(_CLEANUP_TIMEOUT_SECONDS)  # after a reload, requests may still be using this engine
         await self._instance.clean_up(backend.CLEANUP, _CLEANUP_TIMEOUT_SECONDS)
         await self._instance.stop()
@@ -316,6 +337,7 @@ class RevokeOnlyEngine(PluginEngine):
         raise Unavailable(self._denial)
 
     async def _handle(self, req: Request, op: str, **options: Any) -> Response | None:
+        """Forward a revocation to the plugin. Raises Unavailable for every other operation."""
         if op != "revoke":
             raise Unavailable(self._denial)
         return await super()._handle(req, op, **options)

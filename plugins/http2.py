@@ -180,12 +180,14 @@ class Connection(asyncio.Protocol):
     # Callbacks of asyncio
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        """Start the HTTP/2 connection: send the initial settings, and enlarge the connection's flow-control window."""
         self._transport = cast(asyncio.Transport, transport)  # uvloop's transports have a different base class
         self._h2.initiate_connection()
         self._h2.increment_flow_control_window(_CONNECTION_WINDOW_BYTES - self._h2.inbound_flow_control_window)
         self._flush()
 
     def connection_lost(self, error: Exception | None) -> None:
+        """Drop the lost transport, and close the connection with its streams."""
         self._transport = None
         self.close()
 
@@ -193,10 +195,14 @@ class Connection(asyncio.Protocol):
         self._writing_paused = True
 
     def resume_writing(self) -> None:
+        """Wake the senders that are waiting, now that the transport's write buffer has drained."""
         self._writing_paused = False
         self._capacity_changed.set()
 
     def data_received(self, data: bytes) -> None:
+        """Parse incoming HTTP/2 frames, send the protocol's replies, and dispatch the resulting events. A protocol
+        error closes the connection.
+        """
         if self._transport is None:
             return
         self._flush()  # so that the output below is only the reaction to this data
@@ -218,6 +224,9 @@ class Connection(asyncio.Protocol):
             self._handle_event(event)
 
     def _handle_event(self, event: events.Event) -> None:
+        """Apply one ``h2`` event: accept a new stream, pass headers, data, an end or a reset to its stream, wake
+        blocked senders, or handle GOAWAY.
+        """
         stream = self._streams.get(getattr(event, "stream_id", 0))
         match event:
             case events.RequestReceived():
@@ -288,6 +297,7 @@ class Connection(asyncio.Protocol):
             asyncio.get_running_loop().call_soon(self._flush)
 
     def _flush(self) -> None:
+        """Write the frames that ``h2`` has queued to the transport."""
         self._flush_scheduled = False
         if data := self._h2.data_to_send():
             self._write(data)

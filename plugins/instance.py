@@ -138,6 +138,9 @@ class PluginInstance:
             self._starting = None
 
     async def _release_process(self) -> None:
+        """Unregister this instance's callback service from its plugin process, and release the process to the pool. Do
+        nothing if it has no process.
+        """
         process, self._process = self._process, None
         service_id, self._service_id = self._service_id, 0
         if process is not None:

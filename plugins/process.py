@@ -126,6 +126,7 @@ class PluginProcess:
         await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
 
     async def _wait_for_exit(self) -> None:
+        """Wait for the plugin process to exit, but return without an error after the stop timeout."""
         with suppress(TimeoutError):
             async with asyncio.timeout(_STOP_TIMEOUT_SECONDS):
                 await self._process.wait()
@@ -181,6 +182,9 @@ class PluginProcess:
                 raise
 
     async def _log_output(self, pipe: asyncio.StreamReader) -> None:
+        """Log each line of the plugin's output until the pipe closes, and note whether one reports a TLS provider
+        failure.
+        """
         async for line in logs.read_lines(pipe):
             self._tls_provider_failed |= _TLS_PROVIDER_FAILURE in line
             logs.log_line(line, self._log)

@@ -177,11 +177,17 @@ async def _receive_last_message(stream: Stream) -> bytes | None:
 
 
 def _length_prefixed(message: Message) -> bytes:
+    """Serialize a message with gRPC framing: an uncompressed flag byte and a four-byte length, followed by the
+    payload.
+    """
     serialized = message.encode()
     return b"\x00%b%b" % (len(serialized).to_bytes(4), serialized)
 
 
 def _request_headers(path: str, multiplex_id: str = "", call_id: str = "") -> Headers:
+    """Return the HTTP/2 headers for a call to the gRPC method ``path``. If given, ``multiplex_id`` selects the plugin
+    instance, and ``call_id`` identifies this call.
+    """
     headers = [
         (b":method", b"POST"), (b":scheme", b"https"), (b":path", path.encode()), (b":authority", b"localhost"),
         (b"content-type", b"application/grpc"), (b"te", b"trailers"),

@@ -134,6 +134,7 @@ class SystemView:
         return host.ResponseWrapDataReply(wrap_info=wrap_info)
 
     async def _send_event(self, request: host.SendEventRequest) -> Empty:
+        """Publish a plugin's event through the server's event notifications, with its path and string metadata."""
         metadata = {name: value.string_value or "" for name, value in request.event.metadata.fields.items()}
         self._system.notify(request.event_type, metadata.pop("path", ""), lambda: metadata)
         return Empty()
@@ -144,6 +145,9 @@ async def _no_op(request: Empty) -> Empty:
 
 
 async def _reject_enterprise_feature(request: Empty) -> Empty:
+    """Fail a plugin's call for identity tokens or the rotation manager with RpcError, because only Vault Enterprise has
+    them.
+    """
     raise RpcError(
         Status.INTERNAL, "plugin identity tokens and the rotation manager are available only in Vault Enterprise"
     )

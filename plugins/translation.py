@@ -74,6 +74,7 @@ class RequestEncoder:
         return backend.HandleRequestArgs(request=request)
 
     def _new_request(self) -> backend.Request:
+        """Return a plugin request in which only the mount's path, type and accessor are set."""
         return backend.Request(
             mount_point=self._mount_point, mount_type=self._mount_type, mount_accessor=self._mount_accessor
         )
@@ -85,6 +86,9 @@ class RequestEncoder:
 
 
 def _encode_connection(req: Request) -> backend.Connection | None:
+    """Return the client's address and TLS certificate chain as a plugin protocol message, or None if the request has no
+    remote address.
+    """
     if not req.remote_address:
         return None
     connection = backend.Connection(remote_addr=req.remote_address)
@@ -126,6 +130,9 @@ def encode_auth(auth: Auth) -> backend.Auth:
 
 
 def _encode_lease_options(leased: Lease | Auth, issue_time: float, increment: int = 0) -> backend.LeaseOptions:
+    """Return the TTLs and renewability of a lease or token as a plugin protocol message. ``increment`` is the requested
+    extension in seconds.
+    """
     return backend.LeaseOptions(
         ttl=to_nanoseconds(leased.ttl),
         renewable=leased.renewable,
@@ -222,6 +229,9 @@ async def _decode_lease(secret: backend.Secret, data: Mapping[str, Any] | None) 
 
 
 async def _decode_auth(auth: backend.Auth) -> Auth:
+    """Convert the auth block of a plugin's response to the framework's ``Auth``. An unknown token type becomes
+    ``default``.
+    """
     options, alias = auth.lease_options, auth.alias or backend.Alias()
     is_known_type = 0 <= auth.token_type < len(backend.TOKEN_TYPES)
     return Auth(

@@ -112,6 +112,7 @@ class Cache:
         return bool(entry[1])
 
     def clear(self) -> None:
+        """Remove all entries, and invalidate the cells that callers may still hold."""
         for entry in self._entries.values():
             entry[0] = MISSING
         self._entries.clear()

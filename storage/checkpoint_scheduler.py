@@ -53,6 +53,7 @@ class CheckpointScheduler:
         return cls(await asyncio.to_thread(Checkpointer, path), durations)
 
     async def close(self) -> None:
+        """Wait for a running checkpoint, and then close the checkpointer and shut down its thread."""
         if self._task is not None:
             await asyncio.wait([self._task])
         await asyncio.get_running_loop().run_in_executor(self._thread, self._checkpointer.close)

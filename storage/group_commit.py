@@ -52,7 +52,7 @@ class GroupCommitter:
         return group.done
 
     async def drain(self) -> None:
-        """Wait until everything is written."""
+        """Wait until all queued batches have been processed and no write is in progress."""
         while self._writing is not None:
             await asyncio.wait([self._writing])
 
@@ -63,6 +63,7 @@ class GroupCommitter:
         await asyncio.shield(self._writing)
 
     async def _run_then_resume(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run ``work`` in place of the writer task, and then resume writing the queued groups, even if it failed."""
         try:
             await work()
         finally:

@@ -108,6 +108,9 @@ class History:
         self._floor = sequence
 
     def _drop_oldest(self) -> None:
+        """Remove the oldest commit from the history, and from the index of the keys that no later commit has
+        changed.
+        """
         change = self._changes.popleft()
         for key in change.keys:
             if self._last.get(key) == change.sequence:

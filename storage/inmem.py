@@ -45,6 +45,9 @@ class InmemStore:
         return self._values.get(key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
+        """Return the sorted names directly under ``prefix`` that come after ``after``, with a trailing slash for
+        folders. A ``limit`` of 0 returns all.
+        """
         keys = self._keys
         low, high = key_range(prefix, after)
         position = bisect_left(keys, low)
@@ -57,11 +60,15 @@ class InmemStore:
         return names
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
+        """Return up to ``limit`` full keys, at any depth, that start with ``prefix`` and sort after ``after``."""
         position = max(bisect_left(self._keys, prefix), bisect_right(self._keys, after))
         end = bisect_left(self._keys, prefix_end(prefix), position) if prefix else len(self._keys)
         return self._keys[position : min(end, position + limit)]
 
     def commit(self, batch: Batch) -> Awaitable[None]:
+        """Apply a batch immediately, deleting keys whose value is None. Return a completed future, which holds a
+        StoreError if the store is closed.
+        """
         done = asyncio.get_running_loop().create_future()
         if self._closed:
             done.set_exception(StoreError("the in-memory store is closed"))

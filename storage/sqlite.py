@@ -112,10 +112,14 @@ class SqliteStore:
             ) from None
 
     async def close(self) -> None:
+        """Wait for pending commits, and then close the database and release it for other processes."""
         await self._groups.drain()
         await self._release()
 
     async def get(self, key: str) -> bytes | None:
+        """Return the value stored under ``key``, or None if it does not exist. Values over 1 MB are read without
+        blocking the event loop.
+        """
         value = self._require_table().get(key)
         return (await self.read_ahead([key])).get(key) if isinstance(value, int) else value
 
@@ -152,6 +156,9 @@ class SqliteStore:
             return self._prefetch_reader
 
     def commit(self, batch: Batch) -> Awaitable[None]:
+        """Queue a batch for the next group commit, and return an awaitable that completes once it is durable. That
+        raises StoreError if the store is not open.
+        """
         if self._table is None:
             return failed_commit(StoreError(f"{self._path}: the store is not open"))
         return self._groups.commit(batch)

@@ -115,6 +115,7 @@ class Table:
         return None if row is None else row[0]
 
     def close(self) -> None:
+        """Close the SQLite read connections of the event loop and of the worker thread."""
         for connection in (self._thread_reader, self.reader):
             if connection is not None:
                 connection.close()

@@ -108,6 +108,7 @@ class Transaction:
         self._writes[key] = value
 
     def delete(self, key: str) -> None:
+        """Buffer the deletion of ``key``, which takes effect in the store when the transaction commits."""
         if not key.isascii():
             validate_key(key)
         self._writes[key] = None

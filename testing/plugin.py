@@ -12,6 +12,7 @@ if TYPE_CHECKING:
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
+    """Register the pytest ini option ``caveau_seed``, which names a file of secrets to load for every test."""
     parser.addini(
         "caveau_seed", "JSON or YAML file that maps paths to secrets. They are loaded into the server for every test."
     )

@@ -78,6 +78,9 @@ class Server:
         self.close()
 
     def close(self) -> None:
+        """Terminate the server process, killing it if it does not exit in time, and close its input pipe and log
+        file.
+        """
         self._process.terminate()
         try:
             self._process.wait(_STOP_TIMEOUT_SECONDS)

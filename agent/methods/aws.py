@@ -44,6 +44,9 @@ class Aws(CloudMethod):
         return self.type == "ec2"
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
+        """Return the login path and body: the instance's PKCS #7 identity document and a nonce for ``ec2``, or a signed
+        STS request for ``iam``. Raises NoCredentials if the request cannot be signed.
+        """
         from ...cli import aws_login
 
         if self.type == "ec2":

@@ -73,6 +73,9 @@ class CloudMethod(Method):
         return True
 
     def problems(self) -> Iterator[str]:
+        """Yield a message for each configuration error, including a metadata service address that is needed but not
+        set.
+        """
         yield from super().problems()
         if self.needs_metadata and not self.address:
             yield (
@@ -98,6 +101,9 @@ class Azure(CloudMethod):
         return not self.authenticate_from_environment
 
     def problems(self) -> Iterator[str]:
+        """Yield a message for each configuration error, including conflicting identity IDs and missing ``AZURE_*``
+        environment variables.
+        """
         yield from CloudMethod.problems(self)  # a class with slots cannot call super() without arguments
         if self.object_id and self.client_id:
             yield "accepts either object_id or client_id"
@@ -107,6 +113,9 @@ class Azure(CloudMethod):
                     yield f"needs {name} in the environment"
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
+        """Return the login path and a body with the role and an Azure access token. If a metadata service is
+        configured, the body also identifies the virtual machine.
+        """
         params = {"role": self.role, "jwt": self._fetch_token()}
         if self.address:
             machine = json_object(
@@ -171,6 +180,9 @@ class Gcp(CloudMethod):
         return self.type == "gce"
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
+        """Return the login path and a body with the role and a JWT, which comes from the metadata service for ``gce``,
+        and is built from the service account's credentials for ``iam``.
+        """
         from ...cli import gcp_login
 
         if self.type == "gce":

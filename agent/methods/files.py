@@ -137,6 +137,9 @@ class Kubernetes(Method):
     required = ("role",)
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
+        """Return the login path and a body with the role and the service account token from its file. Raises
+        NoCredentials if there is no token.
+        """
         path = self.token_path or SERVICE_ACCOUNT_TOKEN
         if not (token := read_credential_file(path)):
             raise NoCredentials(f"no token found in {path}")
@@ -155,6 +158,9 @@ class AppRole(Method):
     required = ("role_id_file_path",)
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
+        """Return the login path and a body with the role ID and the secret ID from their files. If so configured,
+        delete the secret ID file after reading it, and unwrap the secret ID through ``client``.
+        """
         self.role_id.fetch(self.role_id_file_path, "role id", remove=False)
         params = {"role_id": self.role_id.text}
         if self.secret_id_file_path:
@@ -194,10 +200,16 @@ class Certificate(Method):
     used: str = ""
 
     def login(self, client: Client) -> tuple[str, dict[str, Any]]:
+        """Return the login path and a body with the certificate role's name, if one is set. Record the contents of the
+        client certificate, so that a change can be detected.
+        """
         self.used = read_credential_file(self.client_cert) if self.client_cert else ""
         return "login", {"name": self.name} if self.name else {}
 
     def client(self, client: Client) -> Client:
+        """Return a copy of ``client`` that uses this method's CA certificate, client certificate and key, where they
+        are set.
+        """
         tls_overrides = {
             name: getattr(self, name) for name in ("ca_cert", "client_cert", "client_key") if getattr(self, name)
         }

@@ -96,6 +96,9 @@ class LeaseCache:
         self._auto_auth_token = token
 
     def get(self, key: bytes) -> Reply | None:
+        """Return the cached response for ``key``, marked with its age, or None if there is none or its token or lease
+        has expired.
+        """
         entry = self._entries.get(key)
         if entry is None or self.clock() >= entry.plan.ends:  # ``renew`` may be waiting for another entry
             return None

@@ -89,18 +89,24 @@ class Scratch:
         return self._values.get(name)
 
     def _set(self, name: str, value: Any) -> str:
+        """Store ``value`` under ``name``, and return an empty string so that the template prints nothing."""
         self._values[name] = value
         return ""
 
     def _set_if_absent(self, name: str, value: Any) -> str:
+        """Store ``value`` under ``name`` unless that name is already set. Return an empty string."""
         self._values.setdefault(name, value)
         return ""
 
     def _map_set(self, name: str, key: str, value: Any) -> str:
+        """Set ``key`` in the map stored under ``name``, creating the map if needed. Return an empty string."""
         self._get_or_create_map(name)[key] = value
         return ""
 
     def _map_set_if_absent(self, name: str, key: str, value: Any) -> str:
+        """Set ``key`` in the map stored under ``name`` unless it is already set, creating the map if needed. Return an
+        empty string.
+        """
         self._get_or_create_map(name).setdefault(key, value)
         return ""
 
@@ -110,6 +116,9 @@ class Scratch:
         return [mapping[key] for key in sorted_keys(mapping)]
 
     def _get_or_create_map(self, name: str) -> dict[str, Any]:
+        """Return the map stored under ``name``, creating it if needed. Raises TemplateError if that value is not a
+        map.
+        """
         mapping = self._values.setdefault(name, {})
         if not isinstance(mapping, dict):
             raise TemplateError("the value is not a map")

@@ -16,6 +16,7 @@ _FALSE_STRINGS = ("", "0", "f", "F", "false", "FALSE", "False")
 
 
 def parse_bool(text: str) -> bool:
+    """Parse one of the accepted spellings of true or false. Raises TemplateError for any other text."""
     if text not in _TRUE_STRINGS + _FALSE_STRINGS:
         raise TemplateError("the value is not a boolean")
     return text in _TRUE_STRINGS

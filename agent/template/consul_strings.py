@@ -23,6 +23,7 @@ _LETTER = re.compile(r"[^\W\d_]")
 
 
 def join(separator: str, items: list[Any]) -> str:
+    """Join ``items`` with ``separator``. Raises TemplateError if an item is not a string."""
     if not all(isinstance(item, str) for item in items):
         raise TemplateError("join takes a list of strings")
     return separator.join(items)
@@ -53,7 +54,9 @@ def to_title(text: str) -> str:
 
 
 def compile_regex(pattern: str) -> Regex:
-    """Compile a pattern. Raises TemplateError."""
+    """Compile a regular expression in Go's syntax, falling back to Python's for features that earlier releases
+    accepted, such as lookaround. Raises TemplateError if it is invalid.
+    """
     try:
         return Regex(pattern)
     except RegexError as error:

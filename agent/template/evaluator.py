@@ -55,6 +55,7 @@ class _Variables:
         self._declared_names: list[str] = []
 
     def declare(self, name: str, value: Any) -> None:
+        """Declare a variable in the current block, shadowing any earlier one of the same name."""
         self.values.setdefault(name, []).append(value)
         self._declared_names.append(name)
 
@@ -91,6 +92,9 @@ class _Evaluator:
     # Statements. They return "break" or "continue" if they reached one that a surrounding range must handle.
 
     def _render_nodes(self, body: nodes.Nodes, dot: Any) -> str:
+        """Render the nodes to the output, with ``dot`` as the value of ``.``. Return ``"break"`` or ``"continue"`` if
+        that action interrupted them, and otherwise an empty string.
+        """
         for node in body:
             match node:
                 case nodes.Text():
@@ -115,7 +119,9 @@ class _Evaluator:
         return ""
 
     def _render_conditional(self, branch: nodes.Branch, dot: Any) -> str:
-        """Render ``if`` or ``with``."""
+        """Render the body of an ``if`` or ``with`` if its condition is true, and otherwise its ``else`` branch. Return
+        the ``break`` or ``continue`` keyword that interrupted it, or an empty string.
+        """
         value = self._evaluate_pipeline(branch.pipeline, dot)
         if is_true(value):
             return self._render_nodes(branch.body, value if branch.keyword == "with" else dot)
@@ -175,6 +181,9 @@ class _Evaluator:
         raise self._error(f"undefined variable {name[:64]}")
 
     def _evaluate_commands(self, pipeline: nodes.Pipeline, dot: Any) -> Any:
+        """Evaluate the commands of a pipeline in order, piping each result into the next, and return the last result.
+        The pipeline's variables are not assigned.
+        """
         self._line = pipeline.line
         piped: list[Any] = []
         for command in pipeline.commands:
@@ -214,6 +223,9 @@ class _Evaluator:
         return piped[0] if piped else value
 
     def _evaluate(self, expression: nodes.Expression, dot: Any) -> Any:
+        """Return the value of a literal, variable, function call, field chain or nested pipeline. ``dot`` is the
+        current value of ``.``.
+        """
         match expression:
             case nodes.Literal():
                 return expression.value

@@ -91,6 +91,9 @@ def sprintf(format_string: str, *values: Any) -> str:
 
 
 def _pad(text: str, width: int, flags: str) -> str:
+    """Pad ``text`` to ``width`` according to the printf ``flags``: on the right for ``-``, with leading zeros for ``0``
+    if it is a number, and otherwise with leading spaces.
+    """
     if "-" in flags:
         return text.ljust(width)
     return text.zfill(width) if "0" in flags and re.match(r"[+-]?[0-9]", text) else text.rjust(width)
@@ -126,6 +129,9 @@ def _format_operand(value: Any, verb: str, flags: str, precision: int | None) ->
 
 
 def _format_string(text: str, verb: str, flags: str, precision: int | None) -> str:
+    """Format a string for the printf verb ``s``, ``q`` (quoted), or ``x`` or ``X`` (hexadecimal). ``precision``
+    truncates the input, except for ``q``.
+    """
     if verb == "s":
         return text[:precision]
     if verb == "q":
@@ -136,6 +142,9 @@ def _format_string(text: str, verb: str, flags: str, precision: int | None) -> s
 
 
 def _format_integer(number: int, verb: str, flags: str) -> str:
+    """Format an integer for a printf verb: as a Unicode character for ``c`` and ``q``, and otherwise in the verb's
+    base, with the sign and prefix that ``flags`` select.
+    """
     if verb in "cq":
         rune = chr(number) if 0 <= number <= 0x10FFFF and not 0xD800 <= number <= 0xDFFF else "\ufffd"
         return rune if verb == "c" else f"'{rune}'"

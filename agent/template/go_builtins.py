@@ -24,6 +24,9 @@ def equal(first: Any, second: Any, *others: Any) -> bool:
 
 
 def less_than(first: Any, second: Any) -> bool:
+    """Implement Go's ``lt``, which compares strings byte by byte. Raises TemplateError for nil, booleans, collections
+    and mismatched types.
+    """
     _check_comparable(first, second)
     if first is None or isinstance(first, bool):
         raise _incomparable(first, second)
@@ -35,6 +38,9 @@ def less_or_equal(first: Any, second: Any) -> bool:
 
 
 def _check_comparable(first: Any, second: Any) -> None:
+    """Raise TemplateError if either value is a map, list or struct, or if their types cannot be compared with each
+    other.
+    """
     for value in (first, second):
         if isinstance(value, dict | list | Struct):
             raise TemplateError(f"a {type_name(value)} cannot be compared")

@@ -93,6 +93,9 @@ def to_yaml(value: Any) -> str:
 
 
 def _binary_strings_to_bytes(value: Any) -> Any:
+    """Recursively convert strings that are not valid UTF-8 to bytes. In map keys, invalid characters are replaced
+    instead.
+    """
     if isinstance(value, dict):
         return {replace_invalid(key): _binary_strings_to_bytes(item) for key, item in value.items()}
     if isinstance(value, list):

@@ -137,11 +137,13 @@ def get_entry(mapping: dict[str, Any], key: str) -> Any:
 
 
 def set_entry(mapping: dict[str, Any], key: str, value: Any) -> dict[str, Any]:
+    """Set ``key`` in ``mapping`` in place, and return the same map."""
     mapping[key] = value
     return mapping
 
 
 def unset_entry(mapping: dict[str, Any], key: str) -> dict[str, Any]:
+    """Remove ``key`` from ``mapping`` in place if it is present, and return the same map."""
     mapping.pop(key, None)
     return mapping
 

@@ -30,6 +30,7 @@ def format_date(layout: str, value: Any) -> str:
 
 
 def format_date_in_zone(layout: str, value: Any, zone: str) -> str:
+    """Format a date with a Go time layout. Raises TemplateError unless ``zone`` is UTC or empty."""
     if zone not in ("", "UTC"):
         raise TemplateError("only the UTC time zone is supported")
     return format_date(layout, value)

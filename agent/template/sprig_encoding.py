@@ -41,6 +41,9 @@ def adler32_decimal(text: str) -> str:
 
 
 def bcrypt_hash(password: str) -> str:
+    """Return a salted bcrypt hash in the ``$2a$`` format. Raises TemplateError if the password is longer than 72
+    bytes.
+    """
     import bcrypt  # few templates need it
 
     try:
@@ -57,6 +60,10 @@ def htpasswd(username: str, password: str) -> str:
 
 
 def _random_string_generator(alphabet: str) -> Callable[[int], str]:
+    """Return a template function that generates a cryptographically random string of a given length from
+    ``alphabet``.
+    """
+
     def generate(length: int) -> str:
         if not 0 <= length <= MAX_GENERATED_LENGTH:
             raise TemplateError("the text would be too long")
@@ -73,6 +80,7 @@ def random_integer(start: int, stop: int) -> int:
 
 
 def shuffle(text: str) -> str:
+    """Return the characters of ``text`` in a cryptographically random order."""
     runes = list(text)
     secrets.SystemRandom().shuffle(runes)
     return "".join(runes)

@@ -14,6 +14,7 @@ from .values import MAX_GENERATED_LENGTH, FunctionTable
 
 
 def to_int(value: Any) -> int:
+    """Convert a value to an integer, dropping any fraction. Return 0 if it is not a number."""
     try:
         return int(float(value))
     except (TypeError, ValueError, OverflowError):
@@ -21,6 +22,7 @@ def to_int(value: Any) -> int:
 
 
 def to_float(value: Any) -> float:
+    """Convert a value to a float, or return 0.0 if it is not a number."""
     try:
         return float(value)
     except (TypeError, ValueError):
@@ -28,6 +30,7 @@ def to_float(value: Any) -> float:
 
 
 def parse_octal(value: Any) -> int:
+    """Parse a value as an octal integer, or return 0 if it is not one."""
     try:
         return int(str(value), 8)
     except ValueError:
@@ -51,6 +54,7 @@ def maximum(*numbers: Any) -> int:
 
 
 def round_half_up(value: Any, decimal_places: int) -> float:
+    """Round a value to ``decimal_places``, with halves rounded toward positive infinity."""
     scale = 10.0**decimal_places
     return math.floor(to_float(value) * scale + 0.5) / scale
 

@@ -22,6 +22,7 @@ _WITHOUT_WHITESPACE = dict.fromkeys(map(ord, go_strings.WHITESPACE))
 
 
 def repeat(count: int, text: str) -> str:
+    """Return ``text`` repeated ``count`` times. Raises TemplateError if the result would exceed the length limit."""
     if count * len(text) > MAX_GENERATED_LENGTH:
         raise TemplateError("the text would be too long")
     return text * count
@@ -112,6 +113,9 @@ def wrap_with(width: int, line_break: str, text: str) -> str:
 
 
 def _wrap_lines(width: int, text: str, *, break_long_words: bool) -> list[str]:
+    """Split ``text`` at spaces into lines of at most ``width`` bytes. A longer word is cut if ``break_long_words`` is
+    set, and otherwise stays whole.
+    """
     data, width = to_bytes(text), max(width, 1)
     lines: list[bytes] = []
     start = 0

@@ -45,6 +45,9 @@ def _format_key(key: str) -> str:
 
 
 def _format_inline(value: Any) -> str:
+    """Format a value as single-line TOML, with maps as inline tables with sorted keys. Raises TemplateError for
+    null.
+    """
     if isinstance(value, list):
         return "[" + ", ".join(map(_format_inline, value)) + "]"
     if isinstance(value, dict):

@@ -73,6 +73,9 @@ class _Loader(yaml.SafeLoader):
         return super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
+        """Build a dict from a YAML mapping, applying merge keys and keeping every key as a string. Raises ValueError if
+        a key is not a scalar.
+        """
         self.flatten_mapping(node)  # applies `<<`
         if not all(isinstance(key, yaml.ScalarNode) for key, _ in node.value):
             raise ValueError("a map key is not a scalar")

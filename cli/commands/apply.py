@@ -123,6 +123,7 @@ def load_configuration(run: Invocation) -> DeclaredConfig:
 
 
 def _format_change(change: Change) -> str:
+    """Return one line of a plan: the action's symbol, the resource name and, for an update, the changed fields."""
     fields = f": {', '.join(change.fields)}" if change.action == "update" else ""
     return f"{_ACTION_SYMBOLS[change.action]} {change.name}{fields}"
 

@@ -46,6 +46,9 @@ def _snapshot_query(run: Invocation) -> dict[str, list[str]]:
 
 
 def read(run: Invocation) -> int:
+    """Run ``caveau read``: read an API path, with the other arguments as query parameters, and print the response or
+    one field of it.
+    """
     path = path_argument(run.args[0])
     query = query_argument(run.args[1:]) | _snapshot_query(run)
     if run.format == "raw":
@@ -90,6 +93,7 @@ def _write(run: Invocation, method: str) -> int:
 
 
 def delete(run: Invocation) -> int:
+    """Run ``caveau delete``: send a DELETE request to an API path, and print the response or a success message."""
     path = path_argument(run.args[0])
     query = query_argument(run.args[1:], "string list data")
     with run.on_error(f"Error deleting {path}"):

@@ -65,6 +65,9 @@ def _print_grants(run: Invocation, response: Secret | None) -> int:
 
 
 def list_(run: Invocation) -> int:
+    """Print the grants of the user or group that ``-user`` or ``-group`` names, or else the grants for the path
+    argument.
+    """
     if run.flags.get_string("user") or run.flags.get_string("group"):
         if run.args:
             raise CommandError("Specify either a path, or -user or -group.", 1)

@@ -26,6 +26,9 @@ CAS = Flag(
 
 
 def get(run: Invocation) -> int:
+    """Run ``kv get``: print a secret, or one field of it. For KV version 2, also print its metadata and honour
+    ``-version``.
+    """
     location = locate(run, exact=True)
     version = run.flags.get_int("version")
     query = {"version": version} if version and location.version == 2 else None
@@ -100,6 +103,9 @@ def print_write_response(run: Invocation, secret: Secret | None, path: str, loca
 
 
 def delete(run: Invocation) -> int:
+    """Run ``kv delete``: delete a secret. For KV version 2, this soft-deletes the latest version, or those in
+    ``-versions``.
+    """
     location, version_numbers = locate(run), parse_versions(run)
     path = location.path("data")
     if version_numbers and location.version == 1:
@@ -148,6 +154,7 @@ def scan(run: Invocation) -> int:
 
 
 def _list(run: Invocation, scan: bool) -> int:
+    """Print the keys in a KV folder, recursively if ``scan`` is set, and return the exit code."""
     if not run.args and not run.flags.get_string("mount"):
         raise CommandError("Not enough arguments (expected 1, got 0)", 1)
     path = locate(run).path("metadata")
@@ -188,6 +195,7 @@ def restore(run: Invocation) -> int:
 
 
 def enable_versioning(run: Invocation) -> int:
+    """Run ``kv enable-versioning``: upgrade a KV mount to version 2 by tuning it."""
     mount = path_argument(run.args[0]) + "/"
     body = {"options": {"version": "2"}, "default_lease_ttl": "", "max_lease_ttl": "", "force_no_cache": False}
     with run.on_error(f"Error tuning secrets engine {mount}"):

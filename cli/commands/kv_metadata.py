@@ -28,6 +28,7 @@ SETTINGS = (
 
 
 def get(run: Invocation) -> int:
+    """Run ``kv metadata get``: print the metadata of a KV version 2 secret, followed by that of each version."""
     path = _locate_v2(run).path("metadata")
     with run.on_error(f"Error reading {path}"):
         secret = run.client.read(path)
@@ -60,6 +61,9 @@ def put(run: Invocation) -> int:
 
 
 def patch(run: Invocation) -> int:
+    """Run ``kv metadata patch``: change only the settings given as flags, and remove the keys in
+    ``-remove-custom-metadata``.
+    """
     settings = _settings_from_flags(run)
     if removed := run.flags.get_strings("remove-custom-metadata"):
         settings["custom_metadata"] = settings.get("custom_metadata", {}) | dict.fromkeys(removed)
@@ -67,6 +71,7 @@ def patch(run: Invocation) -> int:
 
 
 def delete(run: Invocation) -> int:
+    """Run ``kv metadata delete``: permanently delete a secret's metadata and all its versions."""
     location = _locate_v2(run)
     path = location.path("metadata")
     if is_mistaken_api_path(run, location):

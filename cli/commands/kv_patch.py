@@ -16,6 +16,9 @@ from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
 
 
 def patch(run: Invocation) -> int:
+    """Run ``kv patch``: set or remove some fields of a KV version 2 secret, and keep the others. ``-method`` selects
+    HTTP PATCH or read-modify-write.
+    """
     removed = run.flags.get_strings("remove-data")
     if not run.args[1:] and not removed:
         raise CommandError("Must supply data", 1)

@@ -10,6 +10,7 @@ from ..invocation import Invocation
 
 
 def lookup(run: Invocation) -> int:
+    """Run ``lease lookup``: print the server's information about the lease whose ID is the argument."""
     lease = _lease_id_argument(run)
     with run.on_error(f"error looking up lease id {lease}"):
         secret = run.client.write("sys/leases/lookup", {"lease_id": lease})
@@ -17,6 +18,7 @@ def lookup(run: Invocation) -> int:
 
 
 def renew(run: Invocation) -> int:
+    """Run ``lease renew``: request an extension of a lease by ``-increment``, and print the renewed lease."""
     lease = _lease_id_argument(run)
     increment = run.flags.get_int("increment") // durations.SECOND
     with run.on_error(f"Error renewing {lease}"):
@@ -25,6 +27,9 @@ def renew(run: Invocation) -> int:
 
 
 def revoke(run: Invocation) -> int:
+    """Run ``lease revoke``: revoke one lease or, with ``-prefix``, all under a prefix. Revocations are only queued
+    unless ``-sync`` or ``-force`` is set.
+    """
     lease = run.args[0].strip()
     force, prefix, sync = (run.flags.get_bool(name) for name in ("force", "prefix", "sync"))
     if force and not prefix:

@@ -13,6 +13,7 @@ def version(run: Invocation) -> int:
 
 
 def print_token(run: Invocation) -> int:
+    """Run ``print token``: print the token that the CLI currently uses, without contacting the server."""
     from .. import token_store
 
     try:

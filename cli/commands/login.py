@@ -143,6 +143,9 @@ def generic_help(method: str) -> str:
 
 
 def login(run: Invocation) -> int:
+    """Run ``caveau login``: authenticate with the chosen auth method, complete MFA if required, and store and print the
+    token. Return 2 if the token could not be stored.
+    """
     flags = run.flags
     field, store = flags.get_string("field"), not flags.get_bool("no-store")
     if flags.get_bool("token-only"):

@@ -16,6 +16,7 @@ _CURRENT_CODE_PROMPT = "Code from your current authenticator, or a recovery code
 
 
 def status(run: Invocation) -> int:
+    """Print whether the caller has 2FA enabled and, if so, how many recovery codes remain."""
     with run.on_error("Error reading the 2FA status"):
         data = run.client.request_data("GET", f"{_SELF_PATH}/status")
     if not run.is_table:
@@ -27,6 +28,7 @@ def status(run: Invocation) -> int:
 
 
 def list_users(run: Invocation) -> int:
+    """Print each user's 2FA status: whether it is enabled and required, and how many recovery codes remain."""
     with run.on_error("Error listing the 2FA status"):
         users = (run.client.list("identity/mfa/status") or {}).get("data", {}).get("key_info", {})
     if not run.is_table:
@@ -54,6 +56,7 @@ def enable(run: Invocation) -> int:
 
 
 def disable(run: Invocation) -> int:
+    """Turn off 2FA for the caller, who must confirm it with a current code."""
     with run.on_error("Error disabling 2FA"):
         run.client.write(f"{_SELF_PATH}/disable", {"current_code": _read_code(run, _CURRENT_CODE_PROMPT)})
     return run.print_success("Two-factor authentication is off.")
@@ -86,6 +89,9 @@ def _read_code(run: Invocation, question: str) -> str:
 
 
 def _show_recovery_codes(run: Invocation, data: dict[str, Any]) -> int:
+    """Print the recovery codes in the response ``data``, which the server returns only once, and return the exit
+    code.
+    """
     text = mfa_prompt.recovery_codes_text(data["recovery_codes"])
     return run.print_once(lambda: run.echo(text) if run.is_table else run.print_data(data))
 

@@ -147,6 +147,7 @@ def enable(run: Invocation, mount_kind: MountKind) -> int:
 
 
 def disable(run: Invocation, mount_kind: MountKind) -> int:
+    """Disable the secrets engine or auth method that is mounted at the path argument."""
     path = with_trailing_slash(run.args[0])
     with run.on_error(f"Error disabling {mount_kind.title} at {path}"):
         run.print_warnings(run.client.delete(f"sys/{mount_kind.api}/{path}"))
@@ -219,6 +220,7 @@ def move(run: Invocation, mount_kind: MountKind, sleep: Callable[[float], None] 
 
 
 def list_(run: Invocation, mount_kind: MountKind) -> int:
+    """Print the mounted secrets engines or auth methods, with more columns if ``-detailed`` is set."""
     with run.on_error(mount_kind.list_error):
         mounts = run.client.read_entries(f"sys/{mount_kind.api}")
     if not run.is_table:

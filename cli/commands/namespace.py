@@ -19,6 +19,9 @@ METADATA = Flag("custom-metadata", "key=value", "Custom metadata of the namespac
 
 
 def create(run: Invocation) -> int:
+    """Run ``namespace create``: create and print a namespace. If it has its own seal, also print its unseal key
+    shares.
+    """
     flags = run.flags
     path = path_argument(run.args[0])
     body: dict[str, Any] = {"custom_metadata": flags.get_pairs("custom-metadata")}
@@ -53,6 +56,7 @@ def _seal_stanza(run: Invocation) -> str:
 
 
 def _show_shares(shares: list[str], threshold: int) -> None:
+    """Print a new namespace's unseal key shares, and how many of them are needed to unseal it."""
     for number, share in enumerate(shares, 1):
         print(f"Unseal Key {number}: {share}")
     print("\n" + terminal.wrap(
@@ -62,6 +66,7 @@ def _show_shares(shares: list[str], threshold: int) -> None:
 
 
 def patch(run: Invocation) -> int:
+    """Run ``namespace patch``: set or remove custom metadata keys of a namespace, and print the result."""
     path = path_argument(run.args[0])
     removed = run.flags.get_strings("remove-custom-metadata")
     metadata: dict[str, Any] = dict(run.flags.get_pairs("custom-metadata")) | dict.fromkeys(removed)
@@ -73,6 +78,7 @@ def patch(run: Invocation) -> int:
 
 
 def lookup(run: Invocation) -> int:
+    """Run ``namespace lookup``: print the details of a namespace. Raises CommandError if it does not exist."""
     with run.on_error("Error looking up namespace"):
         secret = run.client.read(f"sys/namespaces/{path_argument(run.args[0])}")
     if secret is None:
@@ -81,6 +87,7 @@ def lookup(run: Invocation) -> int:
 
 
 def delete(run: Invocation) -> int:
+    """Run ``namespace delete``: request the deletion of a namespace, and report whether it is scheduled or complete."""
     path = path_argument(run.args[0])
     with run.on_error("Error deleting namespace"):
         secret = run.client.delete(f"sys/namespaces/{path}")
@@ -93,6 +100,7 @@ def delete(run: Invocation) -> int:
 
 
 def delete_sealed(run: Invocation) -> int:
+    """Run ``namespace delete-sealed``: delete a sealed namespace without unsealing it."""
     path = path_argument(run.args[0])
     with run.on_error("Error deleting sealed namespace"):
         run.client.delete(
@@ -110,6 +118,7 @@ def scan(run: Invocation) -> int:
 
 
 def _list(run: Invocation, scan: bool) -> int:
+    """Print the child namespaces, or all descendants if ``scan`` is set. It is an error if there are none."""
     with run.on_error(f"Error {'scanning' if scan else 'listing'} namespaces"):
         data = response_data(run.client.list("sys/namespaces", scan=scan))
     paths = data.get("keys") or []
@@ -147,6 +156,9 @@ def lock(run: Invocation) -> int:
 
 
 def unlock(run: Invocation) -> int:
+    """Run ``namespace unlock``: remove the API lock from the current namespace, or from the one in the argument, using
+    ``-unlock-key``.
+    """
     suffix = f"/{path_argument(run.args[0])}" if run.args else ""
     with run.on_error("Error unlocking namespace"):
         secret = run.client.write(
@@ -159,6 +171,7 @@ def unlock(run: Invocation) -> int:
 
 
 def seal(run: Invocation) -> int:
+    """Run ``namespace seal``: seal the namespace in the argument."""
     path = path_argument(run.args[0])
     with run.on_error("Error sealing"):
         run.client.write(f"sys/namespaces/{path}/seal")
@@ -166,12 +179,16 @@ def seal(run: Invocation) -> int:
 
 
 def seal_status(run: Invocation) -> int:
+    """Print the seal status of the namespace in the argument."""
     with run.on_error("Error reading seal status"):
         status = run.client.request_data("GET", f"sys/namespaces/{path_argument(run.args[0])}/seal-status")
     return show_seal_status(run, status, {}, run.flags.get_string("field"))
 
 
 def unseal(run: Invocation) -> int:
+    """Run ``namespace unseal``: submit one key share for a namespace, or discard the submitted shares with ``-reset``.
+    Print the resulting seal status.
+    """
     from .operator_unseal import key_argument
 
     path = path_argument(run.args[0])

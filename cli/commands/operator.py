@@ -13,12 +13,14 @@ _MONTHS = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct",
 
 
 def seal(run: Invocation) -> int:
+    """Run ``operator seal``: seal the server."""
     with run.on_error("Error sealing"):
         run.client.write("sys/seal")
     return run.echo("Success! Vault is sealed.")
 
 
 def step_down(run: Invocation) -> int:
+    """Run ``operator step-down``: make the active node give up leadership."""
     with run.on_error("Error stepping down"):
         run.client.write("sys/step-down")
     return run.echo(f"Success! Stepped down: {run.client.settings.address.text}")
@@ -44,6 +46,9 @@ def _read_key_status(run: Invocation) -> dict[str, Any]:
 
 
 def _print_key_status(run: Invocation, key: dict[str, Any]) -> int:
+    """Print the term, installation time and encryption count of the barrier's encryption key, and return the exit
+    code.
+    """
     if not run.is_table:
         return run.print_data({name: key.get(name) for name in ("term", "install_time", "encryptions")})
     return run.echo(values.format_columns([

@@ -47,6 +47,7 @@ def migrate(run: Invocation) -> int:
 
 
 def _log_progress(copied: int, last_key: str) -> None:
+    """Log the number of entries copied so far and, at debug level, the last storage key."""
     _log.info("%d entries copied", copied)
     _log.debug("the last copied key is %s", last_key)
 

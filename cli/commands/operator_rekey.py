@@ -118,6 +118,7 @@ def _submit_share(run: Invocation, api: RekeyApi, base: str, verify: bool) -> in
 
 
 def _cancel(run: Invocation, api: RekeyApi, path: str) -> int:
+    """Cancel the rekey or key rotation in progress at the API path ``path``, sending ``-nonce`` if it is set."""
     nonce = run.flags.get_string("nonce")
     with run.on_error(f"Error canceling {api.noun}"):
         run.client.request("DELETE", path, body={"nonce": nonce} if nonce else None)
@@ -125,12 +126,16 @@ def _cancel(run: Invocation, api: RekeyApi, path: str) -> int:
 
 
 def _backup_delete(run: Invocation, api: RekeyApi) -> int:
+    """Delete the server's backup of the PGP-encrypted key shares that ``-target`` selects."""
     with run.on_error(f"Error deleting {api.noun} backed up keys"):
         run.client.delete(api.backup[run.flags.get_string("target").lower()])
     return run.echo("Success! Deleted backed up keys (if they existed)")
 
 
 def _backup_retrieve(run: Invocation, api: RekeyApi) -> int:
+    """Print the server's backup of the PGP-encrypted key shares that ``-target`` selects. Raises CommandError if there
+    is none.
+    """
     with run.on_error(f"Error retrieving {api.noun} backed up keys"):
         secret = run.client.read(api.backup[run.flags.get_string("target").lower()])
     if secret is None:
@@ -139,6 +144,7 @@ def _backup_retrieve(run: Invocation, api: RekeyApi) -> int:
 
 
 def _show_status(run: Invocation, status: dict[str, Any], verify: bool) -> int:
+    """Print the progress of a rekey or, if ``verify`` is set, of the verification of the new key shares."""
     if not run.is_table:
         return run.print_data(
             {

@@ -85,6 +85,9 @@ def _submit_share(run: Invocation, status: dict[str, Any]) -> int:
 
 
 def _print_status(run: Invocation, status: dict[str, Any]) -> int:
+    """Print the progress of a root token generation, including the OTP and the encoded token if the response has
+    them.
+    """
     if not run.is_table:
         return run.print_data({key: status[key] for key in _OUTPUT_FIELDS if key in status})
     rows = [

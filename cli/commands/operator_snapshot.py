@@ -55,6 +55,9 @@ def save(run: Invocation) -> int:
 
 
 def restore(run: Invocation) -> int:
+    """Upload a snapshot file, which replaces the server's data. With ``-force``, the snapshot may have other unseal
+    keys, or the server may be uninitialized.
+    """
     source = run.args[0]
     with (
         _handle_file_errors(source),

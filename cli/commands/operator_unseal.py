@@ -26,6 +26,9 @@ def key_argument(run: Invocation, arguments: list[str]) -> str:
 
 
 def unseal(run: Invocation) -> int:
+    """Run ``operator unseal``: submit one key share, or discard the submitted shares with ``-reset``. Print the
+    resulting seal status.
+    """
     if run.flags.get_bool("reset"):
         body: dict[str, Any] = {"reset": True}
     else:

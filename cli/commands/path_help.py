@@ -10,6 +10,7 @@ from .data import path_argument
 
 
 def path_help(run: Invocation) -> int:
+    """Print the server's help text for an API path or, in formats other than table, its OpenAPI description."""
     path = path_argument(run.args[0])
     with run.on_error("Error retrieving help"):
         response = run.client.request_data("GET", path, query={"help": "1"})

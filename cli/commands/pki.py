@@ -50,6 +50,7 @@ def reissue(run: Invocation) -> int:
 
 
 def _parse_options(arguments: list[str]) -> dict[str, Any]:
+    """Parse ``key=value`` arguments into a dict. Raises CommandError if one is malformed."""
     try:
         return pairs.parse(arguments)
     except pairs.PairError as e:
@@ -273,6 +274,7 @@ def _read_issuer(run: Invocation, path: str) -> dict[str, Any]:
 
 
 def _parse_certificate(issuer: Mapping[str, Any]) -> x509.Certificate:
+    """Parse the PEM ``certificate`` field of an issuer response. Raises ClientError if it is invalid."""
     from cryptography import x509
 
     try:

@@ -96,6 +96,7 @@ def _run_check(check: Check, mount: Mount, settings: Settings) -> list[Finding]:
 
 
 def _print_findings(run: Invocation, name: str, findings: list[Finding]) -> None:
+    """Print the findings of the health check ``name`` as a titled table of status, endpoint and message."""
     run.echo(f"{name}\n{'-' * len(name)}")
     run.print_table(
         [(STATUS[finding.status], finding.endpoint, finding.message) for finding in findings], Finding._fields

@@ -18,6 +18,7 @@ _DETAIL_FIELDS = ("type", "name", "version", "builtin", "deprecation_status")
 
 
 def list_(run: Invocation) -> int:
+    """Run ``plugin list``: print the plugins in the catalog, or only those of the type in the argument."""
     kind = run.args[0].strip() if run.args else ""
     if kind and kind not in TYPES:
         raise CommandError(f'Error parsing type: "{kind}" is not a supported plugin type')
@@ -40,6 +41,7 @@ def list_(run: Invocation) -> int:
 
 
 def info(run: Invocation) -> int:
+    """Run ``plugin info``: print the catalog entry of a plugin, or of its ``-version``."""
     path, name = _catalog_path_and_name(run)
     query = {"version": version} if (version := run.flags.get_string("version")) else None
     with run.on_error(f"Error reading plugin named {name}"):
@@ -58,6 +60,7 @@ def info(run: Invocation) -> int:
 
 
 def register(run: Invocation) -> int:
+    """Run ``plugin register``: add a plugin binary or OCI image to the catalog. ``-sha256`` is required."""
     flags = run.flags
     path, name = _catalog_path_and_name(run)
     if not flags.get_string("sha256"):
@@ -77,6 +80,7 @@ def register(run: Invocation) -> int:
 
 
 def deregister(run: Invocation) -> int:
+    """Run ``plugin deregister``: remove a plugin, or its ``-version``, from the catalog."""
     path, name = _catalog_path_and_name(run)
     with run.on_error(f"Error deregistering plugin named {name}"):
         run.client.delete(path, {"version": run.flags.get_string("version")})
@@ -109,6 +113,7 @@ def reload(run: Invocation) -> int:
 
 
 def reload_status(run: Invocation) -> int:
+    """Print each node's result for the plugin reload whose ID is the argument."""
     reload_id = run.args[0].strip()
     with run.on_error("Error retrieving plugin reload status"):
         status = run.client.request_data("GET", "sys/plugins/reload/backend/status", query={"reload_id": reload_id})

@@ -19,6 +19,7 @@ _COLUMNS = {
 
 
 def list_(run: Invocation) -> int:
+    """Print the registered plugin runtimes, optionally only those of one type."""
     kind = _runtime_type(run, required=False)
     with run.on_error("Error listing available plugin runtimes"):
         runtimes = run.client.request_data("GET", _CATALOG).get("runtimes") or []
@@ -31,6 +32,7 @@ def list_(run: Invocation) -> int:
 
 
 def info(run: Invocation) -> int:
+    """Print the catalog entry of a plugin runtime, or one field of it."""
     path, name = _catalog_path_and_name(run)
     with run.on_error(f"Error reading plugin runtime named {name}"):
         runtime = run.client.request_data("GET", path)
@@ -42,6 +44,7 @@ def info(run: Invocation) -> int:
 
 
 def register(run: Invocation) -> int:
+    """Add a plugin runtime to the catalog, with the OCI runtime and resource limits from the flags."""
     path, name = _catalog_path_and_name(run)
     flags = run.flags
     body: dict[str, Any] = {"type": _TYPE_CODES[_runtime_type(run)]}
@@ -55,6 +58,7 @@ def register(run: Invocation) -> int:
 
 
 def deregister(run: Invocation) -> int:
+    """Remove a plugin runtime from the catalog."""
     path, name = _catalog_path_and_name(run)
     with run.on_error(f"Error deregistering plugin runtime named {name}"):
         run.client.delete(path)

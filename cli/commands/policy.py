@@ -14,6 +14,7 @@ from .apply import FLAGS, load_configuration
 
 
 def read(run: Invocation) -> int:
+    """Run ``policy read``: print the rules of an ACL policy. Raises CommandError if it does not exist."""
     name = run.args[0].strip().lower()
     with run.on_error(f"Error reading policy named {name}"):
         rules = response_data(run.client.read(f"sys/policies/acl/{name}")).get("policy")
@@ -23,6 +24,9 @@ def read(run: Invocation) -> int:
 
 
 def write(run: Invocation) -> int:
+    """Run ``policy write``: create or replace an ACL policy from a file or standard input. The name is converted to
+    lowercase.
+    """
     name, path = run.args[0].strip(), run.args[1].strip()
     lower = name.lower()
     if lower != name:
@@ -37,12 +41,14 @@ def write(run: Invocation) -> int:
 
 
 def list_(run: Invocation) -> int:
+    """Run ``policy list``: print the names of all ACL policies."""
     with run.on_error("Error listing policies"):
         names = response_data(run.client.list("sys/policies/acl")).get("keys") or []
     return run.echo("\n".join(names)) if run.is_table else run.print_data(names)
 
 
 def delete(run: Invocation) -> int:
+    """Run ``policy delete``: delete the ACL policy that the argument names."""
     name = run.args[0].strip().lower()
     with run.on_error(f"Error deleting {name}"):
         run.client.delete(f"sys/policies/acl/{name}")

@@ -122,6 +122,7 @@ def _ha_rows(leader: dict[str, Any]) -> list[tuple[str, Any]]:
 
 
 def version_history(run: Invocation) -> int:
+    """Print the versions that the server has run, with their installation times and build or commit dates."""
     with run.on_error("Error reading version history"):
         secret = run.client.list("sys/version-history")
     if secret is None:

@@ -16,6 +16,9 @@ ACCESSOR = Flag("accessor", "bool", "Treat the argument as a token accessor inst
 
 
 def create(run: Invocation) -> int:
+    """Run ``token create``: create a token with the settings from the flags, through a token role if ``-role`` is set,
+    and print it.
+    """
     flags = run.flags
     body: dict[str, Any] = {
         "id": flags.get_string("id"),
@@ -42,6 +45,9 @@ def create(run: Invocation) -> int:
 
 
 def lookup(run: Invocation) -> int:
+    """Run ``token lookup``: print the details of the token or accessor in the argument, or else of the caller's
+    token.
+    """
     accessor = run.flags.get_bool("accessor")
     if accessor and not run.args:
         raise CommandError("Not enough arguments with -accessor (expected 1, got 0)", 1)
@@ -57,6 +63,9 @@ def lookup(run: Invocation) -> int:
 
 
 def renew(run: Invocation) -> int:
+    """Run ``token renew``: renew the token or accessor in the argument, or else the caller's token. With
+    ``-fail-if-not-fulfilled``, fail if less than ``-increment`` was granted.
+    """
     increment = run.flags.get_int("increment") // durations.SECOND
     accessor = run.flags.get_bool("accessor")
     if accessor and not run.args:
@@ -85,6 +94,9 @@ def _check_fulfilled(renewed: Secret, increment: int) -> None:
 
 
 def revoke(run: Invocation) -> int:
+    """Run ``token revoke``: revoke a token and its children, by value, by accessor or with ``-self``. ``-mode=orphan``
+    keeps the children, and ``-mode=path`` revokes all leases under a prefix.
+    """
     mode, revoke_self, accessor = (
         run.flags.get_string("mode"),
         run.flags.get_bool("self"),

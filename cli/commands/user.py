@@ -30,6 +30,7 @@ def add(run: Invocation) -> int:
 
 
 def reset_password(run: Invocation) -> int:
+    """Reset a user's password, and print the result with the number of sessions that were revoked."""
     user = _call_entity_action(run, "reset-password", _login_fields(run), "resetting the password of")
     return run.print_once(
         lambda: _print_user_result(run, user, f"Reset the password. Revoked sessions: {user['revoked_sessions']}")
@@ -99,6 +100,9 @@ def sessions(run: Invocation) -> int:
 
 
 def revoke_sessions(run: Invocation) -> int:
+    """Revoke the session that ``-accessor`` identifies, or all of a user's sessions with ``-all``, and print how many
+    were revoked.
+    """
     body = {"accessor": run.flags.get_string("accessor"), "all": run.flags.get_bool("all")}
     if bool(body["accessor"]) == body["all"]:
         raise CommandError("Provide either -accessor or -all.", 1)
@@ -132,6 +136,9 @@ def offboard(run: Invocation) -> int:
 
 
 def _print_report(run: Invocation, report: dict[str, Any]) -> int:
+    """Print the result of offboarding a user: what was revoked or disabled, what was not, and which secrets to
+    rotate.
+    """
     run.echo(
         f"Offboarded {report['name']}. Revoked sessions: {report['revoked_sessions']}. "
         f"Revoked leases: {report['revoked_leases']}."

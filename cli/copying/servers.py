@@ -64,6 +64,9 @@ class IdMap:
         self._pattern = re.compile(_UUID)
 
     def add(self, old: str, new: str) -> None:
+        """Record that the ID ``old`` is ``new`` on the new server. An ID that is not a UUID is also added to the
+        pattern that finds IDs in text.
+        """
         self._new[old] = new
         if not re.fullmatch(_UUID, old):  # the accessor of a mount
             self._pattern = re.compile(f"{re.escape(old)}|{self._pattern.pattern}")

@@ -87,6 +87,9 @@ class SystemdService:
         self._linger_file = Path("/var/lib/systemd/linger", pwd.getpwuid(os.geteuid()).pw_name)
 
     def start(self, *, restart: bool) -> None:
+        """Write the systemd unit, enable it, and start the service, or restart it if ``restart`` is set. Raises
+        CommandError with the recent log if it fails to start.
+        """
         self._unit_directory.mkdir(parents=True, exist_ok=True)
         if self._site.system:
             self._unit.write_text(_SYSTEM_UNIT_PATH.read_text())
@@ -117,6 +120,7 @@ class SystemdService:
         return not subprocess.run([*self._systemctl, "is-active", "--quiet", "caveau"], check=False).returncode  # noqa: S603
 
     def diagnostics(self) -> str:
+        """Return the service's latest journal lines, and the command that shows the full log."""
         journal = ["journalctl", *([] if self._site.system else ["--user"]), "--unit=caveau"]
         command = [*journal, "--lines=30", "--output=cat", "--no-pager"]
         # ours
@@ -127,12 +131,14 @@ class SystemdService:
         pass
 
     def status_message(self) -> str:
+        """Return a message that says whether the server starts at boot and, if it does not, how to enable that."""
         if self._site.system or self._linger_file.exists():
             return "The server is running, and starts automatically at boot."
         command = f"sudo loginctl enable-linger {self._linger_file.name}"
         return f"The server runs only while you are logged in. To start it at boot, run: {command}"
 
     def remove(self) -> None:
+        """Stop and disable the service, delete its unit and drop-in files, and reload systemd."""
         if self._unit.exists():
             run_tool(*self._systemctl, "disable", "--quiet", "--now", "caveau")
         for file in (self._unit, self._time_sync_drop_in, self._timeout_drop_in):
@@ -158,6 +164,9 @@ class ChildProcessService:
         self._log = tempfile.TemporaryFile()  # noqa: SIM115  # as long as the process
 
     def start(self, *, restart: bool) -> None:
+        """Start the server as a child process that exits when this process does. With ``restart``, stop the previous
+        child first.
+        """
         if restart:
             self.stop()
         deadline = time.monotonic() + _SHUTDOWN_TIMEOUT_SECONDS
@@ -185,6 +194,7 @@ class ChildProcessService:
         return self._process is not None and self._process.poll() is None
 
     def diagnostics(self) -> str:
+        """Return the server's captured output, formatted for an error message."""
         self._log.seek(0)
         return _format_log(self._log.read().decode(errors="replace"))
 
@@ -192,6 +202,7 @@ class ChildProcessService:
         self.stop()
 
     def stop(self) -> None:
+        """Send SIGTERM to the server, if it was started, and wait for it to exit."""
         if self._process is not None:
             self._process.terminate()
             self._process.wait()

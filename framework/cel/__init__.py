@@ -189,6 +189,7 @@ class CelEngine(Engine):
         self.programs = Evaluator(self.schema)
 
     async def cleanup(self) -> None:
+        """Close the CEL evaluator, without blocking the event loop, and then clean up the rest of the engine."""
         await asyncio.to_thread(self.programs.close)
         await super().cleanup()
 
@@ -201,5 +202,6 @@ class CelEngine(Engine):
         return stored
 
     async def cel_role(self, storage: ReadView, name: str) -> dict[str, Any] | None:
+        """Return the stored CEL role ``name``, or None if it does not exist."""
         raw = await storage.get(CEL_ROLES + name)
         return None if raw is None else orjson.loads(raw)

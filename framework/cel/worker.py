@@ -173,6 +173,7 @@ def _valid_email(value: Any) -> bool:
 
 
 def _decode_json(value: Any) -> Any:
+    """Parse JSON text for a CEL program, or return False if it is invalid."""
     try:
         return json.loads(value)
     except (TypeError, ValueError):
@@ -180,6 +181,7 @@ def _decode_json(value: Any) -> Any:
 
 
 def _encode_json(value: Any) -> Any:
+    """Serialize a CEL value as compact JSON with sorted keys, or return False if it has no JSON form."""
     try:
         return json.dumps(_to_json_value(value), separators=(",", ":"), sort_keys=True, ensure_ascii=False)
     except (TypeError, ValueError):

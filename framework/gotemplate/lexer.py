@@ -85,6 +85,7 @@ class Lexer:
         return start
 
     def _advance_to(self, position: int) -> None:
+        """Move to the offset ``position`` in the source, and update the line number."""
         self._line += self._source.count("\n", self._position, position)
         self._position = position
 

@@ -60,6 +60,9 @@ class _Parser:
         self._function_lines: dict[str, int] = {}
 
     def parse_tree(self) -> Tree:
+        """Parse the whole template, and return its syntax tree with its named templates and the functions it uses.
+        Raises TemplateSyntaxError if it is invalid.
+        """
         try:
             nodes, terminator = self._parse_nodes()
         except RecursionError:  # blocks and parentheses are both close to the limit
@@ -144,11 +147,17 @@ class _Parser:
         return self._line
 
     def _leave_block(self, keyword: str, line: int, terminator: str) -> None:
+        """Finish the ``keyword`` block that began on ``line``, and reduce the nesting depth. Raises TemplateSyntaxError
+        unless ``terminator``, the action that closed it, is ``end``.
+        """
         if terminator != "end":
             raise TemplateSyntaxError(SyntaxProblem.MISSING_END, f"{{{{{keyword}}}}} has no {{{{end}}}}", line, keyword)
         self._block_depth -= 1
 
     def _parse_template_name(self) -> str:
+        """Consume a quoted template name and return it decoded. Raises TemplateSyntaxError if the next token is not a
+        string.
+        """
         if not self._tokens or self._tokens[0].kind != "string":
             raise self._error(SyntaxProblem.UNEXPECTED_TOKEN, "a template needs a name in quotes", self._peek())
         return decode_string(self._tokens.popleft(), self._legacy_syntax)
@@ -194,6 +203,9 @@ class _Parser:
         return FieldChain(target, tuple(names)) if names else target
 
     def _parse_term(self, token: Token) -> Expression:
+        """Parse the operand that starts with ``token``: a literal, variable, dot, function name or parenthesized
+        pipeline.
+        """
         match token.kind:
             case "string":
                 return Literal(decode_string(token, self._legacy_syntax), token.text)

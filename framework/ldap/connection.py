@@ -163,6 +163,9 @@ class _Tls(Tls):
         self._context = context
 
     def wrap_socket(self, connection: Any, do_handshake: bool = False) -> None:
+        """Replace the socket of an ldap3 connection with a TLS socket for the server's host name, using the configured
+        context.
+        """
         connection.socket = self._context.wrap_socket(
             connection.socket, do_handshake_on_connect=do_handshake, server_hostname=connection.server.host
         )

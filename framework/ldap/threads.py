@@ -33,6 +33,7 @@ class DirectoryThreads:
             self._active.discard(connection)
 
     def close(self) -> None:
+        """Abort the active LDAP connections and cancel the queued calls, without waiting for the threads."""
         for connection in self._active:
             connection.abort()
         self._threads.shutdown(wait=False, cancel_futures=True)

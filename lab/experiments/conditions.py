@@ -22,6 +22,7 @@ class ActiveStatement:
 
     @property
     def text(self) -> str:
+        """The statement in the experiment's syntax, with node names in place of roles."""
         between = " -> " if self.statement.one_way else " | "
         value = self.statement.text.partition("=")[2].strip()
         where = between.join(map(" ".join, self.groups))
@@ -64,7 +65,7 @@ class Conditions:
         self._recompute()
 
     def end(self, statement: Statement) -> None:
-        """Deactivate a statement."""
+        """Deactivate a statement, and recompute the conditions from those that remain active."""
         self.active = [active for active in self.active if active.statement is not statement]
         self._recompute()
 

@@ -71,6 +71,9 @@ class _Reader:
         self._end = self._measured = 0.0
 
     def read(self, lines: list[tuple[str, str]]) -> Experiment:
+        """Parse an experiment from pairs of an error message prefix and a line, expanding repeated events up to its
+        end. Raises ExperimentErrors with all the errors found.
+        """
         for nodes_pass in (True, False):  # parse ``nodes`` first, because other lines refer to the node names
             for prefix, line in lines:
                 keyword = line.partition("=")[0].strip().lower()
@@ -114,6 +117,9 @@ class _Reader:
         return experiment
 
     def _read_line(self, keyword: str, line: str) -> None:
+        """Parse one line as a title, node list, timeout, expectation, timed event or setting, and record it.
+        ``keyword`` is the lowercase text before the ``=``.
+        """
         if keyword == "title":  # may have any characters
             self._title = line.partition("=")[2].strip()
             return
@@ -186,6 +192,9 @@ def _parse_timeout(keyword: str, text: str) -> float:
 
 
 def _parse_expectation(line: str) -> Expectation:
+    """Parse a line such as ``expect wait < 2s`` into its metric, comparison and value. Raises StatementError if it is
+    invalid.
+    """
     match = _EXPECT.fullmatch(line)
     if not match:
         raise StatementError("expected a metric, a comparison and a value, for example: expect wait < 2s")

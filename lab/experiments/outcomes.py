@@ -26,6 +26,9 @@ class Outcome(NamedTuple):
 
     @classmethod
     def from_run(cls, run: Run, number: int) -> Outcome:
+        """Summarize a run as its metrics, unmet expectations and violated guarantees. ``number`` is its seed or
+        sequence number.
+        """
         failed = [expectation.text for expectation in unmet_expectations(run)] + [
             violation.description for violation in run.violations
         ]

@@ -15,6 +15,7 @@ class Etcd:
         self._binary = find_binary("etcd")
 
     def command(self, node: int) -> list[str]:
+        """Return the command line that starts etcd as member number ``node`` of the experiment's cluster."""
         environment, experiment = self._environment, self._environment.experiment
         clients = f"http://{environment.listen_address(node, CLIENTS)}"
         members = {name: f"http://{environment.peer_address(number)}" for number, name in enumerate(experiment.nodes)}
@@ -39,6 +40,9 @@ class Etcd:
     async def on_restart(self, node: int) -> None: ...
 
     async def leader_rank(self, node: int) -> float:
+        """Return the node's Raft term if it considers itself the leader, and 0 otherwise, so that the newest leader
+        ranks highest.
+        """
         status = await self._environment.request(node, "POST", "/v3/maintenance/status", {})
         return float(status["raftTerm"]) if status["leader"] == status["header"]["member_id"] else 0.0
 
@@ -46,6 +50,7 @@ class Etcd:
         await self._environment.request(node, "POST", "/v3/kv/put", {"key": _encoded(key), "value": _encoded(value)})
 
     async def read(self, node: int, key: str) -> str:
+        """Read ``key`` from the given node, and return its value, or an empty string if it does not exist."""
         response = await self._environment.request(node, "POST", "/v3/kv/range", {"key": _encoded(key)})
         return b64decode(response["kvs"][0]["value"]).decode() if response.get("kvs") else ""
 

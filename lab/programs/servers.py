@@ -48,12 +48,14 @@ class Servers:
         self._clock = asyncio.get_running_loop().time
 
     async def start(self) -> None:
+        """Launch all servers and wait until they form a cluster. This fails if one exits or the time limit passes."""
         for number in range(len(self.nodes)):
             await self._launch(number)
         async with _time_limit("did not form a cluster in time"):
             await _race(self._form(), *(self._fail_on_exit(number) for number in range(len(self.nodes))))
 
     async def stop(self) -> None:
+        """Cancel the clients and background tasks, and kill all servers."""
         for task in (*self._tasks, *self._starting.values()):
             task.cancel()
         await asyncio.gather(*self._tasks, *self._starting.values(), return_exceptions=True)
@@ -61,12 +63,14 @@ class Servers:
             await process.stop()
 
     async def _launch(self, number: int) -> None:
+        """Start server ``number`` in the lab's network, with the slow disk wrapper if the experiment needs it."""
         process = self._processes[number]
         disk = python_command("programs.slow_disk", str(self._delays[number])) if self._slow else []
         await process.start([*self._network.command_prefix(number), *disk, *self._program.command(number)])
         await self._network.register_process(number, process.pid)
 
     async def _form(self) -> None:
+        """Form a cluster from the running servers, and wait until every node accepts writes."""
         await self._program.form_cluster()
         await self.recover()
 
@@ -78,6 +82,7 @@ class Servers:
         raise RuntimeError(f"{self._name(number)} exited: {process.log_tail()}")
 
     async def leader(self) -> str:
+        """Find the current leader, and return its node name."""
         await self._find_leader()
         return self._name(self._leader)
 
@@ -111,6 +116,9 @@ class Servers:
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     async def recover(self) -> None:
+        """Wait until restarts are complete, every node accepts writes and there is a leader. Then swap node names so
+        that the leader has the first one.
+        """
         await asyncio.gather(*self._starting.values())
         self._starting.clear()
         async with _time_limit("did not recover in time"):
@@ -148,10 +156,14 @@ class Servers:
     # Fault injection
 
     async def set_links(self, links: Mapping[tuple[str, str], Link]) -> None:
+        """Apply network conditions to links, keyed by source and target node name, and start tracking the leader if
+        that is not running yet.
+        """
         self._watching = self._watching or self._spawn(self._watch_leader())
         await self._network.set_links({(self._number(a), self._number(b)): link for (a, b), link in links.items()})
 
     async def set_disk_delays(self, delays: Mapping[str, float]) -> None:
+        """Set the extra seconds that each disk sync takes on the given nodes."""
         for node, delay in delays.items():
             number = self._number(node)
             self._delays[number] = delay
@@ -164,6 +176,7 @@ class Servers:
         self._signal(node, signal.SIGCONT)
 
     async def kill(self, node: str) -> None:
+        """Kill a node's server to simulate a crash, and cancel its pending restart steps."""
         number = self._number(node)
         self._unavailable.add(number)
         if starting := self._starting.pop(number, None):
@@ -171,12 +184,16 @@ class Servers:
         await self._processes[number].stop()
 
     async def restart(self, node: str) -> None:
+        """Launch a killed server again, and run the product's restart steps, such as unsealing, in the background."""
         number = self._number(node)
         await self._launch(number)
         self._unavailable.discard(number)
         self._starting[number] = asyncio.create_task(self._program.on_restart(number))
 
     def _signal(self, node: str, sent: signal.Signals) -> None:
+        """Send a signal to a node's process. SIGSTOP marks the node as unavailable, and any other signal as
+        available.
+        """
         number = self._number(node)
         (self._unavailable.add if sent is signal.SIGSTOP else self._unavailable.discard)(number)
         self._processes[number].signal(sent)
@@ -184,6 +201,9 @@ class Servers:
     # Clients
 
     async def set_clients(self, writers: Sequence[Writers], readers: Mapping[str, Sequence[Readers]]) -> None:
+        """Replace the running clients with a task for each of these writers and readers. ``readers`` is keyed by node
+        name.
+        """
         self._generation = object()
         for write in writers:
             for number in range(write.first, write.last + 1):
@@ -194,6 +214,7 @@ class Servers:
                     self._spawn(self._read(number, self._number(node), read, self._generation))
 
     def _spawn(self, client: Coroutine[None, None, None]) -> asyncio.Task[None]:
+        """Run a coroutine as a background task that ``stop`` cancels, and return the task."""
         task = asyncio.create_task(client)
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -242,6 +263,9 @@ class Servers:
         return float(text) if text else -1.0
 
     async def read_values(self, writers: Sequence[int]) -> list[float]:
+        """Read each writer's stored value from the leader, retrying on failures. A value is the start time of the write
+        that stored it, or -1 if there is none.
+        """
         start_times: list[float] = []
         async with _time_limit("did not respond in time"):
             while len(start_times) < len(writers):
@@ -253,6 +277,7 @@ class Servers:
         return start_times
 
     def drain_rows(self) -> Iterable[Sequence[Any]]:
+        """Return the trace rows recorded since the last call, and clear them."""
         rows, self._rows = self._rows, []
         return rows
 

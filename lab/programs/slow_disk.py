@@ -107,6 +107,9 @@ def delay_syncs(notify_fd: int, delay_fd: int, delay: float) -> None:
 
 
 def main(delay: str, *command: str) -> None:
+    """Replace this process with ``command``, while a forked child delays each of its disk syncs by ``delay`` seconds.
+    The child reads new delays from standard input.
+    """
     exit_with_parent()
     try:
         notify_fd = intercept_syncs()

@@ -27,6 +27,9 @@ class Vault:
         self._headers: dict[str, str] = {}
 
     def command(self, node: int) -> list[str]:
+        """Create the data directory and the Raft server configuration for node number ``node``, and return the command
+        line that starts it.
+        """
         environment, name = self._environment, self._environment.experiment.nodes[node]
         data = environment.directory / name
         data.mkdir(exist_ok=True)
@@ -48,6 +51,9 @@ class Vault:
         return [*self._command, "server", f"-config={file}"]
 
     async def form_cluster(self) -> None:
+        """Initialize and unseal the first node, mount a KV engine at ``lab/``, unseal the other nodes, and wait until
+        all have joined.
+        """
         init_response = await self._request_with_retries(
             0, "PUT", "sys/init", {"secret_shares": 1, "secret_threshold": 1}
         )
@@ -69,6 +75,9 @@ class Vault:
             await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
 
     async def leader_rank(self, node: int) -> float:
+        """Return the Unix time at which the node became active if it considers itself the leader, and 0 otherwise, so
+        that the newest leader ranks highest.
+        """
         status = await self._request(node, "GET", "sys/leader")
         return datetime.fromisoformat(status["active_time"]).timestamp() if status["is_self"] else 0.0
 
@@ -76,6 +85,9 @@ class Vault:
         await self._request(node, "PUT", f"lab/{key}", {"value": value})
 
     async def read(self, node: int, key: str) -> str:
+        """Read the secret ``lab/<key>`` from the given node, and return its value, or an empty string if it does not
+        exist.
+        """
         response = await self._request(node, "GET", f"lab/{key}")
         return str(response["data"]["value"]) if response else ""
 

@@ -31,12 +31,14 @@ class SimulatedFile:
         return len(self._data.durable)
 
     def write(self, data: bytes, offset: int) -> None:
+        """Record a write at ``offset``, which is not durable until ``sync``. It must fit within the file's size."""
         assert not self._closed
         self._disk.begin_operation("write", len(data))
         assert offset + len(data) <= self.size, "write past the end of the file"
         self._data.unsynced.append((offset, bytes(data)))
 
     def sync(self) -> None:
+        """Make all pending writes durable, so that they survive a simulated power loss."""
         assert not self._closed
         self._disk.begin_operation("sync")
         for offset, piece in self._data.unsynced:
@@ -44,6 +46,7 @@ class SimulatedFile:
         self._data.unsynced.clear()
 
     def close(self) -> None:
+        """Mark the file as closed, without syncing it. Closing it twice fails an assertion."""
         assert not self._closed, "file closed twice: the descriptor may have been reused"
         self._closed = True
 
@@ -76,19 +79,23 @@ class SimulatedDisk:
         return SimulatedFile(self, self.files[name])
 
     def create(self, name: str, size: int) -> SimulatedFile:
+        """Create and open a file of ``size`` bytes. Its directory entry is not durable until ``sync``."""
         self.begin_operation("create")
         self.files[name] = Data(size)
         return SimulatedFile(self, self.files[name])
 
     def rename(self, old: str, new: str) -> None:
+        """Rename a file, replacing any file named ``new``. The change is not durable until ``sync``."""
         self.begin_operation("rename")
         self.files[new] = self.files.pop(old)
 
     def remove(self, name: str) -> None:
+        """Delete a file. The deletion is not durable until ``sync``."""
         self.begin_operation("remove")
         del self.files[name]
 
     def sync(self) -> None:
+        """Make the current directory entries durable, like ``fsync`` on a directory. File contents are not synced."""
         self.begin_operation("sync names")
         self._durable = dict(self.files)
 

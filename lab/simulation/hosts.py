@@ -57,6 +57,9 @@ class TimedDisk(SimulatedDisk):
         return took
 
     def begin_operation(self, operation: str, size: int = 0) -> None:
+        """Account for a disk operation on ``size`` bytes: raise an injected failure if one is due, and otherwise add
+        its simulated duration to ``took``.
+        """
         super().begin_operation(operation, size)
         self.took += size / _WRITE_BYTES_PER_SECOND
         if operation == "sync":
@@ -77,6 +80,7 @@ class SimulatedWorker(Worker):
         self._waiting: deque[tuple[Callable[[], object], asyncio.Future[object]]] = deque()
 
     def submit(self, task: Callable[[], object]) -> asyncio.Future[object]:
+        """Queue a task to run after the earlier ones, and return a future for its result."""
         future: asyncio.Future[object] = self._loop.create_future()
         self._waiting.append((task, future))
         if len(self._waiting) == 1:
@@ -120,10 +124,12 @@ class SimulatedStorage(NodeStorage):
         return self.state_machine.index <= self._log.durable_index
 
     async def bootstrap(self, configuration: Configuration) -> None:
+        """Store the initial cluster membership in the state machine, and make it durable."""
         self.state_machine.configuration = configuration
         self.state_machine.checkpoint()
 
     async def open(self) -> RaftLog:
+        """Recover the Raft log from the simulated disk, flush it, and return it."""
         self._log = recover_log(Wal(self._simulated, _SEGMENT, clock=self._simulated.clock), self.state_machine)
         self._log.prepare_flush()()
         return self._log
@@ -147,12 +153,18 @@ class SimulatedHost:
         self._rows: list[tuple[Any, ...]] = []
 
     async def launch(self) -> None:
+        """Wait for the simulated startup time, and then create the node in a new simulated process, on the same
+        disk.
+        """
         await asyncio.sleep(_STARTUP_SECONDS)
         self._disk.took = 0.0
         self._processes.append(Process(self._disk.take_elapsed))
         self._node = self._processes[-1].context.run(self._create_node)
 
     def _create_node(self) -> Node:
+        """Build a lab node whose Raft driver uses the simulated transport, storage and clock, with its messages
+        traced.
+        """
         clock, record = self._disk.clock, self._rows.append
         transport = SimulatedTransport(self._wires, self._names, self._name, clock)
         watched = TracingTransport(self._name, transport, record, clock)
@@ -198,6 +210,7 @@ class SimulatedHost:
             result.set_exception(RuntimeError("the node process exited"))
 
     def drain_rows(self) -> Iterable[Sequence[Any]]:
+        """Return the trace rows recorded since the last call, and clear them."""
         rows = list(self._rows)
         self._rows.clear()
         return rows

@@ -41,6 +41,9 @@ class State:
         self.rows = dict(rows)
 
     def apply(self, updates: Sequence[Update]) -> None:
+        """Apply committed updates in order, deleting keys whose value is None, and advance the index, term and cluster
+        membership.
+        """
         for update in updates:
             for key, value in update.rows.items():
                 if value is None:
@@ -65,10 +68,14 @@ class State:
         return float(self.index - self._stored[0]) / self._room
 
     def flush(self) -> int:
+        """Save the current state so that it survives a process crash, but not a power loss. Return the last applied
+        index.
+        """
         self._stored = self._copy_state()
         return self.index
 
     def checkpoint(self) -> int:
+        """Save the current state so that it also survives a power loss. Return the last applied index."""
         self.flush()
         self._durable = self._stored
         return self.index
@@ -80,6 +87,9 @@ class State:
         return Sink(self)
 
     def install(self, data: bytes, index: int, term: int, configuration: Configuration) -> None:
+        """Replace the whole state with the snapshot in ``data``, taken at ``index`` and ``term``, and make it
+        durable.
+        """
         self.rows = dict(msgpack.unpackb(data)["rows"])
         self.index, self.term, self.snapshot_index, self.configuration = index, term, index, configuration
         self.checkpoint()

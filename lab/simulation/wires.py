@@ -127,6 +127,9 @@ class Wires:
         wire.buffered.append(data)
 
     def _arrive(self, pair: Pair, wire: Wire, data: bytes) -> None:
+        """Deliver data to the target node of ``pair``. It is dropped if the connection ``wire`` has been replaced or
+        the receiver has exited.
+        """
         source, target = pair
         ended = wire.ended and source in self._nodes  # the sender is running, so the receiver has exited
         if self._wires.get(pair) is wire and target in self._nodes and not ended:
@@ -190,14 +193,19 @@ class SimulatedTransport:
         self._context: Context
 
     async def start(self, receiver: Receiver) -> None:
+        """Join the simulated network, and pass incoming messages to ``receiver``."""
         self._receiver, self._context = receiver, copy_context()
         self._wires.join(self._number, self)
 
     def set_peers(self, others: Sequence[Server]) -> None:
+        """Replace the set of peers, and start connecting to them."""
         self._others = {self._names.index(other.id) for other in others}
         self._wires.dial_peers(self._number)
 
     def send(self, node: str, message: Message) -> None:
+        """Encode a message and send it to ``node``. If this node's clock is ahead of the event loop, it is sent at that
+        later time.
+        """
         loop = asyncio.get_running_loop()
         arguments = self._number, self._names.index(node), encode(message)
         if (now := self._clock()) > loop.time():

@@ -48,6 +48,7 @@ def simulate_outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[
 
 
 def _init_worker() -> None:
+    """Set up a simulation worker process: disable logging and ignore SIGINT."""
     logging.disable()
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # the parent process handles Ctrl-C
 

@@ -107,6 +107,7 @@ class Database:
             return await fetch_rows(connection, statement, *values)
 
     def _pool(self) -> AsyncEngine:
+        """Return the SQLAlchemy engine that holds the connection pool. Raises StoreError if the store is not open."""
         if self._engine is None:
             raise StoreError("postgresql: the store is not open")
         return self._engine

@@ -139,6 +139,7 @@ class PostgresqlStore:
         self._writer = writer
 
     async def close(self) -> None:
+        """Wait for pending commits, and then close the writer and the connection pool."""
         await self._groups.drain()
         writer, self._writer = self._writer, None
         if writer is not None:
@@ -164,16 +165,21 @@ class PostgresqlStore:
         return await self._require_writer().deposed()
 
     async def get(self, key: str) -> bytes | None:
+        """Return the value stored under ``key``, or None if it does not exist."""
         rows = await self._read(self._get_sql, key.encode())
         return rows[0][0] if rows else None
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
+        """Return the sorted names directly under ``prefix`` that come after ``after``, with a trailing slash for
+        folders. A ``limit`` of 0 returns all.
+        """
         low, high = key_range(prefix, after)
         end = _MAX_KEY if high is None else high.encode()
         rows = await self._read(self._list_sql, low.encode(), end, len(prefix.encode()), limit or None)
         return [name.decode() for (name,) in rows]
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
+        """Return up to ``limit`` full keys, at any depth, that start with ``prefix`` and sort after ``after``."""
         end = prefix_end(prefix).encode() if prefix else _MAX_KEY
         rows = await self._read(self._keys_sql, after.encode(), prefix.encode(), end, limit)
         return [key.decode() for (key,) in rows]
@@ -184,6 +190,9 @@ class PostgresqlStore:
         return {key.decode(): value for key, value in rows}
 
     def commit(self, batch: Batch) -> Awaitable[None]:
+        """Queue a batch for the next group commit, and return an awaitable that completes once it is written. That
+        raises StoreError if the store is not open.
+        """
         if self._writer is None:
             return failed_commit(StoreError("postgresql: the store is not open"))
         return self._groups.commit(batch)
@@ -207,6 +216,9 @@ class PostgresqlStore:
         raise AssertionError
 
     async def _write_group(self, group: CommitGroup) -> None:
+        """Write the puts and deletes of a commit group to the database together, notify its waiters, and record commit
+        metrics.
+        """
         keys: list[bytes] = []
         values: list[bytes] = []
         removed: list[bytes] = []
@@ -231,6 +243,9 @@ class PostgresqlStore:
 
 
 def _int_setting(config: Mapping[str, object], name: str, default: int) -> int:
+    """Return the storage setting ``name`` as a non-negative integer, or ``default`` if it is unset. Raises
+    InvalidRequest unless it has one to five digits.
+    """
     text = str(config.get(name) or default)
     if not text.isascii() or not text.isdigit() or len(text) > 5:
         raise InvalidRequest(f'storage "postgresql": {name} must be a number, not {text!r}')
@@ -238,6 +253,7 @@ def _int_setting(config: Mapping[str, object], name: str, default: int) -> int:
 
 
 def _bool_setting(config: Mapping[str, object], name: str) -> bool:
+    """Return the storage setting ``name`` as a boolean. Raises InvalidRequest if it is not a recognized spelling."""
     text = str(config.get(name, ""))
     if (flag := _BOOLEAN_VALUES.get(text.lower())) is None:
         raise InvalidRequest(f'storage "postgresql": {name} must be true or false, not {text!r}')

@@ -68,6 +68,7 @@ class Keepalive:
             self._raft.discount_pause(delay)
 
     def _schedule_heartbeat(self) -> None:
+        """Set the timer for the next heartbeat, one heartbeat interval from now."""
         interval = self._raft.timeouts.heartbeat
         self._next_heartbeat_at = self._clock() + interval
         self._timer = asyncio.get_running_loop().call_later(interval, self._on_heartbeat_timer)
@@ -135,7 +136,7 @@ class NodeLoop:
         return not self._group_commit and not self.raft.has_work and not (can_commit_alone and self.raft.proposals)
 
     def wake(self) -> None:
-        """Request another cycle."""
+        """Wake the loop, so that it runs another Raft cycle."""
         self._wakeup.set()
 
     def _call_next_cycle(self, callback: Callable[[], object]) -> None:

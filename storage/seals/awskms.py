@@ -27,6 +27,7 @@ class AwsKmsSeal(KmsSeal):
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "awskms"`` block and the environment, which must provide the KMS key ID."""
         settings = Settings(cls.type, config)
         key = settings.required("kms_key_id", "VAULT_AWSKMS_SEAL_KEY_ID", environment_first=True)
         endpoint = settings.text("endpoint", "AWS_KMS_ENDPOINT", environment_first=True)
@@ -42,10 +43,14 @@ class AwsKmsSeal(KmsSeal):
         return cls(key, kms)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
+        """Encrypt with AWS KMS, and return the ID of the key that it used and the ciphertext."""
         response = self._kms.call("Encrypt", KeyId=self._key, Plaintext=b64encode(plaintext).decode())
         return rest.text_field(response, "KeyId"), rest.bytes_field(response, "CiphertextBlob")
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
+        """Decrypt with AWS KMS. ``key`` is unused, because the ciphertext identifies it. Raises WrongSealKey if KMS
+        reports a wrong key.
+        """
         try:
             return rest.bytes_field(
                 self._kms.call("Decrypt", CiphertextBlob=b64encode(ciphertext).decode()), "Plaintext"

@@ -27,6 +27,9 @@ class AzureKeyVaultSeal(KmsSeal):
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "azurekeyvault"`` block and the environment, which takes precedence. The vault
+        and key names are required.
+        """
         settings = Settings(cls.type, config)
         name = settings.required("vault_name", "VAULT_AZUREKEYVAULT_VAULT_NAME", environment_first=True)
         key = settings.required("key_name", "VAULT_AZUREKEYVAULT_KEY_NAME", environment_first=True)
@@ -44,6 +47,7 @@ class AzureKeyVaultSeal(KmsSeal):
         return cls(key, vault)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
+        """Encrypt with the newest version of the Key Vault key, and return that version's name and the ciphertext."""
         response = self._vault.request(f"{self._key}/")  # an empty version means the newest
         key = response.get("key")
         newest = _key_name_from_url(rest.text_field(key if isinstance(key, dict) else {}, "kid"))
@@ -59,6 +63,7 @@ class AzureKeyVaultSeal(KmsSeal):
         return self.decrypt(f"{self._key}/{key_id}", ciphertext)
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
+        """Decrypt with the Key Vault key version named ``key``. Raises WrongSealKey if the service returns 400."""
         try:
             return self._vault.run_operation(key, "unwrapkey", _ALGORITHM, ciphertext)
         except rest.KeyServiceError as error:

@@ -22,6 +22,9 @@ class GcpCkmsSeal(KmsSeal):
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "gcpckms"`` block and the environment, which must provide the project, region,
+        key ring and key.
+        """
         settings = Settings(cls.type, config)
         project = settings.required("project", "GOOGLE_PROJECT", environment_first=True)
         region = settings.required("region", "GOOGLE_REGION", environment_first=True)
@@ -34,6 +37,9 @@ class GcpCkmsSeal(KmsSeal):
         return cls(name, CloudKms(rest.Transport(), server_credentials=ANYWHERE, file=credentials, endpoint=endpoint))
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
+        """Encrypt with Google Cloud KMS, and return the resource name of the key version that it used and the
+        ciphertext.
+        """
         response = self._kms.request(self._key, ":encrypt", {"plaintext": b64encode(plaintext).decode()})
         return rest.text_field(response, "name"), rest.bytes_field(response, "ciphertext")
 
@@ -41,6 +47,9 @@ class GcpCkmsSeal(KmsSeal):
         return self.decrypt(self._key, ciphertext)
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
+        """Decrypt with the Cloud KMS key to which the version ``key`` belongs. Raises WrongSealKey if the service
+        returns 400.
+        """
         name = key.partition("/cryptoKeyVersions/")[0]  # the ciphertext contains the version
         try:
             response = self._kms.request(name, ":decrypt", {"ciphertext": b64encode(ciphertext).decode()})

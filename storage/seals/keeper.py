@@ -42,6 +42,9 @@ class KmsSeal(ABC):
         """
 
     async def wrap(self, plaintext: bytes) -> bytes:
+        """Encrypt with the KMS or HSM, and return the ciphertext prefixed with a format version and the key's name.
+        Raises StoreError if a test decryption does not return the plaintext.
+        """
         key, ciphertext = await self._run_with_timeout(lambda: self.encrypt(plaintext))
         name = key.encode()
         wrapped = _VERSION + len(name).to_bytes(2, "big") + name + ciphertext
@@ -50,6 +53,9 @@ class KmsSeal(ABC):
         return wrapped
 
     async def unwrap(self, wrapped: bytes) -> bytes:
+        """Decrypt the output of ``wrap`` with the KMS or HSM key that it names. Raises WrongSealKey if the key is
+        wrong.
+        """
         key, ciphertext = _parse_wrapped(wrapped)
         return await self._run_with_timeout(lambda: self.decrypt(key, ciphertext))
 

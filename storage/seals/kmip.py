@@ -34,6 +34,9 @@ class KmipSeal(KmsSeal):
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "kmip"`` block and the environment, and load its TLS client certificate. Raises
+        InvalidRequest if a setting is invalid.
+        """
         settings = Settings(cls.type, config)
         ids = "BAO_KMIP_WRAPPER_KEY_ID", "VAULT_KMIP_SEAL_KEY_ID"
         key = settings.required("kms_key_id", *ids, environment_first=True)
@@ -61,6 +64,7 @@ class KmipSeal(KmsSeal):
             raise InvalidRequest(f'seal "kmip": {error}') from None
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
+        """Encrypt on the KMIP server over a new connection, and return the key's ID and the ciphertext."""
         from .kmip_request import Connection
 
         with Connection.connect(*self._server) as connection:
@@ -70,6 +74,7 @@ class KmipSeal(KmsSeal):
         return self.decrypt(key_id or self._key, ciphertext)
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
+        """Decrypt on the KMIP server over a new connection, with the key whose ID is ``key``."""
         from .kmip_request import Connection
 
         with Connection.connect(*self._server) as connection:

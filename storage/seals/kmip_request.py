@@ -79,6 +79,9 @@ class Connection:
             raise StoreError(f"{host}:{port} cannot be reached: {str(error) or type(error).__name__}") from None
 
     def encrypt(self, key: str, plaintext: bytes) -> bytes:
+        """Have the server encrypt with AES-GCM under the key ID ``key``. Return the random nonce, the ciphertext and
+        the authentication tag, concatenated.
+        """
         nonce = os.urandom(_NONCE_SIZE)
         request = payloads.EncryptRequestPayload(key, _AES_GCM, plaintext, nonce)
         response = self._request(Operation.ENCRYPT, request)

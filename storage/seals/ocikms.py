@@ -31,6 +31,9 @@ class OciKmsSeal(KmsSeal):
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "ocikms"`` block and the environment. Raises InvalidRequest unless the endpoint
+        is a URL and API key authentication is selected.
+        """
         settings = Settings(cls.type, config)
         key = settings.required("key_id", "VAULT_OCIKMS_SEAL_KEY_ID", environment_first=True)
         endpoint = settings.required("crypto_endpoint", "VAULT_OCIKMS_CRYPTO_ENDPOINT", environment_first=True)
@@ -47,6 +50,7 @@ class OciKmsSeal(KmsSeal):
         return cls(key, endpoint)
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
+        """Encrypt with OCI KMS. Return the key's ID and version, separated by a space, and the ciphertext."""
         response = self._call("encrypt", {"keyId": self._key, "plaintext": b64encode(plaintext).decode()})
         return f"{self._key} {rest.text_field(response, 'keyVersionId')}", rest.text_field(
             response, "ciphertext"
@@ -56,6 +60,9 @@ class OciKmsSeal(KmsSeal):
         return self.decrypt(self._key, ciphertext)
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
+        """Decrypt with the OCI KMS key whose ID is the first word of ``key``. Raises WrongSealKey if the service
+        returns 400.
+        """
         body = {"keyId": key.partition(" ")[0], "ciphertext": ciphertext.decode(errors="replace")}
         try:
             return rest.bytes_field(self._call("decrypt", body), "plaintext")

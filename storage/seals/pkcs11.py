@@ -30,6 +30,9 @@ class Pkcs11Seal(KmsSeal):
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "pkcs11"`` block and the ``VAULT_HSM_*`` variables. Raises InvalidRequest if
+        they do not identify a token and a key, or a setting is invalid.
+        """
         settings = Settings(cls.type, config)
 
         def text(name: str, variable: str = "") -> str:
@@ -68,6 +71,9 @@ class Pkcs11Seal(KmsSeal):
             raise InvalidRequest(f'seal "pkcs11": {error}') from None
 
     def encrypt(self, plaintext: bytes) -> tuple[str, bytes]:
+        """Encrypt with the configured HSM key, generating it first if that is enabled and needed. Return the serialized
+        key specification and the ciphertext.
+        """
         with self._token.session() as session:
             key_spec = self._key_spec.resolve(session, generate=self._generates)
             return str(key_spec), key_spec.encrypt(session, plaintext)
@@ -77,6 +83,7 @@ class Pkcs11Seal(KmsSeal):
             return self._key_spec.resolve(session, generate=False).decrypt(session, ciphertext)
 
     def decrypt(self, key: str, ciphertext: bytes) -> bytes:
+        """Decrypt in the HSM with the key that ``key``, a serialized ``KeySpec``, identifies."""
         from .pkcs11_key import KeySpec
 
         with self._token.session() as session:

@@ -96,6 +96,9 @@ class KeySpec:
             )
 
     def encrypt(self, session: Session, plaintext: bytes) -> bytes:
+        """Encrypt with this key's mechanism: RSA-OAEP in software with the token's public key, or AES-GCM or AES-CBC in
+        the token. The output of AES-CBC is its HMAC, IV and ciphertext.
+        """
         if self.mechanism == OAEP:  # in software, since many modules cannot do this
             public = _find_key(session, ObjectClass.PUBLIC_KEY, self.label, self.id)
             exponent, modulus = public[Attribute.PUBLIC_EXPONENT], public[Attribute.MODULUS]

@@ -36,6 +36,7 @@ class ShamirSeal:
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create a Shamir seal that has no key yet. Its configuration block has no settings."""
         Settings(cls.type, config).finish()
         return cls()
 
@@ -45,10 +46,16 @@ class ShamirSeal:
         return data[:1] == _VERSION
 
     async def wrap(self, plaintext: bytes) -> bytes:
+        """Encrypt with the key from the unseal shares, and return the format version, a random nonce and the
+        ciphertext.
+        """
         nonce = os.urandom(12)
         return _VERSION + nonce + self._cipher().encrypt(nonce, plaintext, _CONTEXT)
 
     async def unwrap(self, wrapped: bytes) -> bytes:
+        """Decrypt the output of ``wrap``. Raises WrongSealKey if the key is wrong, and StoreError if the format is
+        unknown.
+        """
         if not self.has_wrapped(wrapped):
             raise StoreError("the wrapped root key was written by a newer Caveau, or is damaged")
         try:

@@ -38,6 +38,9 @@ class StaticSeal:
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "static"`` block and the environment, loading the current key and the optional
+        previous one. Raises InvalidRequest if the keys or their IDs are invalid.
+        """
         settings, keys = Settings(cls.type, config), {}
         current = settings.required("current_key_id", "VAULT_STATIC_SEAL_CURRENT_KEY_ID", environment_first=True)
         source = settings.required("current_key", "VAULT_STATIC_SEAL_CURRENT_KEY", environment_first=True)
@@ -56,11 +59,17 @@ class StaticSeal:
         return cls(current, keys)
 
     async def wrap(self, plaintext: bytes) -> bytes:
+        """Encrypt with the current key, and return the ciphertext prefixed with the format version, the key's ID and a
+        random nonce.
+        """
         name, nonce = self._current.encode(), os.urandom(_NONCE_SIZE)
         head = _VERSION + bytes([len(name)]) + name
         return head + nonce + self._key(self._current).encrypt(nonce, plaintext, _CONTEXT + head)
 
     async def unwrap(self, wrapped: bytes) -> bytes:
+        """Decrypt the output of ``wrap`` with the configured key that it names. Raises WrongSealKey if that key does
+        not match.
+        """
         name, end = self._parse_key_name(wrapped)
         try:
             return self._key(name).decrypt(

@@ -49,6 +49,9 @@ class TransitSeal:
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
+        """Create the seal from a ``seal "transit"`` block and the environment, which must provide the address, token,
+        mount path and key name. Raises InvalidRequest if a setting is invalid.
+        """
         settings = Settings(cls.type, config)
         key = settings.required("key_name", "VAULT_TRANSIT_SEAL_KEY_NAME", environment_first=True)
         mount = settings.required("mount_path", "VAULT_TRANSIT_SEAL_MOUNT_PATH", environment_first=True)
@@ -79,6 +82,9 @@ class TransitSeal:
         )  # fmt: skip
 
     async def wrap(self, plaintext: bytes) -> bytes:
+        """Encrypt with the remote transit key, and return the ciphertext. Raises StoreError if a test decryption does
+        not return the plaintext.
+        """
         response = await self._post(self._paths["encrypt"], {"plaintext": b64encode(plaintext).decode()})
         wrapped = self._field(response, "ciphertext").encode()
         if await self.unwrap(wrapped) != plaintext:  # the server could not unseal without permission to decrypt
@@ -86,6 +92,7 @@ class TransitSeal:
         return wrapped
 
     async def unwrap(self, wrapped: bytes) -> bytes:
+        """Decrypt with the remote transit key. Raises WrongSealKey if the server returns 400."""
         try:
             response = await self._post(self._paths["decrypt"], {"ciphertext": wrapped.decode(errors="replace")})
         except VaultApiError as error:

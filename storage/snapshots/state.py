@@ -58,6 +58,7 @@ class State:
         return await self._table.list(prefix, after, limit)
 
     def commit(self, batch: Batch) -> Awaitable[None]:
+        """Reject the batch: return a future that raises StoreError, because a snapshot is read-only."""
         done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         done.set_exception(StoreError("a snapshot is read-only"))
         return done

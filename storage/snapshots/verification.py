@@ -70,7 +70,7 @@ async def verify_snapshot(
 
 
 def _start_subprocess() -> subprocess.Popen[bytes]:
-    """Start the verification subprocess."""
+    """Run this module in a new Python process, with pipes for sending the verification task and reading its results."""
     path = os.pathsep.join(filter(None, sys.path))  # without the working directory
     return subprocess.Popen(  # noqa: S603 - this interpreter, on this module
         [sys.executable, "-P", "-m", __name__],
@@ -170,6 +170,9 @@ def _exit_with_server() -> None:
 
 
 def main() -> None:
+    """Run the verification subprocess: read the task from standard input, unpack the snapshot, wait for another line
+    from the server, and then verify the unpacked state.
+    """
     os.nice(_LOWEST_PRIORITY)
     with open(0, "rb", buffering=0, closefd=False) as server:
         task = orjson.loads(server.readline())

@@ -44,6 +44,7 @@ class Bolt:
         self._buckets = {key: value for flags, key, value in self._walk(root) if flags & 1}
 
     def close(self) -> None:
+        """Unmap and close the file, which releases its lock."""
         self._view.release()
         self._map.close()
         self._file.close()

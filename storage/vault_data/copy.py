@@ -61,6 +61,7 @@ class EntryCopy:
         self._database.execute("DELETE FROM entries WHERE key = ?", (_encode_key(key),))
 
     def get(self, key: str) -> bytes | None:
+        """Return the still encrypted value of ``key``, or None if it does not exist."""
         row = self._database.execute("SELECT value FROM entries WHERE key = ?", (_encode_key(key),)).fetchone()
         return None if row is None else bytes(row[0])
 

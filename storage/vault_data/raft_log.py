@@ -103,6 +103,7 @@ class _Replay:
         return b"".join(part for _, part in sorted(self._chunks.pop(chunk.op_num).items()))
 
     def _apply(self, operations: Iterable[LogOperation]) -> None:
+        """Apply the put and delete operations of a log entry to the copy, and ignore all other operations."""
         for operation in operations:
             if operation.op_type == _PUT:
                 self._copy.put(operation.key, operation.value)

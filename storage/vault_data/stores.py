@@ -82,6 +82,7 @@ class PostgresqlTable:
     table: str = ""
 
     def fill(self, copy: EntryCopy, progress: ProgressCallback) -> None:
+        """Copy all entries of the PostgreSQL table into ``copy``, reporting to ``progress`` along the way."""
         from .postgresql import fill
 
         fill(copy, self.url, self.table, progress)

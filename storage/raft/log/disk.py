@@ -76,6 +76,7 @@ class OsFile:
         self.size = os.fstat(descriptor).st_size
 
     def write(self, data: bytes, offset: int) -> None:
+        """Write all of ``data`` at ``offset``, continuing after partial writes. This does not sync the file."""
         view = memoryview(data)
         while view:
             written = os.pwrite(self._descriptor, view, offset)

@@ -396,6 +396,9 @@ class FileSnapshotSink:
         self._state_machine.install(partial_path, index, term, configuration)
 
     def close(self) -> None:
+        """Close the temporary file if it was created, and stop tracking this snapshot as open. The file is not
+        deleted.
+        """
         if self._file is not None:
             self._file.close()
             self._state_machine.open_snapshots.discard(self)

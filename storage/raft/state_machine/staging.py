@@ -87,6 +87,7 @@ class StagedSnapshot:
         state_file.rename_durably(self.path, path)
 
     def close(self) -> None:
+        """Close the SQLite connection to the staged file, if it is open. The file is not deleted."""
         connection, self._connection = self._connection, None
         if connection is not None:
             connection.close()

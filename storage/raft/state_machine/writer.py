@@ -78,7 +78,9 @@ class Writer:
         self._dirty_pages += len(rows) + 1 + (sum(len(value or b"") for value in rows.values()) >> _PAGE_BITS)
 
     def execute(self, statements: Iterable[Statement]) -> None:
-        """Execute statements in one transaction."""
+        """Execute each SQL statement for all its rows of parameters, in one transaction that is rolled back on any
+        error.
+        """
         connection = self.connection
         connection.execute("BEGIN IMMEDIATE")
         try:
@@ -112,6 +114,7 @@ class Writer:
         return Path(f"{self.path}-wal")
 
     def close(self) -> None:
+        """Close the checkpointer, the SQLite connection and the file descriptor."""
         self._checkpointer.close()
         self.connection.close()
         os.close(self._descriptor)

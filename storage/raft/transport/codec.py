@@ -113,6 +113,7 @@ _BY_WIRE_TYPE = {wire_format.wire_type: wire_format for wire_format in _FORMATS}
 
 
 def encode(message: Message) -> bytes:
+    """Serialize a Raft message as a msgpack map for sending to another node."""
     data: bytes = msgpack.packb(_BY_CLASS[type(message)].to_map(message))
     return data
 
