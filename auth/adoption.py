@@ -103,7 +103,7 @@ async def report_validation_errors(new: NewMount, path: str, record: Settings) -
     try:
         await asyncio.to_thread(record.check)  # Some checks read files.
     except CaveauError as error:
-        new.retire(path, f"it was migrated, but must be corrected: {error}")
+        new.warn(path, f"it was migrated, but must be corrected: {error}")
 
 
 def token_settings(old: Mapping[str, Any]) -> TokenSettings:

@@ -87,7 +87,7 @@ class NewMount(Protocol):
     async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
         """Run ``work`` in a transaction on the mount's storage, as a request would."""
 
-    def retire(self, path: str, reason: str) -> None:
+    def warn(self, path: str, reason: str) -> None:
         """Report to the operator that the object at the API path ``path`` was not migrated, or only partly."""
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
@@ -119,7 +119,7 @@ def find_adopt_function(engine: type) -> Callable[[Any, OldMount, NewMount], Awa
 class Report(Protocol):
     """A ``NewMount``, or the report of the whole migration."""
 
-    def retire(self, path: str, reason: str, /) -> None: ...
+    def warn(self, path: str, reason: str, /) -> None: ...
 
 
 @contextmanager
@@ -128,9 +128,9 @@ def skip_on_error(report: Report, path: str) -> Iterator[None]:
     try:
         yield
     except InvalidRequest as problem:
-        report.retire(path, str(problem))
+        report.warn(path, str(problem))
     except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError):  # the message may quote a secret
-        report.retire(path, "its data has an unknown format")
+        report.warn(path, "its data has an unknown format")
 
 
 def is_restriction(setting: str) -> bool:
@@ -150,7 +150,7 @@ def report_unknown(report: Report, path: str, stored: Mapping[str, Any], known: 
             f"{', '.join(unknown)}"
         )
     if unknown:
-        report.retire(path, f"it has settings that this server does not support: {', '.join(unknown)}")
+        report.warn(path, f"it has settings that this server does not support: {', '.join(unknown)}")
 
 
 def seconds(nanoseconds: int | None) -> int:

@@ -244,7 +244,7 @@ class Core:
 
     async def stop(self) -> None:
         """Leave the cluster role and seal the server. In-flight requests must have finished, except forwarded ones."""
-        await self.role.retire()
+        await self.role.shut_down()
         await self.seal.seal()
 
     def check_available(self, op: str, path: str) -> None:

@@ -42,5 +42,5 @@ async def _adopt_cel_role(engine: CelEngine, old: OldMount, new: NewMount, key: 
     try:
         values["cel_program"] = await engine.validate_program(values["cel_program"])
     except CaveauError as error:
-        new.retire(key, f"it was migrated, but must be corrected: {error}")
+        new.warn(key, f"it was migrated, but must be corrected: {error}")
     await new.put(CEL_ROLES + key.removeprefix(_CEL_ROLES), orjson.dumps(values))

@@ -11,7 +11,7 @@ from .config import Config
 async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
     """Migrate the data of the ``radius`` auth method from Vault's storage (``old``) to ``new``."""
     if old.get("config") is not None:
-        new.retire(
+        new.warn(
             "config",
             "responses without a Message-Authenticator are accepted as before, although they can be "
             "forged: set require_message_authenticator if the RADIUS server sends it",

@@ -51,7 +51,7 @@ async def adopt(engine: Aws, old: OldMount, new: NewMount) -> None:
         with skip_on_error(new, "creds"):
             user = ((old.json(key) or {}).get("data") or {}).get("UserName")
             if user:
-                new.retire("creds", f"a request was interrupted: if AWS has the user {user}, delete it there")
+                new.warn("creds", f"a request was interrupted: if AWS has the user {user}, delete it there")
 
 
 async def _store_config(view: View, engine: Aws, config: RootConfig) -> None:

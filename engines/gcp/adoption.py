@@ -47,7 +47,7 @@ async def adopt(engine: ConfigRoutes, old: OldMount, new: NewMount) -> None:
             )
             await new.put(path, account.dump())
     if count := len([*old.keys("wal/")]):
-        new.retire("roleset", f"{count} changes were interrupted: check Google Cloud for orphaned service accounts")
+        new.warn("roleset", f"{count} changes were interrupted: check Google Cloud for orphaned service accounts")
 
 
 async def _store_config(view: View, engine: ConfigRoutes, config: Config) -> None:
@@ -77,7 +77,7 @@ def _convert_account(stored: Mapping[str, Any], id: Mapping[str, str], path: str
         try:
             resources.parse(name)
         except InvalidRequest as problem:
-            new.retire(
+            new.warn(
                 path,
                 f"remove the roles of {id['EmailOrId']} in Google Cloud manually when it is no longer used: {problem}",
             )

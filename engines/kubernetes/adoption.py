@@ -38,13 +38,13 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
                 role.check()
                 await validate_role_syntax(role, time.time())
             except InvalidRequest as error:
-                new.retire(key, f"it was migrated, but must be corrected: {error}")
+                new.warn(key, f"it was migrated, but must be corrected: {error}")
     for key in old.keys("wal/"):
         with skip_on_error(new, "creds"):
             entry = old.json(key)
             unfinished = entry["data"]
             object_name = f"{unfinished['Namespace']}/{unfinished['Name']}"
-            new.retire(
+            new.warn(
                 "creds", f"a request had failed: delete the {entry['type']} {object_name} in Kubernetes, if it exists"
             )
 

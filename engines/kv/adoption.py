@@ -47,7 +47,7 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
         metadata = proto.KeyMetadata.decode(old.get(key) or b"")
         path = metadata.key
         if not is_secret(path):
-            new.retire(f"metadata/{path}", "its metadata cannot be read")
+            new.warn(f"metadata/{path}", "its metadata cannot be read")
             continue
         versions: dict[str, Version] = {}
         created_by, deleted_by = dict[str, Author](), dict[str, Author]()
@@ -57,7 +57,7 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
                 name = hashlib.sha256(salt + f"{path}|{number}".encode()).hexdigest()
                 stored = old.get(f"{prefix}versions/{name[:3]}/{name[3:]}")
                 if stored is None:
-                    new.retire(f"data/{path}?version={number}", "its data was already missing")
+                    new.warn(f"data/{path}?version={number}", "its data was already missing")
                     destroyed = True
                 else:
                     await new.put(version_key(path, number), proto.Version.decode(stored).data)
@@ -98,7 +98,7 @@ def _version_1_secrets(old: OldMount, new: NewMount) -> Iterator[tuple[str, byte
             data = loads(text or b"")
             path.encode()
         except ValueError:
-            new.retire(path.encode(errors="replace").decode(), "it is not a readable secret")
+            new.warn(path.encode(errors="replace").decode(), "it is not a readable secret")
             continue
         yield path, v1.encode_entry(data, (text or b"").strip())
 

@@ -73,7 +73,7 @@ async def _convert_key(old: OldMount, new: NewMount, name: str, policy: dict[str
         for entry in outdated:
             entry["convergent_version"] = CONVERGENT
         if outdated:
-            new.retire(
+            new.warn(
                 f"keys/{name}",
                 "new ciphertexts will differ from those of the old server; old ciphertexts can still be decrypted",
             )

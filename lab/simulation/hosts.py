@@ -204,7 +204,7 @@ class SimulatedHost:
     async def kill(self) -> None:
         """Simulate a process crash without power loss, and fail all pending calls."""
         self._processes[-1].kill()
-        self._wires.retire(self._names.index(self._name))
+        self._wires.leave(self._names.index(self._name))
         self._state.crash(power=False)
         for result in self._pending_calls:
             result.set_exception(RuntimeError("the node process exited"))

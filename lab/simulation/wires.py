@@ -83,7 +83,7 @@ class Wires:
         self._nodes[number] = node
         self.dial_peers(number)
 
-    def retire(self, number: int) -> None:
+    def leave(self, number: int) -> None:
         """Unregister a node whose process has exited. What it has sent still arrives, and then the connection
         closes.
         """
@@ -217,7 +217,7 @@ class SimulatedTransport:
         return self._wires.has_room((self._number, self._names.index(node)))
 
     async def close(self) -> None:
-        self._wires.retire(self._number)
+        self._wires.leave(self._number)
 
     # For the wires
 

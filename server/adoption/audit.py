@@ -28,10 +28,10 @@ async def migrate_audit_devices(root: OldNamespace) -> None:
                     _is_device_writable, replace(root.tenant.current.config, audits=(audit_config,))
                 )
             except ConfigError as error:
-                root.retire(api_path, str(error))
+                root.warn(api_path, str(error))
                 continue
             if not is_writable:
-                root.retire(
+                root.warn(
                     api_path,
                     "its log file cannot be written: requests are rejected until at least one audit device works",
                 )

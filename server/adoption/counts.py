@@ -113,4 +113,4 @@ def report_unknown(old: OldNamespace) -> None:
     for folder, known_names in _KNOWN_PREFIXES.items():
         for name in old.server.barrier.names(old.prefix + folder):
             if name.rstrip("/") not in known_names:
-                old.retire(f"{folder}{name}", "this version of Caveau does not recognize this data")
+                old.warn(f"{folder}{name}", "this version of Caveau does not recognize this data")

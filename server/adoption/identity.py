@@ -58,7 +58,7 @@ async def _deduplicate_entity(old: OldNamespace, txn: Transaction, entity: Entit
             entity = entity.with_alias(alias)
         else:
             reason = f"entity {other.id} has the same alias, so logins map to that entity"
-            old.retire(f"identity/entity-alias/id/{alias.id}", reason)
+            old.warn(f"identity/entity-alias/id/{alias.id}", reason)
     return entity
 
 
@@ -69,7 +69,7 @@ def _migrate_totp_secrets(old: OldNamespace, txn: Transaction, old_entity: proto
         storage_key = f"sys/mfa/totpkeys/{method}/{id_}"
         stored = old.json(storage_key) or old.server.barrier.json(storage_key)
         if stored is None:
-            old.retire(f"identity/entity/id/{id_}", f"its TOTP key for MFA method {method} is missing")
+            old.warn(f"identity/entity/id/{id_}", f"its TOTP key for MFA method {method} is missing")
         else:
             totp = Totp(stored["key"], **_totp_parameters(secret.totp_secret))
             old.tenant.identity.mfa.secrets(method).put(txn, id_, Secret(totp))
@@ -112,7 +112,7 @@ async def _migrate_members(old: OldNamespace, group: Group, ids: list[str]) -> N
                 else:
                     await old.tenant.identity.groups.add_member(txn, group.id, profile.id)
     if missing:
-        old.retire(f"identity/group/id/{group.id}", f"{missing} of its members are not in the same namespace")
+        old.warn(f"identity/group/id/{group.id}", f"{missing} of its members are not in the same namespace")
 
 
 def _unique_name(old: OldNamespace, kind: str, new: Entity | Group, other: Entity | Group | None) -> str:
@@ -123,7 +123,7 @@ def _unique_name(old: OldNamespace, kind: str, new: Entity | Group, other: Entit
     if other is None:
         return new.name
     reason = f"its ID was appended to its name, because {other.id} has the same name"
-    old.retire(f"identity/{kind}/id/{new.id}", reason)
+    old.warn(f"identity/{kind}/id/{new.id}", reason)
     return f"{new.name}-{new.id}"
 
 

@@ -31,7 +31,7 @@ async def migrate_leases(old: OldNamespace) -> None:
         old.record_migrated("sys/leases/", len(entries))
         without_mount.update(entry.path for entry in entries if old.tenant.router.match(entry.id) is None)
     for path, count in without_mount.items():
-        old.retire(
+        old.warn(
             path,
             f"the credentials of its {count} leases cannot be revoked without the mount; they will be "
             "listed as irrevocable",

@@ -75,7 +75,7 @@ async def _migrate_mount(namespace: OldNamespace, old: OldMountData) -> None:
         await _migrate_builtin_mount(old, tenant)
         return
     if old.entry.get("tainted"):
-        report.retire(api_path, "the old server had not finished disabling or moving this mount")
+        report.warn(api_path, "the old server had not finished disabling or moving this mount")
         return
     if old.type == "agent_registry" and not any(old.keys("")):  # Vault enables it automatically
         report.record_expired(api_path)
@@ -102,9 +102,9 @@ async def _migrate_mount(namespace: OldNamespace, old: OldMountData) -> None:
     else:
         report.migrated[api_path] = await writer.count_below()
         for area in old.unread_areas():
-            report.retire(api_path + area, "this version of Caveau does not recognize this data")
+            report.warn(api_path + area, "this version of Caveau does not recognize this data")
         if old.unknown_settings:
-            report.retire(api_path, f"these settings are not supported: {', '.join(old.unknown_settings)}")
+            report.warn(api_path, f"these settings are not supported: {', '.join(old.unknown_settings)}")
 
 
 async def _migrate_builtin_mount(old: OldMountData, tenant: Tenant) -> None:

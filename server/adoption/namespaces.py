@@ -23,19 +23,19 @@ async def migrate_child_namespaces(parent: OldNamespace, get_shares: ShareProvid
         stored = parent.json(f"core/namespaces/{uuid}")
         path, prefix = stored["path"], f"namespaces/{uuid}/"
         if stored.get("tainted"):
-            report.retire(path, "the old server had not finished deleting this namespace")
+            report.warn(path, "the old server had not finished deleting this namespace")
             continue
         child_server = server
         if server.copy.get(f"{prefix}core/keyring") is not None:
             barrier = open_namespace(server.copy, server.barrier, get_shares, path, prefix)
             if barrier is None:
-                report.retire(
+                report.warn(
                     path, "it has its own seal: to migrate it, provide its unseal keys with -namespace-keys-file"
                 )
                 continue
-            report.retire(path, "it no longer has its own seal, and is protected by the server's seal instead")
+            report.warn(path, "it no longer has its own seal, and is protected by the server's seal instead")
             if stored.get("manually_sealed") and not stored.get("unlock_key"):
-                report.retire(
+                report.warn(
                     path,
                     f"it was sealed manually, so it is now locked: unlock it with `caveau namespace unlock {path}`",
                 )

@@ -33,7 +33,7 @@ class NewMountWriter:
     async def put(self, key: str, value: bytes) -> None:
         """Buffer an entry, and flush if the batch is full. A key that is not valid UTF-8 is skipped and reported."""
         if not key.isascii() and any("\ud800" <= character <= "\udfff" for character in key):
-            self.retire("", f"skipped an entry whose name is not valid UTF-8: {key!a}")
+            self.warn("", f"skipped an entry whose name is not valid UTF-8: {key!a}")
             return
         self._pending[self._prefix + key] = value
         self._size += len(value)
@@ -55,9 +55,9 @@ class NewMountWriter:
         await self.flush()
         return await self._store.run(lambda txn: work(PrefixView(txn, self._prefix)))
 
-    def retire(self, what: str, why: str) -> None:
+    def warn(self, what: str, why: str) -> None:
         """Report that a path within the mount was not migrated, or only partly, and why."""
-        self._report.retire(self._api_path + what, why)
+        self._report.warn(self._api_path + what, why)
 
     async def count(self, kind: str, read: int, *folders: str) -> None:
         """Report how many objects of a kind were read, and how many entries the new store has in ``folders``."""

@@ -100,9 +100,9 @@ class OldNamespace:
         """Record that ``entries`` entries were migrated for an API path."""
         self.report.record_migrated(self.tenant.namespace.path + path, entries)
 
-    def retire(self, path: str, reason: str) -> None:
+    def warn(self, path: str, reason: str) -> None:
         """Report that the object at an API path was not migrated, or only partly."""
-        self.report.retire(self.tenant.namespace.path + path, reason)
+        self.report.warn(self.tenant.namespace.path + path, reason)
 
     def record_expired(self, path: str) -> None:
         """Record that the object at an API path had already expired, so it does not count as missing."""

@@ -38,20 +38,20 @@ async def migrate_policies(old: OldNamespace) -> None:
             else:
                 old.record_expired(path)
             if any(rule.mfa_methods for rule in stored.policy.rules):
-                old.retire(
+                old.warn(
                     path,
                     "its mfa_methods have no effect, as in the free editions of Vault and OpenBao: use "
                     "login MFA instead (identity/mfa/login-enforcement)",
                 )
             if old.server.is_vault and name != "default" and _USER_CONTROLLED_TEMPLATE.search(stored.text):
-                old.retire(
+                old.warn(
                     path,
                     "a templated rule does not apply to users whose template value contains a wildcard "
                     "(* or +), unless you write the policy with allow_wildcards_in_identity_templates",
                 )
     for kind in ("rgp", "egp"):
         for name in old.keys(f"sys/policy-{kind}/"):
-            old.retire(f"sys/policies/{kind}/{name}", "Sentinel policies are not supported")
+            old.warn(f"sys/policies/{kind}/{name}", "Sentinel policies are not supported")
 
     async def migrate_password_policy(txn: Transaction, name: str, old_policy: Mapping[str, Any]) -> None:
         tenant.passwords.put(txn, name, old_policy["policy"], old_policy.get("entropy_source") or "")

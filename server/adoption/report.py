@@ -52,7 +52,7 @@ class Report:
         self.unseal_summary = ""
         """A sentence that explains how the new server is unsealed."""
 
-    def retire(self, path: str, reason: str) -> None:
+    def warn(self, path: str, reason: str) -> None:
         """Report that the object at ``path`` was not migrated, or only partly."""
         self.warnings.append(MigrationWarning(path, reason))
         self._warned_paths.add(path)

@@ -71,7 +71,7 @@ def adopt(
             report = asyncio.run(_build_store(old, opened.existing, replace(config, storage=staging), get_shares, told))
             report.last_write = store.last_write()
             if (nodes := store.node_count()) > 1:
-                report.retire(
+                report.warn(
                     "sys/storage/raft",
                     f"this data directory belongs to one of {nodes} nodes. Unless that node was the last "
                     "leader, recent changes may be missing: compare the time of the last write with that "

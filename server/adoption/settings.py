@@ -107,7 +107,7 @@ async def _migrate_quota(root: OldNamespace, txn: Transaction, name: str, stored
     else:
         group = stored.get("group_by") or "ip"
         if group not in GROUPS:
-            root.retire(
+            root.warn(
                 f"sys/quotas/rate-limit/{name}",
                 f"grouping by {group} is not supported, so the quota counts requests per IP address",
             )

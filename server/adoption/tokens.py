@@ -87,13 +87,13 @@ def _convert_token(old: OldNamespace, salted: str, token: Mapping[str, Any]) -> 
         return None  # its uses are exhausted, or it is being revoked
     api_path = f"auth/token/accessors/{token['accessor']}"
     if policies == (CONTROL_POLICY,):
-        old.retire(api_path, "the token belongs to a pending control group request, which must be submitted again")
+        old.warn(api_path, "the token belongs to a pending control group request, which must be submitted again")
         return None
     if token.get("inline_policy"):
-        old.retire(api_path, "the token was migrated without its inline policy")
+        old.warn(api_path, "the token was migrated without its inline policy")
     entity_id = str(token.get("entity_id") or "")
     if token.get("no_identity_policies") and entity_id:
-        old.retire(
+        old.warn(
             api_path, "the token was migrated without its entity, because it did not inherit the entity's policies"
         )
         entity_id = ""

@@ -148,7 +148,7 @@ class Leadership(Role):
             self._transfer.set_result(None)
             self._transfer = None
 
-    async def retire(self) -> None:
+    async def shut_down(self) -> None:
         """Prepare for shutdown: try to hand over leadership, and then stop request forwarding."""
         with suppress(CaveauError):
             await self.step_down()

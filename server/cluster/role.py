@@ -67,7 +67,7 @@ class Role:
         ``waiting_requests`` is the number of in-flight requests that are themselves waiting for this call.
         """
 
-    async def retire(self) -> None:
+    async def shut_down(self) -> None:
         """Stop forwarding and accepting forwarded requests at shutdown, and wait for the accepted ones to finish."""
 
     async def is_current(self) -> bool:

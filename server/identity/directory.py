@@ -132,7 +132,7 @@ class GroupStore(Directory[Group]):
             view.put(self._groups_of + entity_id, orjson.dumps(sorted([*ids, group_id])))
             view.put(f"{self._members}{group_id}/{entity_id}", b"")
 
-    async def retire(self, view: View, group_id: str, entity_id: str) -> None:
+    async def remove_member(self, view: View, group_id: str, entity_id: str) -> None:
         """Remove an entity from a group, in both membership indexes."""
         remaining = [id_ for id_ in await self.direct_group_ids(view, entity_id) if id_ != group_id]
         if remaining:
@@ -152,7 +152,7 @@ class GroupStore(Directory[Group]):
             group_id = raw_id.decode()
             members = await txn.list(f"{self._members}{group_id}/", limit=_BATCH_SIZE)
             for id_ in members:
-                await self.retire(txn, group_id, id_)
+                await self.remove_member(txn, group_id, id_)
             return bool(members)
 
         for name in await store.list(prefix):
@@ -164,7 +164,7 @@ class GroupStore(Directory[Group]):
         current_ids, yielder = set(await self.members(view, group_id)), CooperativeYield()
         for id_ in sorted(current_ids ^ entity_ids):
             await yielder.maybe_yield()
-            await (self.add_member if id_ in entity_ids else self.retire)(view, group_id, id_)
+            await (self.add_member if id_ in entity_ids else self.remove_member)(view, group_id, id_)
 
     async def delete_group(self, view: View, group: Group) -> None:
         """Delete a group, and remove it from its members, member groups and parent groups."""

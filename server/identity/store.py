@@ -151,7 +151,7 @@ class IdentityStore:
             # No login can confirm a membership in an external group whose alias was deleted.
             stale_groups = [group.id for group in profile.direct if group.type == EXTERNAL and group.alias is None]
             for id_ in stale_groups:
-                await self.groups.retire(txn, id_, entity.id)
+                await self.groups.remove_member(txn, id_, entity.id)
             stored_alias = profile.aliases.get(mount.accessor)
             if stored_alias is not None and stored_alias.metadata != alias_meta:
                 stored_alias = replace(stored_alias, metadata=dict(alias_meta), last_update_time=now)
@@ -177,7 +177,7 @@ class IdentityStore:
         for id_ in current_ids:
             group = await self.groups.get(txn, id_)
             if id_ not in desired_ids and group and group.alias and group.alias.mount_accessor == mount.accessor:
-                await self.groups.retire(txn, id_, entity_id)
+                await self.groups.remove_member(txn, id_, entity_id)
         for id_ in desired_ids.difference(current_ids):
             await self.groups.add_member(txn, id_, entity_id)
 
@@ -187,7 +187,7 @@ class IdentityStore:
         """Delete an entity with its aliases and its memberships. Its tokens become invalid."""
         await self.mfa.move_secrets(view, entity.id)
         for id_ in await self.groups.direct_group_ids(view, entity.id):
-            await self.groups.retire(view, id_, entity.id)
+            await self.groups.remove_member(view, id_, entity.id)
         self.invitations.delete(view, entity.id)
         self.entities.remove(view, entity)
 

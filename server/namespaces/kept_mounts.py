@@ -68,7 +68,7 @@ class NewData:
     async def run(self, work: Callable[[View], Awaitable[T]]) -> T:
         return await work(self._view)
 
-    def retire(self, what: str, why: str) -> None:
+    def warn(self, what: str, why: str) -> None:
         """Log that an item is not migrated, and why."""
         _log.warning("%s%s was not migrated: %s", self._full_path, what, why)
 

@@ -138,7 +138,7 @@ class OutOfService(HostedEngine):
     async def adopt(self, old: OldMount, new: NewMount) -> None:
         """Migrate the mount's data as for any external plugin, and report to the operator why the plugin cannot run."""
         await super().adopt(old, new)
-        new.retire("", self._problem)
+        new.warn("", self._problem)
 
     @renew("secret")
     @revoke("secret")

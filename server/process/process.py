@@ -282,7 +282,7 @@ class _Process:
         if self.workers is not None:
             shutdowns.append(self.workers.close(DRAIN_SECONDS))
         if self.registration is not None:
-            shutdowns.append(self.registration.retire())
+            shutdowns.append(self.registration.deregister())
         await asyncio.gather(*shutdowns)
         await core.stop()
         if self.tracing is not None:

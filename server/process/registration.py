@@ -71,7 +71,7 @@ class Registration:
             await core.role.step_down()
             await asyncio.sleep(_PROPAGATION_SECONDS)
 
-    async def retire(self) -> None:
+    async def deregister(self) -> None:
         """Label the pod as inactive and sealed at shutdown. A failure or timeout is only logged."""
         if not self._applied_labels:
             return

@@ -316,4 +316,4 @@ def test_a_failed_login_exits_with_exit_on_err(home: Home) -> None:
     home.write("agent.hcl", text.replace("$HOME", "."))
     run = run_agent(home.directory, "-config=agent.hcl")
     assert run.returncode == 1
-    assert "there is no role id in ./role-id" in run.stderr
+    assert "no role id found in ./role-id" in run.stderr

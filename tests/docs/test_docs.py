@@ -58,7 +58,7 @@ def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
         replacements |= {DATABASE: database_address, DATABASE.partition("@")[2]: database_address.partition("@")[2]}
     if RABBITMQ in text:
         node = request.getfixturevalue("rabbitmq")
-        node.admin("caveau", "first")
+        node.create_admin("caveau", "first")
         replacements[RABBITMQ] = node.uri
     for directory in ("etc", "lib"):
         (tmp_path / directory).mkdir()

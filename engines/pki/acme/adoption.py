@@ -32,7 +32,7 @@ async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMoun
         settings = _convert_settings(stored)
         await new.put(CONFIG, orjson.dumps(settings))
         if settings.challenge_permitted_ip_ranges or settings.challenge_excluded_ip_ranges:
-            new.retire(
+            new.warn(
                 "config/acme",
                 "the addresses in challenge_permitted_ip_ranges and challenge_excluded_ip_ranges were "
                 "migrated, but loopback, link-local and the server's own addresses must also be listed "
@@ -65,7 +65,7 @@ async def adopt_acme(engine: OrderRoutes, authorities: Authorities, old: OldMoun
 
                 await new.run(save)
     if unfinished:
-        new.retire(
+        new.warn(
             "acme/new-order", f"{unfinished} orders without a certificate were skipped: their clients must order again"
         )
 

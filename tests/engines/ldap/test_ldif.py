@@ -78,7 +78,7 @@ def test_a_value_stays_a_value(value):
     ("dn: uid=a", "the entry has no attributes"),
     ("dn: uid=a\nchangetype: modrdn\nnewrdn: uid=b", "changetype must be"),
     ("dn: uid=a\nchangetype: modify\ncn: x", "line 3: a modification begins with"),
-    ("dn: uid=a\nchangetype: modify\nadd: cn\nsn: x", "line 4: a value of cn must follow"),
+    ("dn: uid=a\nchangetype: modify\nadd: cn\nsn: x", "line 4: expected a value of cn"),
     ("dn: uid=a\njpegPhoto:< file:///etc/passwd", "cannot come from files"),
     ("dn: uid={{.Nobody}}\ncn: x", "unknown field .Nobody"),
     ("dn: uid=a\ncn:: {{.Username}}", "does not result in base64"),

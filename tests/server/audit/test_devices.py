@@ -217,7 +217,7 @@ def test_http_splits_a_batch_after_413(collector):
     device.write([b"a\n", b"b\n", b"c\n"])
     assert [body for _, _, body in collector.requests[1:]] == [b"a\n", b"b\nc\n", b"b\n", b"c\n"]
     collector.statuses = [413]
-    with pytest.raises(OSError, match="answers 413"):
+    with pytest.raises(OSError, match="returned status 413"):
         device.write([b"d\n"])
     device.close()
 
@@ -229,7 +229,7 @@ def test_http_retries_only_transient_errors(collector, monkeypatch):
     device.write([b"a\n"])
     assert len(collector.requests) == 3
     collector.statuses = [403]
-    with pytest.raises(OSError, match="answers 403"):
+    with pytest.raises(OSError, match="returned status 403"):
         device.write([b"b\n"])
     assert len(collector.requests) == 4
     monkeypatch.setattr("caveau.server.audit.http._DELIVERY_TIMEOUT_SECONDS", 0.01)

@@ -210,7 +210,7 @@ async def test_joining_node_unseals_once_its_data_has_arrived(monkeypatch):
             raise Unavailable("the data of the cluster is not here yet")
 
     seal = SimpleNamespace(pending_join=None)
-    node = Joiner(SimpleNamespace(moved=moved, store=SimpleNamespace(get=get)), seal)
+    node = Joiner(SimpleNamespace(state_changed=moved, store=SimpleNamespace(get=get)), seal)
     node.unseal_when_replicated(unseal)
     await until(lambda: len(attempts) == 2)
     await node.close()

@@ -240,7 +240,7 @@ async def test_a_new_server_can_apply_declarative_configuration(configured, tmp_
     config = await asyncio.to_thread(configured, BASE + f'initialize "home" {{ apply = "{files}" }}')
     await asyncio.to_thread(files.write_text, people % "@none")
     server = await ServerProcess(config, store := InmemStore()).start()
-    assert 'initialize "home", request "apply": people.yaml:2: password begins with @' in caplog.text
+    assert 'initialize "home", request "apply": people.yaml:2: password starts with @' in caplog.text
     await server.core.stop()
     await asyncio.to_thread(files.write_text, people % "hunter2")
     restarted = await ServerProcess(config, store).start()

@@ -68,7 +68,7 @@ async def test_the_labels_follow_the_state_of_the_server(api, caplog):
     await server.unseal()
     await until(lambda: labels(api)["active"] == "true")
     keeping.cancel()
-    await registered.retire()
+    await registered.deregister()
     assert (labels(api)["active"], labels(api)["sealed"]) == ("false", "true")
     await server.seal()
 
@@ -95,7 +95,7 @@ async def test_the_log_says_why_the_pod_has_no_labels(api, caplog, monkeypatch, 
     keeping = asyncio.create_task(registered.run())
     await until(lambda: reason in caplog.text)
     keeping.cancel()
-    await registered.retire()  # There are no labels to reset.
+    await registered.deregister()  # There are no labels to reset.
 
 
 def test_the_pod_is_named_in_the_configuration_or_by_the_environment(tmp_path):
@@ -111,5 +111,5 @@ async def test_an_api_server_timeout_is_logged(api, caplog, monkeypatch, limit):
     registered = Registration(Server().core, RegistrationConfig(pod_name="caveau-0"))
     await registered._update()
     monkeypatch.setattr(registration, limit, 0)
-    await registered.retire()
+    await registered.deregister()
     assert "request timed out" in caplog.text

@@ -43,7 +43,7 @@ async def test_descendants_are_invalid_immediately_and_deleted_in_the_background
     key, texts = await family(bare)
     texts.append((await bare.create(type="batch", parent=bare.tokens.hash(texts[-1])))[1])
     accessors = [(await bare.lookup(text)).accessor for text in texts]
-    assert await bare.write(trees.revoke, key, most=limit) is True
+    assert await bare.write(trees.revoke, key, limit=limit) is True
     assert len(bare.stored(ROOT.prefix + "sys/token/id/")) == 1 + 6 - limit
     assert bare.tokens.is_revoking is (limit < 6)
     assert set(bare.stored(FRONTIER_PREFIX).values()) <= {b""}
@@ -60,7 +60,7 @@ async def test_the_worker_waits_for_the_next_revocation(bare):
     async with running_worker(bare):
         for _ in range(2):
             key, _ = await family(bare)
-            await bare.write(bare.tokens.trees.revoke, key, most=1)
+            await bare.write(bare.tokens.trees.revoke, key, limit=1)
             await bare.tokens.trees.wait_until_revoked(key)
             assert bare.stored() == {}
 
@@ -75,7 +75,7 @@ async def test_an_expired_token_deletes_only_a_few_descendants_in_the_shared_tra
 @pytest.mark.parametrize("spare", [False, True])
 async def test_a_standby_and_a_restarted_server_know_the_unfinished_work(bare, spare):
     key, texts = await family(bare)
-    await bare.write(bare.tokens.trees.revoke, key, spare_children=spare, most=0)
+    await bare.write(bare.tokens.trees.revoke, key, orphan_children=spare, limit=0)
     assert bare.stored(FRONTIER_PREFIX) == {key: b"spare" if spare else b""}
     standby, restarted = BareTokens(bare.physical), BareTokens(bare.physical)
     await standby.tokens.trees.sync_from_store(standby.store)
@@ -93,7 +93,7 @@ async def test_a_standby_and_a_restarted_server_know_the_unfinished_work(bare, s
 
 async def test_a_large_family_stays_in_the_stored_frontier_until_it_is_deleted(bare):
     key, _ = await family(bare, 65)
-    await bare.write(bare.tokens.trees.revoke, key, most=0)
+    await bare.write(bare.tokens.trees.revoke, key, limit=0)
     frontiers = []
 
     async def record(view, entries):
@@ -111,7 +111,7 @@ async def test_a_reference_to_a_missing_child_is_deleted_with_the_parent(bare):
     for spare in (False, True):
         parent, _ = await bare.create()
         await bare.write(lambda txn, key=parent.key: txn.put(bare.tokens.children(key) + "missing", b""))
-        await bare.write(bare.tokens.trees.revoke, parent.key, spare_children=spare)
+        await bare.write(bare.tokens.trees.revoke, parent.key, orphan_children=spare)
         assert bare.stored() == {}
 
 
@@ -128,7 +128,7 @@ async def test_cleanups_get_all_revoked_tokens_and_their_transaction(bare):
 
 async def test_sealing_stops_the_worker_and_fails_those_who_wait(bare):
     key, _ = await family(bare)
-    await bare.write(bare.tokens.trees.revoke, key, most=0)
+    await bare.write(bare.tokens.trees.revoke, key, limit=0)
     bare.store.close()
     await bare.tokens.trees.work(bare.store)
     bare.tokens.trees.close()
@@ -140,7 +140,7 @@ async def test_a_failing_revocation_is_retried_after_the_others(bare, monkeypatc
     monkeypatch.setattr(token_trees, "_RETRY_SECONDS", 0)
     keys = [(await family(bare, 1))[0] for _ in range(2)]
     for key in keys:
-        await bare.write(bare.tokens.trees.revoke, key, most=0)
+        await bare.write(bare.tokens.trees.revoke, key, limit=0)
     attempts = []
 
     async def fail_once(view, entries):
