@@ -201,8 +201,11 @@ async def test_a_stored_groups_filter_that_re2_rejects_keeps_its_meaning(server,
         await configure(server, {"provider": "okta", "groups_filter": "^(?!ops)"})
     await server.seal()
     await server.unseal()
-    with pytest.raises(InvalidRequest, match=r"groups_filter: .*no lookaround"):
-        await configure(server, {"provider": "okta", "groups_filter": "^(?!dev)"})
+    with monkeypatch.context() as patch:
+        # Python's ``re`` needs seconds to compile some patterns, so a new filter must not reach it.
+        patch.setattr("caveau.auth.jwt.products.okta.compile_legacy", pytest.fail)
+        with pytest.raises(InvalidRequest, match=r"groups_filter: .*no lookaround"):
+            await configure(server, {"provider": "okta", "groups_filter": "^(?!dev)"})
     assert set((await login(server, token(teams=["ops", "all"])))["identity_policies"]) == {"all"}
     assert (await server.call("read", MOUNT + "config")).data["provider_config"]["groups_filter"] == "^(?!ops)"
     await configure(server, {"provider": "okta", "groups_filter": "^[[:alpha:]]l"})

@@ -54,16 +54,23 @@ class Okta(ProviderHandler):
         self._api = Api(self.client, f"https://{org_url.netloc}", options.api_token)
 
     def _compile_filter(self, pattern: str) -> None:
-        """Compile ``groups_filter``, falling back to the legacy regex syntax. Raises InvalidRequest if both fail."""
+        """Compile ``groups_filter``. If RE2 rejects it, so does ``check_new_config``."""
         try:
             self._group_matches = Regex(pattern).matches
         except RegexError as error:
             self._filter_problem = f"invalid provider_config: groups_filter: {error}"
-            # A stored filter in Python's syntax keeps its meaning, or an upgrade would lock out all users of the mount.
-            # It only sees group names from Okta, after the token's signature has been verified.
-            if (legacy_pattern := compile_legacy(pattern)) is None:
-                raise InvalidRequest(self._filter_problem) from None
-            self._group_matches = legacy_pattern.search
+            self._group_matches = self._matches_legacy_filter
+
+    def _matches_legacy_filter(self, group: str) -> bool:
+        """Match ``group`` against a stored filter in Python's syntax. Raises InvalidRequest if the filter is invalid.
+
+        Such a filter keeps its meaning, or an upgrade would lock out all users of the mount. It only sees group names
+        from Okta, after the token's signature has been verified. It is compiled on first use, so that a new filter
+        never reaches Python's ``re``, which needs seconds just to compile some patterns of a few kilobytes.
+        """
+        if (legacy_pattern := compile_legacy(self.options.groups_filter)) is None:  # ``re`` caches the result
+            raise InvalidRequest(self._filter_problem)
+        return legacy_pattern.search(group) is not None
 
     def check_new_config(self) -> None:
         if self._filter_problem:
