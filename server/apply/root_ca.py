@@ -6,7 +6,7 @@ import time
 from collections.abc import Mapping
 from typing import Any, Final
 
-from .api import Api
+from .api import Api, ApiError
 from .entry import Data
 from .objects import CreateOnceResource
 
@@ -39,7 +39,12 @@ class RootCaResource(CreateOnceResource):
             return None
         # Listing issuers and reading their certificates needs no permission, so a token that may only generate a CA
         # can still do so unless there is a match.
-        issuers = await self.api.list(f"{self._mount}/issuers")
+        try:
+            issuers = await self.api.list(f"{self._mount}/issuers")
+        except ApiError as error:
+            if error.status == 403:  # the path is only public once the mount exists, and this plan may create it
+                return None
+            raise
         for issuer_id, info in sorted(issuers.items(), key=lambda item: not item[1].get("is_default")):
             if info.get("issuer_name"):
                 continue

@@ -309,6 +309,16 @@ async def test_an_unnamed_root_ca_is_named_instead_of_duplicated(home: ApplyHarn
     assert len(await home.list("ca/issuers")) == 2
 
 
+async def test_a_root_ca_in_a_new_mount_needs_no_permission_to_list_issuers(home: ApplyHarness):
+    paths = ("sys/*", "ca/issuer/home", "ca/root/generate/internal")
+    policy = "".join(f'path "{path}" {{ capabilities = ["create", "read", "update", "sudo"] }}\n' for path in paths)
+    await home.server.call("update", "sys/policies/acl/ca", {"policy": policy})
+    home.server.root = await home.server.token(["ca"])
+    home.file("a.yaml", "sys/mounts/ca: {type: pki}")
+    home.file("b.yaml", "ca/root/generate/internal: {common_name: Home, key_type: ec, issuer_name: home}")
+    assert await home.apply() == ["create sys/mounts/ca", "create ca/root/generate/internal"]
+
+
 async def test_a_ca_is_imported_once(home: ApplyHarness):
     await home.file("a.yaml", "sys/mounts/ca: {type: pki}").apply()
     generated = await home.server.call("update", "ca/root/generate/exported", {"common_name": "Home", "key_type": "ec"})
