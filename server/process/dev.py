@@ -141,8 +141,13 @@ async def _initialize_or_unseal(core: Core, options: DevOptions) -> DevKeys | No
     for key in (saved_keys.unseal_key, *saved_keys.older_unseal_keys):
         with contextlib.suppress(WrongShares):
             await core.seal.unseal_with_shares(decode_share(key))
+            # Auto-unseal needs no key, but after a snapshot was restored, the recovery key may be an older one.
+            await core.seal.authorize(decode_share(key), "")
             await asyncio.to_thread(_save_unseal_key, directory, decode_share(key))
             return replace(saved_keys, unseal_key=key)
+    if not core.seal.sealed:
+        _log.warning("the recovery key in %s does not match this data", directory / _KEYS_FILE)
+        return saved_keys
     _log.warning("%s has no unseal key for this data: unseal it with 'caveau operator unseal'", directory / _KEYS_FILE)
     return None
 

@@ -65,6 +65,7 @@ def config(path: Path, extra: str = "", listener: str = "tls_disable = true") ->
     return f"-config={path}"
 
 
+STATIC_SEAL = f'seal "static" {{\n current_key_id = "1"\n current_key = "{"ab" * 32}"\n}}'
 DEV = ("-dev", "-dev-listen-address=127.0.0.1:0", "-dev-root-token-id=root")
 
 
@@ -179,16 +180,39 @@ def test_dev_persist_survives_a_kill_at_its_first_start(start, tmp_path, wait_fo
 
 @pytest.mark.slow
 def test_dev_server_with_auto_unseal(start, tmp_path):
-    (tmp_path / "seal.hcl").write_text(f'seal "static" {{\n current_key_id = "1"\n current_key = "{"ab" * 32}"\n}}')
-    banners = []
-    for _ in range(2):
+    (tmp_path / "seal.hcl").write_text(STATIC_SEAL)
+
+    def begin() -> tuple[ServerProcess, hvac.Client, str]:
         run = start(*DEV, f"-config={tmp_path}/seal.hcl", f"-dev-persist={tmp_path}/kept").started()
-        run.wait_for(lambda run=run: "Root Token" in run.out)
-        banners.append(re.search(r"^Recovery Key: \S{44}$", run.out, re.MULTILINE)[0])
+        run.wait_for(lambda: "Root Token" in run.out)
         assert get(port_of(run), "/v1/sys/seal-status")[1]["type"] == "static"
         assert get(port_of(run), "/v1/sys/mounts/secret/tune", "root")[0] == 200
-        assert run.end() == 0
-    assert banners[0] == banners[1]
+        client = hvac.Client(f"http://127.0.0.1:{port_of(run)}", "root", timeout=60)
+        return run, client, re.search(r"^Recovery Key: (\S{44})$", run.out, re.MULTILINE)[1]
+
+    run, client, first_key = begin()
+    snapshot = client.adapter.get("/v1/sys/storage/raft/snapshot").content
+    nonce = client.sys.start_rekey(secret_shares=1, secret_threshold=1, recovery_key=True)["nonce"]
+    [second_key] = client.sys.rekey(first_key, nonce, recovery_key=True)["keys_base64"]
+    assert run.end() == 0
+
+    run, client, shown_key = begin()
+    assert shown_key == second_key
+    client.adapter.post("/v1/sys/storage/raft/snapshot-force", data=snapshot)
+    assert run.end() == 0
+
+    run, _, shown_key = begin()
+    assert shown_key == first_key
+    assert run.end() == 0
+
+
+@pytest.mark.slow
+def test_dev_server_rejects_initialize_blocks(start, tmp_path):
+    block = 'initialize "a" {\n request "b" {\n operation = "read"\n path = "sys/mounts"\n }\n}'
+    (tmp_path / "server.hcl").write_text(f"{STATIC_SEAL}\n{block}")
+    run = start(*DEV, f"-config={tmp_path}/server.hcl")
+    assert run.process.wait(120) == 1
+    assert "-dev and the initialize blocks both initialize the server" in run.log
 
 
 @pytest.mark.slow
