@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 class Invocation:
     """The context that is passed to each command handler.
 
-    ``format`` is ``is_table``, ``json``, ``yaml``, ``raw`` or ``pretty``. ``hint`` is printed if the command fails with
+    ``format`` is ``table``, ``json``, ``yaml``, ``raw`` or ``pretty``. ``hint`` is printed if the command fails with
     exit code 2, because nothing was found or the server returned an error.
     """
 
@@ -149,7 +149,7 @@ class Invocation:
 
 
 def output_format(arguments: list[str]) -> str:
-    """Return the output format: from ``-format`` at any position, else from the environment, else ``is_table``.
+    """Return the output format: from ``-format`` at any position, else from the environment, else ``table``.
 
     Raises CommandError if the format is invalid.
     """

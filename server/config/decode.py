@@ -186,7 +186,7 @@ class _Decoder(BlockReader):
             return ()
 
     def read_kms_library(self, type_: str, block: Block, line: int) -> tuple[str, str]:
-        """Read a ``read_kms_library`` block and return its name and library path."""
+        """Read a ``kms_library`` block and return its name and library path."""
         options = OPTIONS.parse(block)
         if type_ != "pkcs11" or options.keys() != {"name", "library"}:
             self.add_problem(line, 'kms_library must be a block: kms_library "pkcs11" { name = "..." library = "..." }')
