@@ -234,7 +234,7 @@ def test_http_retries_only_transient_errors(collector, monkeypatch):
     assert len(collector.requests) == 4
     monkeypatch.setattr("caveau.server.audit.http._DELIVERY_TIMEOUT_SECONDS", 0.01)
     collector.statuses = [500] * 50
-    with pytest.raises(OSError, match="answers 500"):
+    with pytest.raises(OSError, match="returned status 500"):
         device.write([b"c\n"])
     device.close()
 
