@@ -86,17 +86,18 @@ _NOT_SWEPT = (
 )  # fmt: skip
 _BODY = '{"no_such_parameter": 1}'
 
+_RAFT_ONLY = "Supported with Raft storage, which the comparison does not use. `tests/clients` tests this path instead."
 ABSENT = {
-    "/sys/storage/raft/": "requires Raft storage, which the compared servers do not use; tested in tests/clients",
-    "/sys/ha-status": "requires Raft storage, which the compared servers do not use; tested in tests/clients",
-    "/sys/config/reload/": "OpenBao documents this path, but it reloads nothing; use SIGHUP",
-    "/sys/internal/inspect/request": "exposes an internal structure of OpenBao to plugin authors",
-    "/sys/namespaces/{path}/": "per-namespace seals are not supported: the server's seal protects all namespaces",
+    "/sys/storage/raft/": _RAFT_ONLY,
+    "/sys/ha-status": _RAFT_ONLY,
+    "/sys/config/reload/": "Not supported. In OpenBao, this path has no effect. Send SIGHUP to reload the settings.",
+    "/sys/internal/inspect/request": "Not supported. This path shows OpenBao's internal request structure.",
+    "/sys/namespaces/{path}/": "Per-namespace seals are not supported. The server's seal protects all namespaces.",
     **{
-        f"/sys/pprof/{name}": "a Go runtime profile"
+        f"/sys/pprof/{name}": "Not supported. This profile is specific to the Go runtime."
         for name in ("allocs", "block", "cmdline", "mutex", "symbol", "threadcreate", "trace")
     },
-    "/sys/workflows/": "OpenBao's language for combining requests; Vault clients send each request separately",
+    "/sys/workflows/": "Not supported. OpenBao's workflows combine several requests. Vault clients do not use them.",
 }
 """Path prefixes that OpenBao declares and Caveau does not implement, with the reason for each."""
 
