@@ -16,7 +16,7 @@ import pytest
 from caveau.tests.mutation import survivors
 from caveau.tests.mutation.mutants import Mutant, generate
 from caveau.tests.mutation.runner import Runner
-from caveau.tests.mutation.targets import TARGETS
+from caveau.tests.mutation.targets import SELECTED_FUNCTIONS, TARGETS
 
 _RESULTS = Path("build/mutation")
 _COLUMNS = ("mutants", "killed", "survived", *survivors.CATEGORIES, "unexplained")
@@ -33,7 +33,9 @@ def _mutants(path: str, resume: bool) -> list[Mutant]:
     cache = _RESULTS / f"{hashlib.sha256((path + source).encode()).hexdigest()}.json"
     if not (resume and cache.exists()):
         cache.write_text(json.dumps([vars(mutant) for mutant in generate(path, source)]))
-    return [Mutant(**fields) for fields in json.loads(cache.read_text())]
+    mutants = [Mutant(**fields) for fields in json.loads(cache.read_text())]
+    selected = SELECTED_FUNCTIONS.get(path)
+    return [mutant for mutant in mutants if selected is None or mutant.function in selected]
 
 
 def _test(name: str, mutants: list[Mutant], options: argparse.Namespace) -> None:

@@ -10,6 +10,10 @@ class Target(NamedTuple):
     tests: list[str]  # below ``tests/``; only quick tests that run the modules in their own process count
 
 
+# Modules of which only these functions are mutated, because only slow tests cover the others.
+SELECTED_FUNCTIONS = {"storage/raft/consensus/raft.py": {"Raft.step", "Raft._requires_cycle"}}
+
+
 def _files(directory: str, names: str) -> list[str]:
     return [f"{directory}/{name}.py" for name in names.split()]
 
@@ -32,9 +36,10 @@ TARGETS = {
         _files("server/seal", "test_init test_rekey test_generate_root test_attempts test_pgp"),
     ),
     "raft": Target(
-        _files("storage/raft/consensus", "election pysyncobj_adapter replication"),
+        _files("storage/raft/consensus", "election pysyncobj_adapter replication raft"),
         _files(
-            "storage/raft/consensus", "test_raft_paper test_raft test_election test_replication test_pysyncobj_adapter"
+            "storage/raft/consensus",
+            "test_raft_paper test_raft test_step test_election test_replication test_pysyncobj_adapter",
         ),
     ),
     "tokens": Target(
@@ -50,12 +55,12 @@ TARGETS = {
         _files("server/requests", "test_wrapping test_wrapped_responses"),
     ),
     "acl": Target(
-        _files("server/policy", "acl paths grant templating respelled"),
+        _files("server/policy", "acl paths merged_rule templating respelled"),
         _files("server/policy", "test_acl test_decisions test_paths test_respelled test_templating"),
     ),
     "grants": Target(["server/policy/kv_grants.py"], ["server/policy/test_kv_grants.py"]),
     "authorization": Target(
-        ["server/pipeline/authorization.py", "server/requests/subrequests.py"],
-        ["server/pipeline/test_authorization.py", "server/requests/test_further.py"],
+        [*_files("server/pipeline", "authorization token_uses"), "server/requests/subrequests.py"],
+        [*_files("server/pipeline", "test_authorization test_token_uses"), "server/requests/test_subrequests.py"],
     ),
 }

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import importlib
 import logging
+from operator import attrgetter
 from pathlib import Path
 
 import pytest
 from caveau.tests.mutation import survivors
-from caveau.tests.mutation.targets import TARGETS
+from caveau.tests.mutation.targets import SELECTED_FUNCTIONS, TARGETS
 
 ROOT = Path(__file__).parents[2]
 SOURCE = """\
@@ -24,6 +26,14 @@ def test_the_files_of_a_target_exist_and_its_records_name_its_modules(name):
     modules, tests = TARGETS[name]
     assert [path for path in (*modules, *(f"tests/{test}" for test in tests)) if not (ROOT / path).exists()] == []
     assert {key.split()[0] for key in survivors.read(name)} <= {Path(module).name for module in modules}
+
+
+@pytest.mark.parametrize("path", SELECTED_FUNCTIONS)
+def test_the_selected_functions_exist_in_a_target(path):
+    assert any(path in target.modules for target in TARGETS.values())
+    module = importlib.import_module("caveau." + path.removesuffix(".py").replace("/", "."))
+    for name in SELECTED_FUNCTIONS[path]:
+        attrgetter(name)(module)
 
 
 def test_a_mutant_changes_the_running_code_and_keeps_its_key_when_lines_move(monkeypatch):
