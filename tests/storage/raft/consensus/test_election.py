@@ -5,7 +5,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.storage.raft.consensus.election import LogDiverged
-from caveau.storage.raft.interface import Role
+from caveau.storage.raft.interface import Role, Server
 from caveau.storage.raft.transport.messages import (
     MatchIndexCheck,
     PreVote,
@@ -329,3 +329,20 @@ def test_any_message_of_a_leader_cancels_the_first_pre_vote():
     node.step("b", MatchIndexCheck(term=1, match_index=1))
     node.step("c", PreVoteResponse(term=1, granted=True))
     assert node.advance_time(0) == []
+
+
+@pytest.mark.parametrize("leader", [Server("b", "b"), Server("unknown", "")])
+def test_the_leader_has_an_address_only_if_it_is_in_the_configuration(leader):
+    node = Node()
+    node.receive_append(prev=1, prev_term=0, term=1, leader=leader.id)
+    assert node.raft.leader == leader
+
+
+def test_a_candidate_knows_no_leader():
+    assert candidate().raft.leader is None
+
+
+def test_a_sole_voter_reports_itself_as_the_leader():
+    node = Node(make_configuration("a"))
+    node.advance_time(0)
+    assert node.raft.leader == Server("a", "a")

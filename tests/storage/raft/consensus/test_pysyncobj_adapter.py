@@ -68,3 +68,7 @@ def test_an_election_neither_blocks_nor_lets_the_library_compact_a_long_and_old_
     monkeypatch.setattr(select, "select", lambda *arguments: calls.append(arguments[-1]) or ([], [], []))
     node.raft._adapter.start_election()
     assert (calls, node.raft.term) == ([0], 2)
+
+
+def test_an_election_is_no_leadership_transfer_by_default():
+    assert {request.leadership_transfer for _, request in Node().raft._adapter.start_election()} == {False}

@@ -46,6 +46,16 @@ def delayed_heartbeat(term):
 # The leader
 
 
+def test_an_idle_leader_sends_a_new_commit_index_once_after_a_short_delay():
+    node = leader()
+    node.receive_response("b", 21)
+    assert append_requests(node.advance_time(0)) == []
+    assert append_requests(node.advance_time(0.001)) == []
+    sent = node.advance_time(0.0015)
+    assert [message.leader_commit for peer, message in sent if peer == "b"] == [20]
+    assert node.advance_time(0.01) == []
+
+
 def test_a_new_leader_announces_itself_with_an_entry_of_its_term():
     node = follower()
     node.advance_time(3)
