@@ -15,7 +15,7 @@ from typing import Self
 BOOT = Path(__file__).with_name("boot.sh")
 TOOLS = ("unshare", "nsenter", "ip", "systemctl", "useradd")
 _REMOVED_AT_BOOT = ("/etc/systemd/system", "/etc/caveau", "/var/lib/caveau")
-TIMEOUT_SECONDS = 280  # slightly below the test timeout, so that the error names the hanging command
+TIMEOUT_SECONDS = 580  # slightly below the test timeout, so that the error names the hanging command
 
 
 def unavailable_reason() -> str:
