@@ -124,8 +124,8 @@ INTENDED = (
         theirs="204|",
     ),
     Intended(
-        "Like Vault, Caveau preserves the case of the policy names on an entity or group. OpenBao normalizes the "
-        "names.",
+        "Like Vault, Caveau preserves the case and order of the policy names on an entity or group. OpenBao "
+        "converts the names to lower case and sorts them.",
         request="GET identity/(entity|group)/.*",
         aspect=r"value data\.policies\[\]",
     ),
@@ -546,8 +546,8 @@ INTENDED = (
         aspect="status|type errors",
     ),
     Intended(
-        "OpenBao redirects `/v1/sys` to `/v1/sys/`, and does not recognize a `sys/` path whose slash is encoded as "
-        "`%2f`. Caveau does not redirect, and decodes the slash.",
+        "OpenBao redirects `/v1/sys` to `/v1/sys/`, and Caveau returns 404. Both servers list the mounts at "
+        "`/v1/sys%2fmounts`, but only Caveau repeats the fields of `data` at the top level of that response.",
         request="GET /v1/sys(%2fmounts)?",
         aspect=".*",
     ),
@@ -741,8 +741,8 @@ INTENDED = (
         ours=r"404|\[\]",
     ),
     Intended(
-        "If `paths` contains an empty string, Caveau reports that the path is invalid. OpenBao returns a different "
-        "error.",
+        "If `paths` contains an empty string, Caveau's error is \"paths must be supplied\". OpenBao's error is "
+        '"missing path".',
         request=r'.*sys/capabilities-self \{"paths": \[""\]\}',
         aspect="error",
     ),
@@ -767,7 +767,7 @@ INTENDED = (
     ),
     Intended(
         "Caveau accepts only the entropy sources that Vault documents: `platform`, `seal` and `all`. OpenBao "
-        "responds differently to an unknown `source`.",
+        "ignores a `source` in the request body, and returns a warning.",
         request=r'POST sys/tools/random \{"source": "none"\}',
         aspect="status|error",
     ),
@@ -829,8 +829,8 @@ INTENDED = (
         aspect=r"value data\.progress",
     ),
     Intended(
-        "If an unseal key has the wrong length, OpenBao's error mentions the AES key size. Caveau's error omits "
-        "this internal detail.",
+        "If an unseal key has the wrong length, Caveau's error states the required length. OpenBao passes on an "
+        '"invalid key size" error from its AES library.',
         request="POST sys/unseal .*",
         aspect="error",
         theirs=".*invalid key size.*",
@@ -1002,7 +1002,7 @@ INTENDED = (
     ),
     Intended(
         "If `associated_data` is invalid base64 or the key type does not support it, Caveau returns the same error "
-        "on every transit path. OpenBao's errors vary by path.",
+        "on every transit path. OpenBao words these errors differently.",
         request=r"POST \$transit/.*associated_data.*",
         aspect="error",
         ours="illegal base64 data at input byte .*|'associated_data' provided for non-AEAD.*",
@@ -1047,8 +1047,8 @@ INTENDED = (
         ours=".*at least an hour.*|400",
     ),
     Intended(
-        "If a key version has no private key, Caveau returns the same error for every transit operation. OpenBao's "
-        "errors vary by operation.",
+        "If a key version has no private key, Caveau returns the same error for every transit operation. OpenBao "
+        "words the error differently.",
         request=r"POST \$transit/.*",
         aspect="error",
         ours="this version of the key has no private key",
@@ -1127,7 +1127,7 @@ INTENDED = (
     ),
     Intended(
         "If a certificate does not match the transit key, Caveau returns the same error for every key type. "
-        "OpenBao's errors vary by key type.",
+        "OpenBao's error is longer if the certificate has a different type of key.",
         aspect="error",
         request=r"POST \$transit/keys/\w+/set-certificate .*",
         theirs=".*could not validate key match.*",
@@ -1321,7 +1321,7 @@ INTENDED = (
     ),
     Intended(
         "If the Kubernetes API server rejects a request, Caveau's error includes the HTTP status code from "
-        "Kubernetes. OpenBao's error does not.",
+        "Kubernetes. OpenBao words the error differently.",
         request=r"POST \$kubesecrets/creds/.*",
         aspect="error",
         ours=".*the API server returned 4.*",
@@ -1383,7 +1383,7 @@ INTENDED = (
     ),
     Intended(
         "If a PKI role does not set `signature_bits`, Caveau returns the default of 256, as Vault does. OpenBao "
-        "returns a different value.",
+        "returns 0.",
         request=r".*\$pki/roles/.*",
         aspect=r"value data\.signature_bits",
         ours="256",
@@ -1409,7 +1409,7 @@ INTENDED = (
     ),
     Intended(
         "Both servers return a warning if an issuer signs CRLs with RSA-PSS. Only OpenBao's warning mentions a "
-        "limitation of a Go library.",
+        "limitation of its OCSP library.",
         request=r"PATCH \$pki/issuer/.*",
         aspect=r"value warnings\[\]",
         ours="This issuer signs CRLs with RSA-PSS.*",
