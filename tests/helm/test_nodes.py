@@ -160,7 +160,7 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
         responses.append(cluster.ask(port, "PUT", "auth/userpass/login/admin", {"password": password}))
         return responses[-1][0] == 200
 
-    cluster.request_with_retries(logged_in)
+    cluster.until(logged_in)
     token = responses[-1][1]["auth"]["client_token"]
     assert cluster.ask(port, "POST", "sys/mounts/kv", {"type": "kv"}, token)[0] == 204
     assert cluster.ask(port, "POST", "kv/a", {"x": "y"}, token)[0] == 204
@@ -170,7 +170,7 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     for replicas in (3, 5):
         cluster.install(render({"replicas": replicas}))
         for port in cluster.ports:
-            cluster.request_with_retries(lambda port=port: cluster.ask(port, "GET", "kv/a", token=token)[0] == 200)
+            cluster.until(lambda port=port: cluster.ask(port, "GET", "kv/a", token=token)[0] == 200)
             assert cluster.ask(port, "GET", "kv/a", token=token)[1]["data"] == {"x": "y"}
 
     def labels_are_correct() -> bool:  # the first pod still has its old configuration
@@ -178,19 +178,19 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
         active = ["true" if leader else "false" for leader in is_leader]
         return cluster.labels("vault-sealed")[1:] == ["false"] * 4 and cluster.labels("vault-active")[1:] == active
 
-    cluster.request_with_retries(labels_are_correct)
+    cluster.until(labels_are_correct)
 
     def voters() -> int:
         listed = cluster.ask(cluster.ports[0], "GET", "sys/storage/raft/configuration", token=token)[1]
         return [server["voter"] for server in listed["data"]["config"]["servers"]].count(True)
 
-    cluster.request_with_retries(lambda: voters() == 5)
+    cluster.until(lambda: voters() == 5)
     if "true" not in cluster.labels("vault-active"):
         assert cluster.ask(cluster.ports[0], "PUT", "sys/step-down", token=token)[0] == 204
-    cluster.request_with_retries(lambda: "true" in cluster.labels("vault-active") and labels_are_correct())
+    cluster.until(lambda: "true" in cluster.labels("vault-active") and labels_are_correct())
     terminating = cluster.labels("vault-active").index("true")
     cluster.processes[terminating].terminate()
-    cluster.request_with_retries(
+    cluster.until(
         lambda: (
             "true" in cluster.labels("vault-active")[:terminating] + cluster.labels("vault-active")[terminating + 1 :]
         )

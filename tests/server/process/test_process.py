@@ -226,7 +226,7 @@ def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
     cluster = json.loads((tmp_path / "run0" / "c.json").read_text())
     assert cluster["root_token"] == token
     assert cluster["nodes"] == [{"api_address": f"http://127.0.0.1:{port_of(first)}"}]
-    assert first.release() == 0
+    assert first.end() == 0
     # A test suite that waits for the next server must not find a stale file.
     assert not (tmp_path / "run0" / "c.json").exists()
     (tmp_path / "seed.json").write_text('{"secret/a": {"b": "c"}}')
