@@ -7,7 +7,7 @@ from dataclasses import replace
 from time import perf_counter
 
 import pytest
-from caveau.framework import Lease
+from caveau.framework import Lease, Response
 from caveau.framework.errors import Conflict, InvalidRequest, Sealed, StoreError, Unavailable
 from caveau.server.expiry.expiry import DueEntry, Lane
 from caveau.server.expiry.lease_index import escape
@@ -147,6 +147,16 @@ async def test_a_renewal_stores_what_the_engine_returns(db, events, monkeypatch)
     assert renewed == replace(entry, expire_time=now + 1, due=now + 1, **changes) == await record(db, entry.id)
     assert (life.ttl, events) == (1, [("renew", entry.id)])
     assert await keys(db) == {f"lease/id/{entry.id}", expiry_key(now + 1, entry.id)}
+
+
+async def test_a_renewal_returns_the_data_and_warnings_of_the_engine(db, monkeypatch):
+    async def renew(request, lease, increment):
+        return replace(lease, renewal_response=Response(data={"a": 1}, warnings=["careful"]))
+
+    entry = await add(db)
+    monkeypatch.setattr(db.users, "renew", renew)
+    _, renewal = await db.tenant.leases.renew(entry.id, 1)
+    assert (renewal.data, renewal.warnings) == ({"a": 1}, ["careful"])
 
 
 async def test_the_reasons_for_which_a_renewal_is_rejected(db):
