@@ -151,28 +151,29 @@ def _converter(annotation: Any) -> _Converter:
     return _Converter(annotation, False, annotation, annotation._from_library, annotation._to_library)
 
 
+def _declare(schema: Any, definition: type) -> str:
+    """Add a message and those that it contains to a file descriptor, and return the message's name there."""
+    from google.protobuf.descriptor_pb2 import FieldDescriptorProto
+
+    declaration = schema.message_type.add(name=f"{definition.__name__}{len(schema.message_type)}")
+    for name, converter in _converters(definition).items():
+        is_scalar = converter.element in _SCALAR_TYPES
+        declaration.field.add(
+            name=name,
+            number=getattr(definition, name).number,
+            label=FieldDescriptorProto.LABEL_REPEATED if converter.repeated else FieldDescriptorProto.LABEL_OPTIONAL,
+            type=getattr(FieldDescriptorProto, _SCALAR_TYPES.get(converter.element, "TYPE_MESSAGE")),
+            type_name=None if is_scalar else f".{_declare(schema, converter.element)}",
+        )
+    return str(declaration.name)
+
+
 def _build_library_class(message_class: type) -> tuple[Any, type[Exception]]:
     """Build the library's class for a message definition. Return it with the exception that its parser raises."""
     from google.protobuf import descriptor_pb2, descriptor_pool, message, message_factory
 
-    field_types = descriptor_pb2.FieldDescriptorProto
     schema = descriptor_pb2.FileDescriptorProto(name="message.proto", syntax="proto2")
-
-    def declare(definition: type) -> str:
-        """Add a message and those that it contains to the schema, and return its name there."""
-        declaration = schema.message_type.add(name=f"{definition.__name__}{len(schema.message_type)}")
-        for name, converter in _converters(definition).items():
-            is_scalar = converter.element in _SCALAR_TYPES
-            declaration.field.add(
-                name=name,
-                number=getattr(definition, name).number,
-                label=field_types.LABEL_REPEATED if converter.repeated else field_types.LABEL_OPTIONAL,
-                type=getattr(field_types, _SCALAR_TYPES.get(converter.element, "TYPE_MESSAGE")),
-                type_name=None if is_scalar else f".{declare(converter.element)}",
-            )
-        return str(declaration.name)
-
-    root_name = declare(message_class)
+    root_name = _declare(schema, message_class)
     pool = descriptor_pool.DescriptorPool()  # a private pool, so that names cannot collide and threads share nothing
     pool.AddSerializedFile(schema.SerializeToString())
     return message_factory.GetMessageClass(pool.FindMessageTypeByName(root_name)), message.DecodeError

@@ -258,7 +258,7 @@ def test_killed_while_revoking_the_children_of_a_token(tmp_path: Path) -> None:
         ]
         thread = threading.Thread(
             target=run_until_killed,
-            args=(lambda caller: caller.ask("POST", "auth/token/revoke", {"token": parent}), revoker, []),
+            args=(lambda caller: caller.request("POST", "auth/token/revoke", {"token": parent}), revoker, []),
         )
         thread.start()
         while client.request("GET", "auth/token/lookup-self", token=parent)[0] == 200:

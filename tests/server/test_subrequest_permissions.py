@@ -145,7 +145,7 @@ async def contents(server: Server, mount: str) -> dict[str, dict[str, set[str]]]
     )
     async for name in engine.names(storage):
         secret = await engine.load_secret(storage, name)
-        texts = {number: await engine.data(storage, name, int(number)) for number in secret.versions}
+        texts = {number: await engine.load_data(storage, name, int(number)) for number in secret.versions}
         markers[name] = {number: markers_in(text) for number, text in texts.items() if text}
     return markers
 

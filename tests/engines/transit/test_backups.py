@@ -7,6 +7,7 @@ import contextlib
 import json
 
 import pytest
+from caveau.engines.rsa_keys import is_consistent
 from caveau.engines.transit.keytypes import KEY_TYPES
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
@@ -243,7 +244,15 @@ def _json_paths(value, path=()):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("type_", ["aes256-gcm96", "hmac", "ed25519", "ecdsa-p256", "rsa-2048"])
-async def test_fuzzed_backup_is_restored_or_rejected(transit, type_):
+async def test_fuzzed_backup_is_restored_or_rejected(transit, type_, monkeypatch):
+    results = {}
+
+    def validate_once(key):  # Most variants leave the RSA key intact, and each validation takes tens of milliseconds.
+        if (numbers := key.private_numbers()) not in results:
+            results[numbers] = is_consistent(key)
+        return results[numbers]
+
+    monkeypatch.setattr("caveau.engines.transit.backup_format.is_consistent", validate_once)
     await transit("update", "keys/k", SETTINGS, type=type_, key_size=32 if type_ == "hmac" else 0)
     text = await backup(transit)
     for path in [*_json_paths(decode_backup(text))][1:]:
