@@ -403,3 +403,14 @@ async def test_shares_that_may_be_valid_are_shown(monkeypatch: pytest.MonkeyPatc
     response = await rekey(node.rekey, old[:2], secret_shares=1, secret_threshold=1)
     assert "Keep the old ones" in response["warnings"][0]
     assert await can_unseal(node, *response["keys"])
+
+
+async def test_a_new_recovery_key_is_passed_to_the_unseal_key_hook(auto_node: Node) -> None:
+    old, saved = await auto_node.init(), []
+
+    async def save(key: bytes) -> None:
+        saved.append(key.hex())
+
+    auto_node.core.root_key.on_unseal_key = save
+    response = await rekey(auto_node.rekey_recovery, old[:2], secret_shares=1, secret_threshold=1)
+    assert saved == response["keys"]  # a single share is the key itself
