@@ -619,7 +619,7 @@ async def test_an_older_standby_forwards_requests_for_a_record_it_cannot_read(tw
     await add_unknown_fields(active, f"{mount.prefix}config", colour="red")
     response = await standby.ask("GET", "kv-v2/config")
     assert (response.status, standby.link.connections) == (503, 1)  # the active node is not newer here
-    assert "does not know (colour): upgrade this server" in response.errors[0]
+    assert "does not support (colour): upgrade this server" in response.errors[0]
     assert (await standby.ask("GET", "sys/mounts")).status == 200
 
 
