@@ -41,4 +41,4 @@ def test_the_election_happens_as_the_page_about_raft_shows_it():
     def events(timeline: str) -> list[str]:
         return re.findall(r" s  (?:n\d )?(\w+)", timeline)
 
-    assert events(documented) == events(actual) == ["kill", "asks", "votes", "leads"]
+    assert events(documented) == events(actual) == ["kill", "starts", "votes", "becomes"]
