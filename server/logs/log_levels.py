@@ -22,9 +22,9 @@ _ALIASES: Final = {
     "engines.pki.status": "engines.pki.crl_store",
     "engines.pki.verifier": "engines.pki.csr_parser",
     "plugins.guest": "plugins.instance",
-    "server.certificates.keeper": "server.certificates.renewer",
-    "server.cluster.following": "server.cluster.standby_reloader",
-    "server.workers.team": "server.workers.pool",
+    "certificates.keeper": "server.certificates.renewer",
+    "cluster.following": "server.cluster.standby_reloader",
+    "workers.team": "server.workers.pool",
     "storage.checkpoint": "storage.checkpoint_scheduler",
     "storage.raft.durable": "storage.raft.node_storage",
     "storage.raft.machine": "storage.raft.state_machine.sqlite",
@@ -92,8 +92,10 @@ def set_logger_level(name: str, level: int | None) -> None:
 
 
 def logger_levels() -> dict[str, int]:
-    """Return the effective level of every logger, by display name."""
-    return {display_name(name): effective_level(name) for name in sorted(_logger_names())}
+    """Return the effective level of every logger, by display name and by the name it had in earlier releases."""
+    names = {display_name(name): name for name in _logger_names()}
+    names |= {alias: names[shown] for alias, name in _ALIASES.items() if (shown := display_name(name)) in names}
+    return {shown: effective_level(name) for shown, name in sorted(names.items())}
 
 
 def logger_level(name: str) -> int | None:

@@ -177,7 +177,7 @@ def test_an_sts_response_without_credentials_is_reported(
     with serve_json(lambda request, body: response if credentials else b"<xml/>") as address:
         monkeypatch.setenv("AWS_WEB_IDENTITY_TOKEN_FILE", str(tmp_path / "token"))
         monkeypatch.setenv("AWS_ENDPOINT_URL_STS", f"http://{address}")
-        with pytest.raises(NoCredentials, match="has no"):
+        with pytest.raises(NoCredentials, match="contains no"):
             METHODS["aws"](role="r").login(None)
 
 
@@ -209,5 +209,5 @@ def test_the_error_for_a_missing_identity_includes_the_reason(metadata: Metadata
     with pytest.raises(NoCredentials, match=r"rejected the identity request with status 400: .*invalid_request"):
         make_method("azure", metadata, resource="x").login(None)
     metadata.responses["/metadata/identity/oauth2/token"] = ({}, ["nothing"])
-    with pytest.raises(NoCredentials, match="has no access_token"):
+    with pytest.raises(NoCredentials, match="contains no access_token"):
         make_method("azure", metadata, resource="x").login(None)
