@@ -7,6 +7,7 @@ that any handler needs, and each handler filters them.
 from __future__ import annotations
 
 import logging
+import sys
 from collections.abc import Callable
 from typing import Final
 
@@ -94,7 +95,7 @@ def set_logger_level(name: str, level: int | None) -> None:
 def logger_levels() -> dict[str, int]:
     """Return the effective level of every logger, by display name and by the name it had in earlier releases."""
     names = {display_name(name): name for name in _logger_names()}
-    names |= {alias: names[shown] for alias, name in _ALIASES.items() if (shown := display_name(name)) in names}
+    names |= {alias: name for alias in _ALIASES if (name := _find_logger_name(alias)) in sys.modules}
     return {shown: effective_level(name) for shown, name in sorted(names.items())}
 
 

@@ -45,7 +45,7 @@ def test_nothing_runs_without_its_secrets(caveau: Server) -> None:
     caveau.seed({"secret/app": {"USER": "ann"}})
     for source, reason in (
         ("-secret=secret/none", "no secret exists"),
-        ("-env=A=secret/app#b", "no field b"),
+        ("-env=A=secret/app#b", "field b does not exist"),
     ):
         result = run_command(caveau, source, "--", "echo", "ran")
         assert (result.returncode, result.stdout) == (1, "")

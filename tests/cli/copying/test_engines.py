@@ -26,7 +26,7 @@ class FakeVault(Client):
     def __init__(self, responses, new=None):
         super().__init__(Settings(parse_address(f"http://{REFUSING_ADDRESS}")))
         self.responses = responses
-        self.request_data = new and new.response
+        self.request_data = new and new.request_data
 
     def read(self, path, query=None):
         return {"data": self.responses[path]} if path in self.responses else None

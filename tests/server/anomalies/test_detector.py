@@ -31,7 +31,7 @@ def state_size_after(count: int) -> int:
 
 
 def test_memory_does_not_grow_with_the_number_of_requests(monkeypatch):
-    for name, value in (("MOST_CLIENTS", 200), ("MOST_KNOWN", 2000)):
+    for name, value in (("MAX_CLIENTS", 200), ("MAX_KNOWN_VALUES", 2000)):
         monkeypatch.setattr(module, name, value)
     assert state_size_after(30_000) < 1.1 * state_size_after(10_000)
 

@@ -43,7 +43,7 @@ class Cluster:
     async def read(self, key: str) -> bytes | None:
         return self.stored.get(key)
 
-    record = RealCluster.read_member_record  # type: ignore[assignment]
+    read_member_record = RealCluster.read_member_record  # type: ignore[assignment]
 
     async def write(self, entries: dict[str, bytes]) -> None:
         self.stored |= entries

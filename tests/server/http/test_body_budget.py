@@ -56,7 +56,7 @@ async def test_a_client_with_many_bodies_delays_only_itself():
     for other in "bcd":
         (await budget.acquire(other, 25, print)).release()
     for task in tasks:
-        (await task).end()
+        (await task).release()
 
 
 async def test_a_body_that_is_larger_than_the_memory_waits_until_it_is_alone():
@@ -125,7 +125,7 @@ async def test_waiting_too_long_raises_busy(checks, monkeypatch):
     await turns()
     assert not second_body.done()  # It keeps waiting while its own client is using the memory for another body.
     complete.release()
-    (await second_body).end()
+    (await second_body).release()
     (await budget.acquire("b", 100, print)).release()
 
 

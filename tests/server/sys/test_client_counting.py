@@ -133,14 +133,14 @@ async def test_months_past_retention_are_deleted(counting):
     await use(counting, await log_in(counting, "bob"))
     assert await client_counts(counting, ACTIVITY) == (1, 0)
     await counting.call("update", CONFIG, {"retention_months": 1})
-    await counting.core.pipeline.clients.forget()
+    await counting.core.pipeline.clients.prune()
     assert await client_counts(counting, ACTIVITY) == (0, 0)
     assert await client_counts(counting) == (1, 0)
     assert len(await counting.keys_stored("core/clients/seen/")) == 1
     with pytest.raises(InvalidRequest, match="cannot be 0"):
         await counting.call("update", CONFIG, {"retention_months": 0})
     await counting.call("update", CONFIG, {"enabled": "disable", "retention_months": 0})
-    await counting.core.pipeline.clients.forget()
+    await counting.core.pipeline.clients.prune()
     assert not await counting.keys_stored("core/clients/")
 
 

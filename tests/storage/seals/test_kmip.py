@@ -82,7 +82,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
             },
             other_key={"kms_key_id": new_key(engine, "caveau")},
             failures={
-                "answered PERMISSION_DENIED": {"client_cert": str(stranger.cert), "client_key": str(stranger.key)},
+                "returned PERMISSION_DENIED": {"client_cert": str(stranger.cert), "client_key": str(stranger.key)},
                 f"{REFUSING_ADDRESS} cannot be reached: .*refused": {"endpoint": REFUSING_ADDRESS},
                 "cannot be reached: .*expected 128, received 4": {"endpoint": truncating},
                 "certificate is not valid for 'elsewhere'": {"server_name": "elsewhere"},
