@@ -62,7 +62,7 @@ async def old(postgresql: Cluster):
 
 
 async def test_a_static_role_keeps_its_password_until_its_rotation_is_due(old):
-    assert not (await old.adopt()).left
+    assert not (await old.adopt()).warnings
     creds = await old("read", "static-creds/app")
     assert (creds["username"], creds["password"], creds["rotation_period"]) == (old.app, "of-app", 24 * HOUR)
     assert HOUR - 60 <= creds["ttl"] <= HOUR
@@ -101,7 +101,7 @@ async def test_roles_create_users_and_old_leases_remove_theirs(old):
         "default_ttl": HOUR * NANOSECONDS, "max_ttl": 24 * HOUR * NANOSECONDS, "credential_type": 0,
         "credential_config": None, "static_account": None,
     }  # fmt: skip
-    assert not (await old.adopt(**{"role/web": role})).left
+    assert not (await old.adopt(**{"role/web": role})).warnings
     creds = (await old.server.call("read", "database/creds/web")).data
     assert await old.login(creds["username"], creds["password"])
     engine = old.server.tenant.router.get("database/").engine

@@ -211,5 +211,5 @@ async def test_settings_without_effect_get_a_warning(databases):
     for path, extra in (("roles/web", {}), ("static-roles/app", {"username": "quiet", "rotation_period": "1h"})):
         role = {"db_name": "pg", "credential_config": {"password_polcy": "x"}, **extra}
         response = await databases.server.call("update", f"database/{path}", role)
-        assert "[password_polcy]; password has password_policy" in response.warnings[0]
+        assert "[password_polcy]; password supports password_policy" in response.warnings[0]
         assert "credential_config" not in await databases("read", path)

@@ -55,6 +55,6 @@ async def test_revoking_a_migrated_lease_removes_its_objects(adopted, api, kind,
         "role": "r", "service_account_namespace": "shop", "cluster_role_binding": wide, "created_role_type": kind,
         **dict.fromkeys(("created_service_account", "created_role_binding", "created_role"), "v-old"),
     })  # fmt: skip
-    await engine.remove(None, Lease(lease_kind, internal=internal))
+    await engine.delete_objects(None, Lease(lease_kind, internal=internal))
     assert (lease_kind, created_objects(api)) == ("creds", {})
     assert engine.adopted_lease("other", {}) is None

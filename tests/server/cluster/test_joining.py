@@ -57,7 +57,7 @@ async def test_a_node_does_not_wait_for_the_shares_of_a_cluster_of_openbao(monke
     cluster: Any = SimpleNamespace(
         node="a", engine=SimpleNamespace(status=SimpleNamespace(configuration=SimpleNamespace(servers=())))
     )
-    seal: Any = SimpleNamespace(pending_join=None, by_shares=True)
+    seal: Any = SimpleNamespace(pending_join=None, uses_shamir=True)
     with pytest.raises(InvalidRequest, match="If it is Vault or OpenBao, remove it from retry_join"):
         await Joiner(cluster, seal).join(JoinTarget(leader_api_addr="http://127.0.0.1:8200"), non_voter=False)
     assert seal.pending_join is None
