@@ -26,7 +26,7 @@ from ssl import SSLContext
 from typing import Any
 from urllib.error import URLError
 from urllib.parse import urlsplit
-from urllib.request import AbstractHTTPHandler, OpenerDirector, ProxyHandler, Request, UnknownHandler
+from urllib.request import AbstractHTTPHandler, BaseHandler, OpenerDirector, ProxyHandler, Request, UnknownHandler
 
 from multidict import CIMultiDict
 
@@ -89,15 +89,20 @@ class StdlibHttpClient(BaseHttpClient):
     def _send_blocking(self, request: Request, timeout: float, max_body_bytes: int, canceller: _Canceller) -> Response:
         """Send a request with an opener that has no handlers for redirects and error statuses."""
         opener = OpenerDirector()
-        if self._proxies:
-            opener.add_handler(ProxyHandler())
-        opener.add_handler(_Handler(self._tls_for, self._server_name, canceller))
-        opener.add_handler(UnknownHandler())
-        with opener.open(request, timeout=timeout) as response:
-            body = response.read(max_body_bytes)
-            if response.length and len(body) < max_body_bytes:  # read() with a size does not check this itself
-                raise IncompleteRead(b"", response.length)
-            return Response(response.status, body, CIMultiDict(response.headers.items()))
+        handlers: list[BaseHandler] = [ProxyHandler()] if self._proxies else []
+        handlers += [_Handler(self._tls_for, self._server_name, canceller), UnknownHandler()]
+        for handler in handlers:
+            opener.add_handler(handler)
+        try:
+            with opener.open(request, timeout=timeout) as response:
+                body = response.read(max_body_bytes)
+                if response.length and len(body) < max_body_bytes:  # read() with a size does not check this itself
+                    raise IncompleteRead(b"", response.length)
+                return Response(response.status, body, CIMultiDict(response.headers.items()))
+        finally:
+            # Each handler refers to its opener, and that cycle would stay in memory until a garbage collection.
+            for handler in handlers:
+                vars(handler).pop("parent", None)
 
 
 class _Canceller:
