@@ -8,6 +8,7 @@ import pytest
 from caveau.server.logs.log_levels import TRACE
 from caveau.tests.server.identity.oidc.conftest import provider  # noqa: F401 - a fixture
 from caveau.tests.server.overhttp import serving
+from caveau.tests.server.sockets import until
 
 from .conftest import AuditedServer
 
@@ -21,6 +22,10 @@ def server_log(caplog):
     return lambda: caplog.text + str([vars(record) for record in caplog.records])
 
 
+def has_recorded_read(device):
+    return any(entry["type"] == "response" and entry["request"]["operation"] == "read" for entry in device.entries())
+
+
 @pytest.mark.advisory("HCSEC-2024-01", "CVE-2024-0831")
 @pytest.mark.parametrize("order", [("true", "false"), ("false", "true")])
 async def test_a_raw_device_does_not_make_another_one_raw(server, order):
@@ -29,7 +34,8 @@ async def test_a_raw_device_does_not_make_another_one_raw(server, order):
         await devices[log_raw].enable(f"file-{number}", log_raw=log_raw, file_path=("discard", "/dev/null")[number])
     await server.call("update", "kv-v1/a", {"password": SECRET})
     await server.call("read", "kv-v1/a")
-    assert devices["false"].last()["request"]["path"] == "kv-v1/a"
+    # A response waits for only one of the devices.
+    await until(lambda: all(has_recorded_read(device) for device in devices.values()))
     for secret in (SECRET, server.root):
         assert (secret in devices["true"].text(), secret in devices["false"].text()) == (True, False)
 
