@@ -4,6 +4,7 @@ import { accountView } from "./account/view";
 import { clusterView } from "./cluster/view";
 import { dashboardView } from "./dashboard/view";
 import { enginesView } from "./engines/view";
+import { guidesView } from "./guides/view";
 import { peopleView } from "./identity/view";
 import { importView } from "./import/view";
 import { auditView, sealView, snapshotsView } from "./operations/views";
@@ -22,6 +23,7 @@ export const VIEWS: View[] = [
   shareView,
   certificatesView,
   transitView,
+  guidesView,
   peopleView,
   policiesView,
   tokensView,

@@ -35,8 +35,15 @@ const retryOnInteraction = (): void => RETRY_EVENTS.forEach((eventName) => addEv
 const cancelRetry = (): void => RETRY_EVENTS.forEach((eventName) => removeEventListener(eventName, clearClipboard));
 const clearClipboard = (): void => void writeClipboard("").then(cancelRetry, retryOnInteraction);
 
-/** Copy text, show a toast that names it by `label`, and schedule clearing the clipboard. Rejects if `text` rejects. */
-export async function copyToClipboard(text: string | Promise<string>, label: string | (() => string)): Promise<void> {
+/**
+ * Copy text, and show a toast that names it by `label`. If `isSecret`, schedule clearing the clipboard. Rejects if
+ * `text` rejects.
+ */
+export async function copyToClipboard(
+  text: string | Promise<string>,
+  label: string | (() => string),
+  isSecret = true,
+): Promise<void> {
   cancelRetry();
   try {
     await writeClipboard(text);
@@ -44,9 +51,9 @@ export async function copyToClipboard(text: string | Promise<string>, label: str
     await text;
     return showToast("Your browser blocked clipboard access. Show the value and copy it manually.");
   }
-  showToast(
-    `Copied ${typeof label === "string" ? label : label()}. The clipboard is cleared after ${CLEAR_AFTER_SECONDS} seconds.`,
-  );
   clearTimeout(clearTimer);
+  const message = `Copied ${typeof label === "string" ? label : label()}.`;
+  if (!isSecret) return showToast(message);
+  showToast(`${message} The clipboard is cleared after ${CLEAR_AFTER_SECONDS} seconds.`);
   clearTimer = window.setTimeout(clearClipboard, CLEAR_AFTER_SECONDS * 1000);
 }

@@ -3,13 +3,13 @@ import { useState } from "preact/hooks";
 import { listKeys, nullOnClientError } from "../api";
 import { Card } from "../components/card";
 import { QueryResult } from "../components/query-result";
+import { Steps } from "../components/steps";
 import { useQuery } from "../components/use-query";
 import { listRoles } from "./ca-api";
 import { NewCaForm } from "./new-ca-form";
 import { NewCertificateForm } from "./new-certificate";
 import { RoleForm } from "./role-form";
 import { TrustInstructions } from "./trust-instructions";
-import "./setup-wizard.css";
 
 const STEPS = [
   ["Certificate authority", "The CA signs your certificates, and your devices trust it."],
@@ -42,18 +42,7 @@ export function PkiSetupWizard({ mount: initialMount, onDone }: Props): JSX.Elem
     <QueryResult query={query}>
       {({ step, roles, exampleDomain }) => (
         <>
-          <ol class="steps">
-            {STEPS.map(([title, description], index) => (
-              <li
-                key={title}
-                class={index < step ? "done" : undefined}
-                aria-current={index === step ? "step" : undefined}
-              >
-                <strong>{title}</strong>
-                <small class="quiet">{description}</small>
-              </li>
-            ))}
-          </ol>
+          <Steps steps={STEPS} current={step} />
           {step === 0 ? (
             <Card title="Create a certificate authority (CA)">
               <NewCaForm
