@@ -179,6 +179,18 @@ class StoreInUse(StoreError):
     """Another server is using the store, which only one server at a time can use."""
 
 
+class StorageDamaged(StoreError):
+    """Stored data has changed since it was written. The message names the command that repairs it."""
+
+
+class DamagedFile(StorageDamaged):
+    """The structure of the file at ``path`` is damaged, so that it is unknown which entries are affected."""
+
+    def __init__(self, path: object, message: str) -> None:
+        super().__init__(message)
+        self.path = str(path)
+
+
 class StoreUnreachable(StoreError):
     status = 503
 

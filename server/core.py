@@ -146,6 +146,8 @@ class Core:
         self.physical = physical
         self.raft = raft
         self.clock = self.seal.clock
+        self.storage_health = self.seal.barrier.health
+        self.storage_health.now = self.clock.time
         self.metrics = Metrics()
         self.tenant: Tenant | None = None  # of the root namespace
         self.namespaces: Namespaces | None = None

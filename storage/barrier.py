@@ -32,8 +32,9 @@ from typing import cast
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ..framework.errors import Sealed, StoreError
+from ..framework.errors import Sealed, StorageDamaged, StoreError
 from ..framework.storage import Batch, Physical
+from .health import health_of
 from .keyring import Keyring, RotationConfig
 from .verified_commit import commit_and_verify
 
@@ -46,11 +47,12 @@ _MAX_COPY_BYTES = 1 << 20
 _EMPTY: Mapping[str, bytes] = MappingProxyType({})
 
 
-class CorruptEntry(StoreError):
+class CorruptEntry(StorageDamaged):
     """An entry that was changed, moved or truncated since the barrier wrote it."""
 
     def __init__(self, key: str) -> None:
         super().__init__(f"the entry at {key!r} failed authentication: it was changed outside the server")
+        self.key = key
 
 
 class WrongRootKey(StoreError):
@@ -103,6 +105,7 @@ class Barrier:
 
     def __init__(self, physical: Physical) -> None:
         self.physical = physical
+        self.health = health_of(physical)
         self._keyring: Keyring | None = None
         self._aeads: dict[bytes, AESGCM] = {}  # by the header of their entries
         self._active: AESGCM | None = None
@@ -160,6 +163,37 @@ class Barrier:
                 raise Sealed
             raise CorruptEntry(key)
         return decrypt_entry(aead, header, key, entry)
+
+    async def check_entry(self, key: str) -> bool:
+        """Read ``key`` from the physical store again, update its finding in ``health``, and return whether it is
+        damaged.
+
+        A failed decryption alone does not prove damage. Another node may have rotated the encryption key or restored a
+        snapshot, and this node may not have loaded the new keyring yet. An entry is therefore reported only if it is
+        still stored after the stored keyring was found to be the one in use.
+        """
+        entry = await self.physical.get(key)
+        try:
+            if entry is not None:
+                self.decrypt(key, entry)
+        except CorruptEntry as error:
+            keyring = self._keyring
+            if not await self._keyring_is_current() or await self.physical.get(key) != entry:
+                return False
+            if self._keyring is not keyring:
+                return await self.check_entry(key)
+            self.health.report("entry", key, str(error))
+            return True
+        self.health.clear("entry", key)
+        return False
+
+    async def _keyring_is_current(self) -> bool:
+        """Return whether the stored keyring has the same encryption keys as the one in use."""
+        try:
+            stored = await self._read_keyring(self.keyring.root_key)
+        except WrongRootKey:
+            return False
+        return stored.active == self.keyring.active and stored.active_term.key == self.keyring.active_term.key
 
     async def initialized(self) -> bool:
         return await self.physical.get(KEYRING) is not None

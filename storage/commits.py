@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Collection
 from time import perf_counter
 
-from ..framework.errors import Conflict, StoreError
+from ..framework.errors import Conflict, DamagedFile, StoreError, StoreUnreachable
 from ..framework.metrics import Metrics
 from ..framework.storage import Batch, Physical
 from .cache import MISSING
@@ -44,6 +44,7 @@ class Commits(DurableView):
             stale = list(self._loads)
         else:
             stale = list(keys)
+            self.health.clear_entries(stale)
             for key in stale:
                 self.cache.discard(key)
             self._record_change(stale, stale)
@@ -119,6 +120,9 @@ class Commits(DurableView):
             self._pending_commits.popleft()
             if self.on_change is not None:
                 self.on_change(pending_commit.writes)
+            if pending_commit.writes:
+                self.health.clear("writes")
+                self.health.clear_entries(pending_commit.writes)
             deleted = 0
             for key, value in pending_commit.writes.items():
                 entry = pending[key]
@@ -164,6 +168,11 @@ class Commits(DurableView):
         for key in lost_keys:
             self.cache.discard(key)  # the outcome may be unknown, so read it again
         self._record_change(lost_keys, lost_keys)
+        if isinstance(error, DamagedFile):
+            self.health.report("file", error.path, str(error))
+        # The other errors with status 503 come from a leader election or from overload, and not from the disk.
+        if isinstance(error, StoreUnreachable) or (isinstance(error, StoreError) and error.status == StoreError.status):
+            self.health.report("writes", detail=str(error))
         for pending_commit in failed:
             pending_commit.settle(error)
 

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
 from ..framework.cooperative_yield import LoopIterationBudget
-from ..framework.errors import ReadOnlyStorage
+from ..framework.errors import DamagedFile, ReadOnlyStorage, StorageDamaged
 from ..framework.listing import list_recursive
 from ..framework.metrics import Metrics
 from ..framework.storage import Batch, ListsKeys, Physical, ReadsAhead
+from .barrier import Barrier, CorruptEntry
 from .cache import MISSING, Cache, Watch
+from .health import health_of
 from .listing import merge_changes
 from .pending_commit import PendingKey, PendingListing, PendingRead
 from .transaction import LARGE_VALUE_BYTES, Names, validate_key
@@ -39,6 +42,7 @@ class DurableView:
         self._gets, self._lists = metrics.timing("barrier.get"), metrics.timing("barrier.list")
         self._physical = physical
         self._cipher = cipher
+        self.health = health_of(physical)
         self.cache = Cache(cache_bytes)
         self._pending: dict[str, PendingKey] = {}
         self._loads: dict[str, PendingRead] = {}
@@ -76,7 +80,11 @@ class DurableView:
                 if not load.readers and self._loads.get(key) is load:
                     del self._loads[key]
             if not load.stale:
-                value = None if ciphertext is None else self._cipher.decrypt(key, ciphertext)
+                try:
+                    value = None if ciphertext is None else self._cipher.decrypt(key, ciphertext)
+                except CorruptEntry as error:
+                    await self._report_damage(error)
+                    raise
                 self.cache.put(key, value)
                 self._gets.observe(perf_counter() - started)
                 return value
@@ -110,6 +118,8 @@ class DurableView:
             load.readers += 1
         try:
             ciphertexts = await self._physical.read_ahead(list(loads))
+        except DamagedFile:  # only the reads of the affected keys should fail
+            return
         finally:
             for key, load in loads.items():
                 load.readers -= 1
@@ -117,7 +127,8 @@ class DurableView:
                     del self._loads[key]
         for key, load in loads.items():
             if key in ciphertexts and not load.stale:
-                self.cache.put(key, self._cipher.decrypt(key, ciphertexts[key]))
+                with suppress(CorruptEntry):  # the read of this key will report it
+                    self.cache.put(key, self._cipher.decrypt(key, ciphertexts[key]))
 
     async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Names:
         """List the durable children of ``prefix``, like ``ReadView.list``."""
@@ -128,9 +139,13 @@ class DurableView:
 
         ``after`` is the last key from the previous call, whose keys must have been deleted by now.
         """
-        if isinstance(self._physical, ListsKeys):
+        if not isinstance(self._physical, ListsKeys):
+            return await list_recursive(self, prefix, limit)
+        try:
             return await self._physical.keys(prefix, after, limit)
-        return await list_recursive(self, prefix, limit)
+        except DamagedFile as error:
+            await self._report_damage(error)
+            raise
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         """Raise ReadOnlyStorage, because only transactions can write."""
@@ -144,7 +159,20 @@ class DurableView:
         """Read an encrypted entry from the physical store, after validating a non-ASCII key."""
         if not key.isascii():
             validate_key(key)
-        return await self._physical.get(key)
+        try:
+            return await self._physical.get(key)
+        except DamagedFile as error:
+            await self._report_damage(error)
+            raise
+
+    async def _report_damage(self, error: StorageDamaged) -> None:
+        """Record the damage that a read has found in the storage health."""
+        if isinstance(error, DamagedFile):
+            self.health.report("file", error.path, str(error))
+        # A snapshot can be read with the server's barrier, but its damage is not the server's.
+        barrier = self._cipher
+        if isinstance(error, CorruptEntry) and isinstance(barrier, Barrier) and barrier.physical is self._physical:
+            await barrier.check_entry(error.key)
 
     async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names:
         """List the children of ``prefix``, retrying if a concurrent commit invalidates the result.
@@ -170,6 +198,9 @@ class DurableView:
             started = perf_counter()
             try:
                 names = await self._physical.list(prefix, after, limit + extra if limit else 0)
+            except DamagedFile as error:
+                await self._report_damage(error)
+                raise
             finally:
                 self._scans.discard(scan)
                 self._lists.observe(perf_counter() - started)

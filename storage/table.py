@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from itertools import chain
 from pathlib import Path
 
-from ..framework.errors import StoreError
+from ..framework.errors import DamagedFile, StoreError
 from .listing import child_name, key_range, prefix_end
 
 MAX_STATEMENT_ROWS, MAX_STATEMENT_BYTES = 1000, 64 << 10
@@ -164,4 +164,5 @@ def sqlite_store_error(path: Path, error: BaseException) -> StoreError:
     name = getattr(error, "sqlite_errorname", "")
     general = _MESSAGES_BY_ERROR.get("_".join(name.split("_")[:2]), str(error) or type(error).__name__)
     cause = _MESSAGES_BY_ERROR.get(name, general)
-    return StoreError(f"{path}: {cause} ({name})" if name else f"{path}: {cause}")
+    message = f"{path}: {cause} ({name})" if name else f"{path}: {cause}"
+    return DamagedFile(path, message) if name.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")) else StoreError(message)

@@ -1,0 +1,21 @@
+"""Damages the entries of an in-process server, as a bad disk would."""
+
+from __future__ import annotations
+
+from caveau.tests.server.harness import Server
+
+
+async def key_ending(server: Server, suffix: str) -> str:
+    """Return the only storage key that ends in ``suffix``."""
+    (key,) = [key for key in await server.keys_stored() if key.endswith(suffix)]
+    return key
+
+
+async def damage(server: Server, suffix: str, *, evict: bool = True) -> str:
+    """Flip a bit in the entry whose key ends in ``suffix``, and return the key. ``evict`` drops its cached value."""
+    key = await key_ending(server, suffix)
+    value = await server.store.get(key)
+    await server.store.commit({key: value[:-1] + bytes([value[-1] ^ 1])})
+    if evict and not server.core.sealed:
+        server.tenant.store.invalidate([key])
+    return key
