@@ -111,6 +111,7 @@ nav:
       - troubleshooting.md
       - upgrading.md
       - backup.md
+      - storage-damage.md
       - cluster.md
       - helm.md
       - storage.md

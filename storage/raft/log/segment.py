@@ -47,6 +47,16 @@ class Record(NamedTuple):
     payload: bytes
 
 
+class RecordHeader(NamedTuple):
+    checksum: int
+    chain: int
+    length: int  # of the payload
+    kind: int
+    durable_offset: int
+    index: int  # type: ignore[assignment]  # shadows tuple.index
+    term: int
+
+
 def encode_header(number: int, chain: int) -> bytes:
     """Encode the header of segment ``number``, whose checksum chain continues from ``chain``."""
     start = _SEGMENT_HEADER.pack(_MAGIC, number, chain, 0)[:-4]
@@ -75,13 +85,41 @@ def encode_record(record: Record, number: int, chain: int, durable_offset: int) 
     return struct.pack("<I", crc32(fields, number & 0xFFFFFFFF)) + fields + payload, chain
 
 
+def parse_record_header(data: bytes, number: int, offset: int) -> RecordHeader | None:
+    """Return the record header at ``offset``, or None if there is no valid one of segment ``number``."""
+    if offset + RECORD_HEADER_BYTES > len(data):
+        return None
+    header = RecordHeader._make(_RECORD_HEADER.unpack_from(data, offset))
+    checksum = crc32(data[offset + 4 : offset + RECORD_HEADER_BYTES], number & 0xFFFFFFFF)
+    return header if header.checksum == checksum and header.kind in _KIND_BYTES else None
+
+
+def chain_after(chain: int, header: RecordHeader, payload: bytes) -> int:
+    """Compute the checksum chain after a record, from the ``chain`` before it."""
+    return crc32(payload, crc32(_CHAINED_FIELDS.pack(*header[2:]), chain))
+
+
+def find_record_headers(data: bytes, number: int, start: int) -> Iterator[tuple[int, RecordHeader]]:
+    """Search segment ``number`` from ``start`` on, and yield each valid record header with its offset, in any order."""
+    end = len(data)
+    while end > start and data.endswith(_ZEROS, start, end):  # searching the zeros would dominate the startup time
+        end -= len(_ZEROS)
+    end += 3  # a kind is four bytes, and the last three of them are zero
+    for kind in _KIND_BYTES.values():
+        position = data.find(kind, start + _KIND_OFFSET, end)
+        while position >= 0:
+            if header := parse_record_header(data, number, position - _KIND_OFFSET):
+                yield position - _KIND_OFFSET, header
+            position = data.find(kind, position + 1, end)
+
+
 class SegmentReader:
     """Iterates over the valid records of a segment. Afterwards, its attributes describe how the segment ends."""
 
     def __init__(self, data: bytes, number: int) -> None:
         """Raises ValueError if the header is wrong."""
         self._data = data
-        self._seed = number & 0xFFFFFFFF
+        self._number = number
         self.chain = parse_header(data, number)
         self.offset = SEGMENT_HEADER_BYTES  # position of the next record
         self.torn = False  # there are records further on that do not follow the last one
@@ -90,45 +128,13 @@ class SegmentReader:
     def __iter__(self) -> Iterator[Record]:
         """Yield records up to the first invalid one, then set ``torn`` and ``damaged`` from what follows it."""
         data = self._data
-        while (header := self._parse_record_header(self.offset)) is not None:
-            _, chain, length, kind, durable_offset, index, term = header
+        while (header := parse_record_header(data, self._number, self.offset)) is not None:
             start = self.offset + RECORD_HEADER_BYTES
-            payload = data[start : start + length]
-            chained_fields = _CHAINED_FIELDS.pack(length, kind, durable_offset, index, term)
-            if len(payload) != length or crc32(payload, crc32(chained_fields, self.chain)) != chain:
+            payload = data[start : start + header.length]
+            if len(payload) != header.length or chain_after(self.chain, header, payload) != header.chain:
                 break
-            self.offset, self.chain = start + length, chain
-            yield Record(RecordKind(kind), index, term, payload)
-        for durable_offset in self._durable_offsets_after_end():
+            self.offset, self.chain = start + header.length, header.chain
+            yield Record(RecordKind(header.kind), header.index, header.term, payload)
+        for _, later in find_record_headers(data, self._number, self.offset):
             self.torn = True
-            self.damaged = self.damaged or durable_offset > self.offset
-
-    def _parse_record_header(self, offset: int) -> tuple[int, int, int, int, int, int, int] | None:
-        """Return the fields of the record header at ``offset``, or None if there is no valid one of this segment."""
-        if offset + RECORD_HEADER_BYTES > len(self._data):
-            return None
-        header: tuple[int, int, int, int, int, int, int] = _RECORD_HEADER.unpack_from(self._data, offset)
-        if (
-            header[0] != crc32(self._data[offset + 4 : offset + RECORD_HEADER_BYTES], self._seed)
-            or header[3] not in _KIND_BYTES
-        ):
-            return None
-        return header
-
-    def _durable_offsets_after_end(self) -> Iterator[int]:
-        """Search for record headers beyond the last valid record, and yield the durable offset that each one states."""
-        end = self._end_of_data() + 3  # a kind is four bytes, and the last three of them are zero
-        for kind in _KIND_BYTES.values():
-            position = self._data.find(kind, self.offset + _KIND_OFFSET, end)
-            while position >= 0:
-                header = self._parse_record_header(position - _KIND_OFFSET)
-                if header is not None:
-                    yield header[4]
-                position = self._data.find(kind, position + 1, end)
-
-    def _end_of_data(self) -> int:
-        """Return roughly where the trailing zeros begin. Searching them for records would dominate the startup time."""
-        end = len(self._data)
-        while end > self.offset and self._data.endswith(_ZEROS, self.offset, end):
-            end -= len(_ZEROS)
-        return end
+            self.damaged = self.damaged or later.durable_offset > self.offset

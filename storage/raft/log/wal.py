@@ -41,7 +41,7 @@ _PREALLOCATING_NAME = "preparing"  # a new file that is filled in advance
 _RETIRED_NAMES = ("retired", "retired2", "retired3")
 """Obsolete segments that become spares once their renaming is durable. Otherwise, a power failure could bring back an
 old name for a file that was already overwritten."""
-_SUFFIX = ".wal"
+SEGMENT_SUFFIX = ".wal"
 
 
 class Entry(NamedTuple):
@@ -166,7 +166,7 @@ class Wal:
             free_names = [name for name in _SPARE_NAMES[self._preallocating :] if name not in names]
             retired: list[tuple[str, str]] = []
             while self._obsolete_segments:
-                name = _segment_name(self._obsolete_segments[0])
+                name = segment_name(self._obsolete_segments[0])
                 if free_names and self._is_recyclable(name):
                     retired.append((_RETIRED_NAMES[len(retired)], free_names.pop()))
                     self._disk.rename(name, retired[-1][0])
@@ -275,7 +275,7 @@ class Wal:
         file = self._disk.open(name) if spare else self._disk.create(name, size)
         file.write(encode_header(number, chain), 0)
         file.sync()
-        self._disk.rename(name, _segment_name(number))
+        self._disk.rename(name, segment_name(number))
         self._disk.sync()
         return file
 
@@ -328,7 +328,9 @@ class Wal:
         for unfinished in (_CREATING_NAME, _PREALLOCATING_NAME, *_RETIRED_NAMES):
             if unfinished in names:
                 self._disk.remove(unfinished)
-        self._segment_numbers = sorted(int(name.removesuffix(_SUFFIX), 16) for name in names if name.endswith(_SUFFIX))
+        self._segment_numbers = sorted(
+            int(name.removesuffix(SEGMENT_SUFFIX), 16) for name in names if name.endswith(SEGMENT_SUFFIX)
+        )
         recovered = Recovered([])
         if not self._segment_numbers:
             self._activate_segment(self._create_segment(1, 0, 0), 1, 0)
@@ -336,12 +338,12 @@ class Wal:
         for previous, number in zip(self._segment_numbers, self._segment_numbers[1:], strict=False):
             if number != previous + 1:
                 raise _corruption_error(
-                    _segment_name(previous + 1), "it is missing, although earlier and later segments exist"
+                    segment_name(previous + 1), "it is missing, although earlier and later segments exist"
                 )
         chain: int | None = None
         last_reader = None
         for number in self._segment_numbers:
-            name = _segment_name(number)
+            name = segment_name(number)
             try:
                 reader = SegmentReader(self._disk.read(name), number)
             except ValueError as error:
@@ -359,18 +361,18 @@ class Wal:
                 break
         else:
             raise _corruption_error(
-                _segment_name(self._segment_numbers[-1] + 1),
+                segment_name(self._segment_numbers[-1] + 1),
                 "it is missing, although the previous segment refers to it",
             )
         assert last_reader is not None
         self._remove_empty_successor(number)
-        file = self._disk.open(_segment_name(number))
+        file = self._disk.open(segment_name(number))
         self._activate_segment(file, number, last_reader.chain, last_reader.offset)
         if last_reader.torn:
             recovered.torn = True
             file.write(bytes(file.size - last_reader.offset), last_reader.offset)
             file.sync()
-            _log.warning("%s: truncated an incomplete, unacknowledged write left by a crash", _segment_name(number))
+            _log.warning("%s: truncated an incomplete, unacknowledged write left by a crash", segment_name(number))
         return recovered
 
     def _remove_empty_successor(self, number: int) -> None:
@@ -380,12 +382,12 @@ class Wal:
         if not unused:
             return
         try:
-            records = list(SegmentReader(self._disk.read(_segment_name(unused[0])), unused[0]))
+            records = list(SegmentReader(self._disk.read(segment_name(unused[0])), unused[0]))
         except ValueError as error:
-            raise _corruption_error(_segment_name(unused[0]), str(error)) from None
+            raise _corruption_error(segment_name(unused[0]), str(error)) from None
         if len(unused) > 1 or records:
-            raise _corruption_error(_segment_name(number), "it is truncated, although later segments exist")
-        self._disk.remove(_segment_name(unused[0]))
+            raise _corruption_error(segment_name(number), "it is truncated, although later segments exist")
+        self._disk.remove(segment_name(unused[0]))
         self._disk.sync()
         self._segment_numbers.pop()
 
@@ -416,8 +418,8 @@ def probe_free_space(disk: Disk) -> None:
     disk.remove(_PREALLOCATING_NAME)
 
 
-def _segment_name(number: int) -> str:
-    return f"{number:016x}{_SUFFIX}"
+def segment_name(number: int) -> str:
+    return f"{number:016x}{SEGMENT_SUFFIX}"
 
 
 def _corruption_error(name: str, problem: str) -> StoreError:

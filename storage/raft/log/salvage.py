@@ -1,0 +1,218 @@
+"""Reads everything that is left of a damaged write-ahead log, without changing it.
+
+``Wal`` stops at the first invalid record. This module continues after it: the header of each record has its own
+checksum, and contains the checksum chain against which the next record is verified. CRC-32 also locates a single
+flipped bit, so such a record is corrected.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import field
+from zlib import crc32
+
+from ....framework.records import dataclass
+from .segment import (
+    RECORD_HEADER_BYTES,
+    SEGMENT_HEADER_BYTES,
+    Record,
+    RecordHeader,
+    RecordKind,
+    chain_after,
+    find_record_headers,
+    parse_header,
+    parse_record_header,
+)
+from .wal import SEGMENT_SUFFIX, Entry, segment_name
+
+_CRC_POLYNOMIAL = 0xEDB88320
+_MAX_CORRECTED_BYTES = 64 << 10
+"""In a payload of this size, the chance that other damage looks like one flipped bit is 1 in 8,000."""
+
+
+@dataclass(frozen=True, slots=True)
+class LogDamage:
+    """A problem in the segment file ``name``. ``corrected``: nothing is lost. ``after_index``: the last entry that was
+    read before it, or 0."""
+
+    name: str
+    description: str
+    after_index: int
+    corrected: bool = False
+    missing: bool = False
+
+
+@dataclass(slots=True)
+class SalvagedLog:
+    """The readable contents of a log. ``entries`` is ordered by index, and may have gaps."""
+
+    entries: dict[int, Entry] = field(default_factory=dict)
+    term: int = 0
+    voted_for: str = ""
+    damage: list[LogDamage] = field(default_factory=list)
+    end_is_lost: bool = False
+    """Entries after the last readable one may have been acknowledged."""
+    last_written_index: int = 0
+    """The index of the last entry, even if only its header is readable."""
+
+    def missing_after(self, index: int) -> int:
+        """Count the entries after ``index`` that are known to be lost."""
+        return max(self.last_written_index - index, 0) - sum(1 for readable in self.entries if readable > index)
+
+    def has_everything_after(self, index: int) -> bool:
+        """Return whether the log reaches ``index``, and every later entry is readable."""
+        return not self.end_is_lost and self.last_written_index >= index and not self.missing_after(index)
+
+
+def segment_numbers(names: Iterable[str]) -> list[int]:
+    """Return the numbers of the segments among these file names, in order."""
+    return sorted(int(name.removesuffix(SEGMENT_SUFFIX), 16) for name in names if name.endswith(SEGMENT_SUFFIX))
+
+
+def salvage_log(names: Iterable[str], read: Callable[[str], bytes]) -> SalvagedLog:
+    """Read the segments among the files ``names``. A torn write at the end is ignored, and does not count as damage."""
+    log = SalvagedLog()
+    numbers = segment_numbers(names)
+    expected_number = None
+    for number in numbers:
+        if expected_number is not None and number != expected_number:
+            _record_loss(log, expected_number, "it is missing", missing=True)
+        try:
+            data = read(segment_name(number))
+        except PermissionError:
+            raise
+        except OSError as error:
+            _record_loss(log, number, f"it cannot be read: {error.strerror}")
+            expected_number = None
+            continue
+        continues = _SegmentSalvage(log, data, number).run()
+        if not continues and number != numbers[-1] and _has_records(read, number + 1, numbers):
+            _record_loss(log, number, "its end is missing, although later segments exist")
+        expected_number = number + 1 if continues else None
+    if expected_number is not None:
+        _record_loss(log, expected_number, "it is missing, although the previous segment refers to it", missing=True)
+    return log
+
+
+def _has_records(read: Callable[[str], bytes], number: int, numbers: list[int]) -> bool:
+    """Return whether the log continues in segment ``number``. A crash during a rollover leaves an empty last one."""
+    if number != numbers[-1]:
+        return True
+    try:
+        return any(find_record_headers(read(segment_name(number)), number, SEGMENT_HEADER_BYTES))
+    except OSError:
+        return True
+
+
+def _record_loss(log: SalvagedLog, number: int, description: str, *, missing: bool = False) -> None:
+    """Note that an unknown number of records is lost here. The next readable entry shows how many."""
+    log.damage.append(LogDamage(segment_name(number), description, log.last_written_index, missing=missing))
+    log.end_is_lost = True
+
+
+class _SegmentSalvage:
+    """Adds the records of one segment to a ``SalvagedLog``."""
+
+    def __init__(self, log: SalvagedLog, data: bytes, number: int) -> None:
+        self._log, self._data, self._number = log, data, number
+        self._chain: int | None = None  # None if the previous record is unreadable
+
+    def run(self) -> bool:
+        """Read the segment, and return whether it ends with a NEXT record."""
+        try:
+            self._chain = parse_header(self._data, self._number)
+        except ValueError as error:
+            self._note(str(error), corrected=len(self._data) >= SEGMENT_HEADER_BYTES)
+        offset = SEGMENT_HEADER_BYTES
+        while True:
+            header = parse_record_header(self._data, self._number, offset) or self._correct_header(offset)
+            end = offset + RECORD_HEADER_BYTES + (header.length if header else 0)
+            if end > len(self._data):  # the writer always leaves space for a NEXT record
+                _record_loss(self._log, self._number, f"it is truncated at byte {len(self._data)}")
+                return False
+            payload = None if header is None else self._verified_payload(header, offset)
+            if header is not None and payload is not None:
+                if header.kind == RecordKind.NEXT:
+                    return True
+                self._replay(Record(RecordKind(header.kind), header.index, header.term, payload))
+                offset, self._chain = end, header.chain
+                continue
+            later = sorted(find_record_headers(self._data, self._number, end if header else offset + 1))
+            if not any(found.durable_offset > offset or found.kind == RecordKind.NEXT for _, found in later):
+                return False  # the end of the log, or a write that was torn before it was acknowledged
+            description = f"the record at byte {offset} has changed since it was written"
+            if header is None:
+                _record_loss(self._log, self._number, description)
+                offset, self._chain = later[0][0], None
+            else:
+                self._note(description)
+                if header.kind in (RecordKind.ENTRY, RecordKind.BASE):
+                    self._truncate_for(RecordKind(header.kind), header.index)
+                offset, self._chain = end, header.chain
+
+    def _note(self, description: str, *, corrected: bool = False) -> None:
+        name = segment_name(self._number)
+        self._log.damage.append(LogDamage(name, description, self._log.last_written_index, corrected))
+
+    def _correct_header(self, offset: int) -> RecordHeader | None:
+        """Return the record header at ``offset`` if flipping one bit makes it valid."""
+        stored = self._data[offset : offset + RECORD_HEADER_BYTES]
+        for bit in range(len(stored) * 8):
+            if header := parse_record_header(flip_bit(stored, bit), self._number, 0):
+                self._note(f"the record at byte {offset} has a flipped bit", corrected=True)
+                return header
+        return None
+
+    def _verified_payload(self, header: RecordHeader, offset: int) -> bytes | None:
+        """Return the payload of the record at ``offset``, corrected if necessary, or None if it is damaged."""
+        start = offset + RECORD_HEADER_BYTES
+        payload = self._data[start : start + header.length]
+        if self._chain is None:
+            # The checksum covers the previous record's, which is lost. The damage ended before this record's header,
+            # and the values in the payload are authenticated when they are decrypted.
+            return payload
+        syndrome = chain_after(self._chain, header, payload) ^ header.chain
+        if not syndrome:
+            return payload
+        bit = _locate_flipped_bit(syndrome, len(payload))
+        if bit is None:
+            return None
+        self._note(f"the record at byte {offset} has a flipped bit", corrected=True)
+        return flip_bit(payload, bit)
+
+    def _replay(self, record: Record) -> None:
+        log = self._log
+        if record.kind is RecordKind.VOTE:
+            log.term, log.voted_for = record.term, record.payload.decode(errors="replace")
+        elif record.kind is not RecordKind.END:
+            self._truncate_for(record.kind, record.index)
+            log.entries[record.index] = Entry(record.payload, record.index, record.term)
+
+    def _truncate_for(self, kind: RecordKind, index: int) -> None:
+        """Remove the entries that a record for ``index`` replaces, and make it the end of the log."""
+        log = self._log
+        while log.entries and (kind is RecordKind.BASE or next(reversed(log.entries)) >= index):
+            log.entries.popitem()
+        log.last_written_index, log.end_is_lost = index, False
+
+
+def flip_bit(data: bytes, bit: int) -> bytes:
+    """Return ``data`` with one bit inverted. Bit 0 is the lowest bit of the first byte."""
+    position = bit >> 3
+    return b"".join((data[:position], bytes([data[position] ^ 1 << (bit & 7)]), data[position + 1 :]))
+
+
+def _locate_flipped_bit(syndrome: int, length: int) -> int | None:
+    """Return the one bit of a payload of ``length`` bytes that changes its CRC-32 by ``syndrome``, or None.
+
+    CRC-32 is linear, so the change depends only on the bit's distance from the end. Each step of the loop moves that
+    bit one position towards the start.
+    """
+    if length > _MAX_CORRECTED_BYTES:
+        return None
+    change = crc32(b"\x80") ^ crc32(b"\x00")
+    for bit in reversed(range(length * 8)):
+        if change == syndrome:
+            return bit
+        change = change >> 1 ^ (_CRC_POLYNOMIAL if change & 1 else 0)
+    return None

@@ -1,0 +1,112 @@
+"""Reads SQLite's write-ahead log (WAL) directly: https://sqlite.org/fileformat.html#the_write_ahead_log.
+
+SQLite treats the first invalid frame as the end of its WAL, and silently drops all later commits. It has no interface
+that reports this.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+import struct
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from typing import NamedTuple
+
+PAGE_BYTES = 4096
+"""SQLite's default, which every store uses."""
+_WAL_HEADER_BYTES = 32
+_FRAME_HEADER = struct.Struct(">II8sII")  # page number, pages after a commit, salt, checksum
+_FRAME_BYTES = _FRAME_HEADER.size + PAGE_BYTES
+_MASK = 0xFFFFFFFF
+
+Checksum = tuple[int, int]
+
+
+class Frame(NamedTuple):
+    """A page in the WAL. ``offset`` locates its content. ``database_pages`` is 0 unless the frame ends a commit."""
+
+    page: int
+    database_pages: int
+    offset: int
+    intact: bool
+
+
+class WalContents(NamedTuple):
+    """The frames up to the last commit, including the damaged ones."""
+
+    frames: list[Frame]
+    header_is_intact: bool
+
+    @property
+    def dropped_commits(self) -> int:
+        """The number of commits that SQLite ignores, because they follow or contain damage."""
+        valid = next((count for count, frame in enumerate(self.frames) if not frame.intact), len(self.frames))
+        return sum(1 for frame in self.frames[valid if self.header_is_intact else 0 :] if frame.database_pages)
+
+
+def wal_path(database: Path) -> Path:
+    return Path(f"{database}-wal")
+
+
+def has_wal(database: Path) -> bool:
+    """Return whether a database has a WAL with contents, as it does after a crash."""
+    return wal_path(database).exists() and wal_path(database).stat().st_size > 0
+
+
+@contextmanager
+def read_only(database: Path, *, with_wal: bool = True) -> Iterator[sqlite3.Connection]:
+    """Open a database that nobody is using, and change neither it nor its WAL. Raises sqlite3.Error.
+
+    An ordinary connection would checkpoint and delete the WAL when it is closed, including what follows damage.
+    """
+    shared_memory = Path(f"{database}-shm")
+    had_shared_memory = shared_memory.exists()
+    options = f"readonly_shm={int(had_shared_memory)}" if with_wal and has_wal(database) else "immutable=1"
+    try:
+        with closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro&{options}", uri=True)) as connection:
+            connection.text_factory = lambda text: text.decode(errors="replace")
+            yield connection
+    finally:
+        if not had_shared_memory and shared_memory.exists():
+            shared_memory.unlink()
+
+
+def read_wal(database: Path) -> WalContents:
+    """Verify the frames of a database's WAL, which may be missing. Raises OSError."""
+    if not has_wal(database):
+        return WalContents([], header_is_intact=True)
+    with wal_path(database).open("rb") as file:
+        header = file.read(_WAL_HEADER_BYTES).ljust(_WAL_HEADER_BYTES, b"\0")
+        previous: Checksum = struct.unpack(">II", header[24:])
+        header_is_intact = any(header) and _checksum(header[:24], (0, 0)) == previous
+        salt = header[16:24]
+        if not header_is_intact:  # frames from before the WAL's last restart have another salt, and come last
+            first_frames = (file.read(_FRAME_BYTES)[8:16] for _ in range(4))
+            salts = Counter(found for found in (*first_frames, salt) if any(found))
+            salt = salts.most_common(1)[0][0] if salts else b""
+            file.seek(_WAL_HEADER_BYTES)
+        frames: list[Frame] = []
+        committed = 0
+        while len(data := file.read(_FRAME_BYTES)) == _FRAME_BYTES:
+            page, database_pages, frame_salt, *stored = _FRAME_HEADER.unpack_from(data)
+            offset = file.tell() - PAGE_BYTES
+            if (int.from_bytes(frame_salt) ^ int.from_bytes(salt)).bit_count() > 1:
+                frames.append(Frame(0, 0, offset, intact=False))
+            else:
+                content = data[_FRAME_HEADER.size :]
+                intact = frame_salt == salt and _checksum(data[:8] + content, previous) == tuple(stored)
+                frames.append(Frame(page, database_pages, offset, intact))
+                committed = len(frames) if database_pages else committed
+            previous = stored[0], stored[1]
+    return WalContents(frames[:committed], header_is_intact)
+
+
+def _checksum(data: bytes, previous: Checksum) -> Checksum:
+    """Continue SQLite's checksum over ``data``, in this machine's byte order."""
+    first, second = previous
+    for even, odd in struct.iter_unpack("=II", data):
+        first = (first + even + second) & _MASK
+        second = (second + odd + first) & _MASK
+    return first, second
