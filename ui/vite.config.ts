@@ -37,9 +37,9 @@ const licencesPlugin = (): Plugin => ({
 });
 
 // `npm run dev` proxies API requests to a running server.
-export default defineConfig({
-  base: "/ui/",
+export default defineConfig(({ command }) => ({
+  base: command === "build" ? "./" : "/ui/", // relative URLs also work under a reverse proxy's sub-path
   plugins: [preact(), sourceDigestPlugin(), licencesPlugin()],
   build: { outDir: "../server/ui/static", emptyOutDir: true, assetsDir: "", modulePreload: false },
   server: { proxy: { "/v1": process.env.VAULT_ADDR ?? "http://127.0.0.1:8200" } },
-});
+}));

@@ -226,7 +226,7 @@ class Edge:
             raw_path = "/v1/sys/metrics"
         path = None if raw_path == "/ui" else parse_api_path(raw_path)
         if path is None:
-            return redirect(request.method, raw_path, query)
+            return redirect(request.method, raw_path, query, proxied=bool(request.headers.get("X-Forwarded-For")))
         method, headers = request.method, request.headers
         op = OPERATIONS.get(method)
         if op is None:

@@ -23,9 +23,13 @@ def allowed_methods(operations: Collection[str]) -> str:
     return ", ".join(method for method, op in OPERATIONS.items() if op in operations)
 
 
-def redirect(method: str, raw_path: str, query: str) -> HttpResponse:
-    """Build a 307 redirect to the normalized form of a path, or to ``/ui/`` for ``/`` and ``/ui``."""
-    clean = "/ui/" if raw_path in ("/", "/ui") else "/" + posixpath.normpath(raw_path).lstrip("/")
+def redirect(method: str, raw_path: str, query: str, *, proxied: bool) -> HttpResponse:
+    """Build a 307 redirect to the normalized form of a path, or to ``/ui/`` for ``/`` and ``/ui``.
+
+    For a ``proxied`` request, the URL of the UI is relative, which preserves the sub-path of a reverse proxy.
+    """
+    ui_url = "ui/" if proxied else "/ui/"
+    clean = ui_url if raw_path in ("/", "/ui") else "/" + posixpath.normpath(raw_path).lstrip("/")
     if raw_path.endswith("/") and not clean.endswith("/"):
         clean += "/"
     location = f"{clean}?{query}" if query else clean

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple
 
 _STATIC_DIRECTORY = Path(__file__).parent / "static"
 _INDEX: Final = "index.html"
+_MAX_ROUTE_DEPTH: Final = 256
 _HEADERS: Final = {
     "Content-Security-Policy": "default-src 'none'; connect-src 'self'; img-src 'self'; script-src 'self'; "
     "style-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
@@ -53,6 +54,13 @@ def find(path: str, encodings: str = "") -> File | None:
     event loop.
     """
     name = path.rpartition("/")[2]
-    variants = _load_files().get(name if "." in name and not path.startswith("/ui/vault/") else _INDEX)
     use_gzip = "gzip" in encodings and "gzip;q=0" not in encodings
-    return variants and variants[use_gzip]
+    if "." in name and name != _INDEX and not path.startswith("/ui/vault/"):
+        variants = _load_files().get(name)
+        return variants and variants[use_gzip]
+    # The page refers to its files with relative URLs, because a reverse proxy may serve the UI under a sub-path that
+    # the server does not know. From a nested route, those URLs must first go back up to /ui/.
+    headers, content = _load_files()[_INDEX][0]
+    depth = min(path.count("/") - 2, _MAX_ROUTE_DEPTH)
+    index = File(headers, content.replace(b'="./', b'="./' + b"../" * depth))
+    return index.compressed() if use_gzip else index

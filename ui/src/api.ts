@@ -2,6 +2,8 @@
 
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
+import { BASE_URL } from "./base-url";
+import { explainProxyResponse, isServerError, PROXY_LOGIN_MESSAGE } from "./proxy-errors";
 import { session } from "./session";
 
 export type Data = Record<string, unknown>;
@@ -26,7 +28,10 @@ export interface WrapInfo {
   ttl: number;
 }
 
-/** A failed request. `status` is 0 for a network error. `operation` and `path` are as in ACL policies. */
+/**
+ * A failed request. `operation` and `path` are as in ACL policies. `status` is 0 if the server did not respond. That
+ * includes a reverse proxy's errors, so that its 403 or 404 is never taken for a revoked token or a missing secret.
+ */
 export class ApiError extends Error {
   constructor(
     readonly status: number,
@@ -110,10 +115,21 @@ const RETRY_DELAY_MS = 300;
 /** Check whether a request is safe to retry. */
 const isIdempotent = (method: string, path: string): boolean => method === "GET" || path === "sys/capabilities-self";
 
+/** Explain why a request got no response. A proxy's redirect to its login page looks like a network error to `fetch`. */
+async function explainNetworkError(): Promise<string> {
+  const probe = await fetch(`${BASE_URL}/v1/sys/seal-status`, { redirect: "manual", cache: "no-store" }).catch(
+    () => null,
+  );
+  return probe?.type === "opaqueredirect"
+    ? PROXY_LOGIN_MESSAGE
+    : "Cannot connect to the server. Check your connection and try again.";
+}
+
 /** Send a request, retrying idempotent ones once after a network error. Throws ApiError unless the status is 2xx. */
 async function send(method: string, path: string, body?: Data | Blob, options: RequestOptions = {}): Promise<Response> {
   if (hasDotSegments(path)) throw new Error("A path cannot contain “.” or “..” as a segment.");
-  const headers: Record<string, string> = { "X-Vault-Request": "true" };
+  // Login proxies respond to a request for JSON with 401 instead of a redirect.
+  const headers: Record<string, string> = { "X-Vault-Request": "true", Accept: "application/json, */*" };
   const token = options.token ?? session.token;
   const namespace = options.namespace ?? session.namespace;
   if (token) headers["X-Vault-Token"] = token;
@@ -122,23 +138,25 @@ async function send(method: string, path: string, body?: Data | Blob, options: R
   const isFile = body instanceof Blob;
   const jsonContentType = method === "PATCH" ? "application/merge-patch+json" : "application/json";
   if (body) headers["Content-Type"] = isFile ? "application/octet-stream" : jsonContentType;
-  const request: RequestInit = { method, headers, credentials: "omit", redirect: "follow", cache: "no-store" };
+  // The server uses neither cookies nor HTTP basic authentication, but a reverse proxy may.
+  const request: RequestInit = { method, headers, credentials: "same-origin", redirect: "follow", cache: "no-store" };
   if (body) request.body = isFile ? body : JSON.stringify(body);
   const aclPath = decodeURIComponent(path.replace(/\?.*/, ""));
   const toApiError = (status: number, errors: string[], data: Data = {}): ApiError =>
     new ApiError(status, errors, aclOperation(method, path), aclPath, data);
-  const attempt = (): Promise<Response> => fetch(`/v1/${path}`, request);
+  const attempt = (): Promise<Response> => fetch(`${BASE_URL}/v1/${path}`, request);
   const response = await attempt()
     .catch(async (error) => {
       if (!isIdempotent(method, path)) throw error;
       await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY_MS));
       return attempt();
     })
-    .catch(() => {
-      throw toApiError(0, ["Cannot connect to the server. Check your connection and try again."]);
+    .catch(async () => {
+      throw toApiError(0, [await explainNetworkError()]);
     });
-  if (response.ok) return response;
+  if (response.ok && !response.headers.get("Content-Type")?.startsWith("text/html")) return response;
   const text = await response.text();
+  if (response.ok || !isServerError(response, text)) throw toApiError(0, [explainProxyResponse(response.status)]);
   const { errors, data, ...others } = text ? parseJson(text, false).value : {};
   throw toApiError(response.status, (errors ?? []) as string[], (data ?? others) as Data);
 }

@@ -1,13 +1,14 @@
 import "./style/index.css";
 import { render } from "preact";
 import { App } from "./app";
+import { BASE_URL, currentPagePath } from "./base-url";
 import { installFocusRecovery } from "./components/focus-recovery";
 import { isOidcCallback } from "./login/oidc";
 import { currentAuthorizationRequest } from "./login/oidc-provider";
-import { routeFromVaultUrl } from "./vault-links";
+import { canonicalUrl } from "./vault-links";
 
-const redirectHash = isOidcCallback() || currentAuthorizationRequest() ? null : routeFromVaultUrl(location.pathname);
-if (redirectHash) history.replaceState(null, "", `/ui/${location.search}${redirectHash}`);
+const url = isOidcCallback() || currentAuthorizationRequest() ? null : canonicalUrl(currentPagePath(), location.search);
+if (url) history.replaceState(null, "", BASE_URL + url);
 installFocusRecovery();
 const root = document.getElementById("app") as HTMLElement;
 root.replaceChildren(); // removes the loading message

@@ -1,22 +1,23 @@
-// The origin to use in links that are opened on other devices.
+// The server's address for links that are opened on other devices. It includes a reverse proxy's sub-path, if any.
 
 import type { JSX } from "preact";
 import { apiRequest, nullOnClientError } from "./api";
+import { BASE_URL } from "./base-url";
 import { useQuery } from "./components/use-query";
 
 /** Check whether a URL points to localhost or a loopback address. */
 export const isLoopbackUrl = (url: string): boolean =>
   /^(localhost|.+\.localhost|127\.[\d.]+|\[::1\])$/.test(new URL(url).hostname);
 
-/** Return the page's origin or, if that is loopback and the server's `api_addr` is not, the origin of `api_addr`. */
+/** Return the page's base URL or, if that is loopback and the server's `api_addr` is not, `api_addr`. */
 export const publicOrigin = (pageOrigin: string, apiAddr = ""): string =>
   isLoopbackUrl(pageOrigin) && /^https?:\/\//.test(apiAddr) && !isLoopbackUrl(apiAddr)
-    ? new URL(apiAddr).origin
+    ? new URL(apiAddr).origin + new URL(apiAddr).pathname.replace(/\/+$/, "")
     : pageOrigin;
 
-/** Return the origin for shared links. The server's `api_addr` is fetched only if the page is on loopback. */
+/** Return the server's URL for shared links. The server's `api_addr` is fetched only if the page is on loopback. */
 async function fetchPublicOrigin(): Promise<string> {
-  const pageOrigin = location.origin;
+  const pageOrigin = BASE_URL;
   if (!isLoopbackUrl(pageOrigin)) return pageOrigin;
   const options = { namespace: "" };
   const response = await nullOnClientError(
@@ -25,8 +26,8 @@ async function fetchPublicOrigin(): Promise<string> {
   return publicOrigin(pageOrigin, response?.data.api_addr);
 }
 
-/** Return the origin for links that are sent to other people. It is the page's origin until loaded. */
-export const usePublicOrigin = (): string => useQuery(fetchPublicOrigin, []).value ?? location.origin;
+/** Return the server's URL for links that are sent to other people. It is `BASE_URL` until loaded. */
+export const usePublicOrigin = (): string => useQuery(fetchPublicOrigin, []).value ?? BASE_URL;
 
 /** Renders a warning if `origin` is a loopback address, which other devices cannot open. */
 export function LoopbackWarning({ origin }: { origin: string }): JSX.Element | null {

@@ -2,12 +2,15 @@
 // A login applies to all tabs, so it is kept in localStorage. Unlike a cookie, that is not visible to other ports on
 // the same host. A pasted token may never expire, so it is kept in sessionStorage, which closes with the tab.
 
-const TOKEN_KEY = "caveau-token";
-const NAMESPACE_KEY = "caveau-namespace";
+import { BASE_PATH } from "./base-url";
+
+// Servers under different sub-paths of one host share the storage, and must not receive each other's tokens.
+const TOKEN_KEY = `caveau-token${BASE_PATH}`;
+const NAMESPACE_KEY = `caveau-namespace${BASE_PATH}`;
 /** Set while the user must change their password before continuing. */
-const MUST_CHANGE_PASSWORD_KEY = "caveau-must-change-password";
+const MUST_CHANGE_PASSWORD_KEY = `caveau-must-change-password${BASE_PATH}`;
 /** The session's requests that await control group approval, as JSON. */
-const PENDING_APPROVALS_KEY = "caveau-held";
+const PENDING_APPROVALS_KEY = `caveau-held${BASE_PATH}`;
 /** Why the last session ended, for other tabs to display. */
 const LOGOUT_REASON_KEY = "caveau-ended";
 const SESSION_CHANGED_EVENT = "caveau-session";

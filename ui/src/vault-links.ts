@@ -1,4 +1,4 @@
-// Redirects bookmarked URLs of the Vault and OpenBao UIs to the equivalent routes.
+// Redirects URLs of the Vault and OpenBao UIs, and their `redirect_to` parameter, to the equivalent routes.
 
 import { routeHref } from "./router";
 
@@ -14,8 +14,32 @@ const PAGE_BY_VAULT_ROUTE: Record<string, string> = {
   "storage/raft": "cluster",
 };
 
+/** The authorization page of an OIDC provider. No segment starts with a dot or a percent sign, which excludes "..". */
+const AUTHORIZE_PATH = /^\/ui\/vault\/(\w[\w.-]*\/)*identity\/oidc\/provider\/\w[\w.-]*\/authorize$/;
+
 /** Vault's tabs for a secret, which all map to the secret's single page here. */
 const SECRET_TAB_SUFFIX = /\/(details(\/edit)?|metadata(\/.*)?|paths|versions|version-history|configuration)$/;
+
+/**
+ * Return the URL, starting with `/ui/`, that replaces a page's `path` and query string, or null to keep them.
+ * The target of `redirect_to` is never used as a URL, only translated to a page of this UI. A link therefore cannot
+ * send the user to another site.
+ */
+export function canonicalUrl(path: string, search: string): string | null {
+  const query = new URLSearchParams(search);
+  const target = query.get("redirect_to");
+  if (target === null) {
+    const route = routeFromVaultUrl(path);
+    return route && `/ui/${search}${route}`;
+  }
+  query.delete("redirect_to");
+  const [, targetPath = "", targetQuery = "", hash = ""] = /^([^?#]*)(?:\?([^#]*))?(#\/.*)?/.exec(target) ?? [];
+  for (const [name, value] of new URLSearchParams(targetQuery)) if (name !== "redirect_to") query.set(name, value);
+  const newSearch = String(query) && `?${query}`;
+  const uiPath = `/ui/${targetPath.replace(/^\/?(ui(\/|$))?/, "")}`; // Vault omits /ui from the target
+  if (AUTHORIZE_PATH.test(uiPath)) return uiPath + newSearch;
+  return `/ui/${newSearch}${hash || (routeFromVaultUrl(uiPath) ?? routeHref("start"))}`;
+}
 
 /** Translate a Vault UI path, such as /ui/vault/secrets/kv/show/app, to a route hash. Null if not under /ui/vault. */
 export function routeFromVaultUrl(path: string): string | null {

@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from "vitest";
-import { get, post } from "../src/api";
+import { get, listKeys, post } from "../src/api";
 
 vi.mock("../src/session", () => ({ session: { token: "", namespace: "" } }));
 afterEach(() => vi.unstubAllGlobals());
@@ -20,5 +20,27 @@ test("retries a read after a network error", async () => {
 test("does not retry a write after a network error", async () => {
   const fetch = stubFlakyFetch();
   await expect(post("secret/data/app", {})).rejects.toThrow("Cannot connect to the server.");
-  expect(fetch).toHaveBeenCalledTimes(1);
+  expect(fetch.mock.calls.filter(([url]) => url === "/v1/secret/data/app")).toHaveLength(1);
+});
+
+test.each([
+  [401, "", "requires a login"],
+  [401, "{}", "requires a login"],
+  [403, "<html>Forbidden</html>", "It denies access"],
+  [404, "404 page not found", "must forward all requests"],
+  [413, "<html>Too large</html>", "size limit"],
+  [502, "", "cannot reach the server"],
+  [503, "no available server", "cannot reach the server"],
+  [200, "<html>Sign in</html>", "a page instead of the server's response"],
+])("explains a proxy's status %i with the body %j", async (status, body, explanation) => {
+  vi.stubGlobal("fetch", async () => new Response(body, { status, headers: { "Content-Type": "text/html" } }));
+  await expect(listKeys("secret/metadata")).rejects.toMatchObject({
+    status: 0,
+    message: expect.stringContaining(explanation),
+  });
+});
+
+test("keeps the status and the message of the server's own 502", async () => {
+  vi.stubGlobal("fetch", async () => Response.json({ errors: ["the database is down"] }, { status: 502 }));
+  await expect(get("database/creds/app")).rejects.toMatchObject({ status: 502, message: "the database is down" });
 });

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { routeFromVaultUrl } from "../src/vault-links";
+import { canonicalUrl, routeFromVaultUrl } from "../src/vault-links";
 
 test.each([
   ["secrets/secret/kv/shop%2Finvoices/details", "#/secrets/secret/shop/invoices"],
@@ -18,3 +18,21 @@ test.each([
 ])("maps the Vault UI path %s to a route", (path, hash) => expect(routeFromVaultUrl(`/ui/vault/${path}`)).toBe(hash));
 
 test("does not map other URLs", () => expect(routeFromVaultUrl("/ui/")).toBeNull());
+
+test.each([
+  ["/ui/", "?with=oidc", null],
+  ["/ui/vault/auth", "?with=oidc%2F", "/ui/?with=oidc%2F#/start"],
+  ["/ui/vault/auth", "?with=oidc&redirect_to=/vault/secrets/kv/show/app", "/ui/?with=oidc#/secrets/kv/app"],
+  ["/ui/", "?redirect_to=/ui/vault/policies%3Fnamespace%3Dhome", "/ui/?namespace=home#/policies"],
+  ["/ui/", "?redirect_to=%23/secrets/kv/app", "/ui/#/secrets/kv/app"],
+  [
+    "/ui/vault/auth",
+    "?redirect_to=/vault/identity/oidc/provider/default/authorize%3Fclient_id%3Dwiki",
+    "/ui/vault/identity/oidc/provider/default/authorize?client_id=wiki",
+  ],
+  ["/ui/", "?redirect_to=https://other.example/", "/ui/#/start"],
+  ["/ui/", "?redirect_to=//other.example/", "/ui/#/start"],
+  ["/ui/", "?redirect_to=/vault/../../identity/oidc/provider/x/authorize", "/ui/#/start"],
+])("the page %s%s becomes %s", (path, search, url) => {
+  expect(canonicalUrl(path, search)).toBe(url);
+});

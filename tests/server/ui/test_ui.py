@@ -6,6 +6,7 @@ import gzip
 import hashlib
 import re
 from pathlib import Path
+from urllib.parse import urljoin
 
 import caveau
 from caveau.server.ui import files
@@ -26,7 +27,8 @@ async def test_the_ui_loads_nothing_from_other_origins():
             assert page.headers["x-own"] == "a"
         loaded = re.findall(r'(?:src|href)="([^"]+)"', page.body.decode())
         assert len(loaded) == 3
-        for path in loaded:
+        for reference in loaded:
+            path = urljoin("/ui/vault/auth/oidc/oidc/callback", reference)
             file = await client.request("GET", path, token="")
             assert file.status == 200
             assert "immutable" in file.headers["cache-control"]

@@ -15,7 +15,7 @@ export function ApprovalNotice({ accessor }: { accessor: string }): JSX.Element 
   const origin = usePublicOrigin();
   const { namespace } = session;
   const query = namespace && `?${new URLSearchParams({ namespace })}`;
-  const url = `${origin}${location.pathname}${query}${routeHref(APPROVE_ROUTE, accessor)}`;
+  const url = `${origin}/ui/${query}${routeHref(APPROVE_ROUTE, accessor)}`;
   return (
     <div class="card" role="alert">
       <p>

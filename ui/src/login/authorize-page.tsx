@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { BASE_URL } from "../base-url";
 import { Brand } from "../components/brand";
 import { Button } from "../components/button";
 import { ErrorMessage } from "../components/error-message";
@@ -24,7 +25,7 @@ export function AuthorizePage({ request }: { request: AuthorizationRequest }): J
       {error instanceof ReauthenticationRequiredError ? (
         <div class="buttons">
           <Button label="Log out and continue" kind="main" onClick={() => void logOut(error.message)} />
-          <Button label="Stay logged in" onClick={() => location.assign("/ui/")} />
+          <Button label="Stay logged in" onClick={() => location.assign(`${BASE_URL}/ui/`)} />
         </div>
       ) : null}
     </main>

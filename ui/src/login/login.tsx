@@ -1,16 +1,18 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { Brand } from "../components/brand";
+import { ErrorMessage } from "../components/error-message";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { session } from "../session";
+import { takeAutoRedirectMethod } from "./auto-redirect";
 import { CredentialsForm } from "./credentials";
 import { ExternalLoginPrompt } from "./external-login";
 import type { PendingMfaLogin } from "./login-response";
 import { listAuthMethods } from "./methods";
 import { MfaForm } from "./mfa-form";
-import type { ExternalLogin } from "./oidc";
+import { type ExternalLogin, startOidcLogin } from "./oidc";
 import type { AuthorizationRequest } from "./oidc-provider";
 
 interface Props {
@@ -35,6 +37,11 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
     setPendingMfa(mfa);
     setExternalLogin(external);
   };
+  const [redirectError, setRedirectError] = useState<Error | null>(null);
+  useEffect(() => {
+    const method = methodsQuery.value && takeAutoRedirectMethod(methodsQuery.value, props.reason);
+    if (method) startOidcLogin(method.path, "", namespace, { replace: true }).then(setExternalLogin, setRedirectError);
+  }, [methodsQuery.value]);
   return (
     <main class="narrow" tabIndex={-1}>
       <Brand />
@@ -44,6 +51,7 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
           {props.reason}
         </p>
       ) : null}
+      <ErrorMessage error={redirectError} />
       {pendingMfa ? (
         <MfaForm pendingMfa={pendingMfa} onCancel={() => setStep(null)} />
       ) : externalLogin ? (

@@ -10,6 +10,8 @@ export interface AuthMethod {
   type: string;
   path: string;
   title: string;
+  /** Whether the login page redirects to this OIDC mount's provider instead of showing its form. */
+  autoRedirect?: boolean;
 }
 
 const FALLBACK_METHODS: AuthMethod[] = [
@@ -19,10 +21,21 @@ const FALLBACK_METHODS: AuthMethod[] = [
 
 const LAST_METHOD_KEY = "caveau-method";
 
-/** Return the method last used in this browser, or else the first. `requiresEntity` excludes the token method. */
+/** Return the method that the URL's `with` parameter names, by its mount path or else its type, as in Vault's UI. */
+export function requestedMethod(methods: AuthMethod[]): AuthMethod | undefined {
+  const name = new URLSearchParams(location.search).get("with")?.replace(/\/+$/, "");
+  if (!name) return undefined;
+  return methods.find(({ path }) => path === name) ?? methods.find(({ type }) => type === name);
+}
+
+/**
+ * Return the method that the URL names, or else the one last used in this browser, or else the first.
+ * `requiresEntity` excludes the token method.
+ */
 export function defaultMethod(methods: AuthMethod[], requiresEntity: boolean): AuthMethod {
   const eligible = methods.filter(({ type }) => !requiresEntity || type !== "token");
   return (
+    requestedMethod(eligible) ??
     eligible.find((method) => methodKey(method) === localStorage.getItem(LAST_METHOD_KEY)) ??
     (eligible[0] as AuthMethod)
   );
@@ -33,7 +46,7 @@ export const methodKey = ({ type, path }: Pick<AuthMethod, "type" | "path">): st
 export const rememberMethod = (method: Pick<AuthMethod, "type" | "path">): void =>
   localStorage.setItem(LAST_METHOD_KEY, methodKey(method));
 
-type AuthMounts = Record<string, { type: string; description: string }>;
+type AuthMounts = Record<string, { type: string; description: string; options?: Record<string, string> | null }>;
 
 /** Fetch the auth mounts that a namespace lists to unauthenticated clients. */
 async function fetchListedAuthMounts(namespace: string): Promise<AuthMounts> {
@@ -49,12 +62,13 @@ async function fetchListedAuthMounts(namespace: string): Promise<AuthMounts> {
 /** List the login options of a namespace: mounts visible without a token, the last used mount, then generic options. */
 export async function listAuthMethods(namespace: string): Promise<AuthMethod[]> {
   const auth = await fetchListedAuthMounts(namespace);
-  const listed = Object.entries(auth)
+  const listed: AuthMethod[] = Object.entries(auth)
     .filter(([, mount]) => [...PASSWORD_METHOD_TYPES, ...OIDC_METHOD_TYPES].includes(mount.type))
-    .map(([path, { type, description }]) => ({
+    .map(([path, { type, description, options }]) => ({
       type,
       path: path.slice(0, -1),
       title: description || path.slice(0, -1),
+      autoRedirect: OIDC_METHOD_TYPES.includes(type) && options?.auto_redirect === "true",
     }));
   // Also offer the last used mount, even if it is not listed publicly.
   const [type = "", path = ""] = (localStorage.getItem(LAST_METHOD_KEY) ?? "").split(" ", 2);

@@ -2,6 +2,7 @@
 // back to the application with an authorization code.
 
 import { ApiError, apiRequest } from "../api";
+import { currentPagePath } from "../base-url";
 import { session } from "../session";
 
 const AUTHORIZE_URL_PATTERN = /^\/ui\/vault\/((?:[^/]+\/)*)(identity\/oidc\/provider\/[^/]+\/authorize)\/?$/;
@@ -26,7 +27,7 @@ export interface AuthorizationRequest {
 
 /** Parse the page's URL as an authorization request. Returns null if it is not one. */
 export function currentAuthorizationRequest(): AuthorizationRequest | null {
-  const [, namespace = "", path] = AUTHORIZE_URL_PATTERN.exec(location.pathname) ?? [];
+  const [, namespace = "", path] = AUTHORIZE_URL_PATTERN.exec(currentPagePath()) ?? [];
   if (!path) return null;
   const parameters = Object.fromEntries(new URLSearchParams(location.search));
   const redirectUrl = tryParseUrl(parameters.redirect_uri);

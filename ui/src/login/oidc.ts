@@ -1,9 +1,12 @@
 // Login with the OIDC auth method: the browser is redirected to the provider and returns with a code.
 
 import { apiRequest, encodePath } from "../api";
+import { BASE_URL } from "../base-url";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 
-const PENDING_LOGIN_KEY = "caveau-oidc";
+/** Pending logins are stored under this prefix plus their OAuth state, because several tabs may each start one. */
+const PENDING_LOGIN_PREFIX = "caveau-oidc ";
+const MAX_PENDING_LOGINS = 20;
 
 interface PendingOidcLogin {
   mount: string;
@@ -37,14 +40,27 @@ const randomNonce = (): string =>
 
 const isHttpUrl = (url: string): boolean => /^https?:\/\//i.test(url);
 
+/** Store a login until the provider redirects back. Abandoned logins are removed once there are too many. */
+function savePendingLogin(authUrl: string, pending: PendingOidcLogin): void {
+  const keys = Object.keys(localStorage).filter((key) => key.startsWith(PENDING_LOGIN_PREFIX));
+  if (keys.length >= MAX_PENDING_LOGINS) keys.forEach((key) => localStorage.removeItem(key));
+  localStorage.setItem(PENDING_LOGIN_PREFIX + new URL(authUrl).searchParams.get("state"), JSON.stringify(pending));
+}
+
 /**
  * Start an OIDC login. Normally this redirects to the provider and returns null. It returns an ExternalLogin instead if
- * the role uses polling, or if redirecting would discard unsaved input.
+ * the role uses polling, or if redirecting would discard unsaved input. With `replace`, the provider
+ * replaces this page in the history, so that the Back button does not return to a page that redirects again.
  */
-export async function startOidcLogin(mount: string, role: string, namespace: string): Promise<ExternalLogin | null> {
-  const returnUrl = location.pathname + location.search + location.hash;
+export async function startOidcLogin(
+  mount: string,
+  role: string,
+  namespace: string,
+  { replace = false } = {},
+): Promise<ExternalLogin | null> {
+  const returnUrl = location.origin + location.pathname + location.search + location.hash;
   const pending: PendingOidcLogin = { mount, nonce: randomNonce(), namespace, place: returnUrl };
-  const callbackUrl = `${location.origin}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
+  const callbackUrl = `${BASE_URL}/ui/vault/auth/${encodePath(mount)}/oidc/callback`;
   const body = { role, redirect_uri: callbackUrl, client_nonce: pending.nonce };
   const { data } = await apiRequest<AuthUrlResponse>("POST", `auth/${encodePath(mount)}/oidc/auth_url`, body, {
     namespace,
@@ -60,11 +76,12 @@ export async function startOidcLogin(mount: string, role: string, namespace: str
       pollIntervalSeconds: Number(data.poll_interval) || 5,
     };
   }
-  localStorage.setItem(PENDING_LOGIN_KEY, JSON.stringify(pending));
+  savePendingLogin(data.auth_url, pending);
   // The previous session's page is still mounted, and a redirect would discard its unsaved input.
   if (document.querySelector(".app"))
     return { ...pending, authUrl: data.auth_url, userCode: "", state: "", pollIntervalSeconds: 0 };
-  location.assign(data.auth_url);
+  if (replace) location.replace(data.auth_url);
+  else location.assign(data.auth_url);
   return null;
 }
 
@@ -74,9 +91,11 @@ export const isOidcCallback = (): boolean => /\/oidc\/callback$/.test(location.p
 /** Exchange the callback's code for a token and restore the URL. Returns the pending login if MFA is required. */
 export async function finishOidcLogin(): Promise<PendingMfaLogin | null> {
   const params = new URLSearchParams(location.search);
-  const pending = JSON.parse(localStorage.getItem(PENDING_LOGIN_KEY) ?? "null") as PendingOidcLogin | null;
-  localStorage.removeItem(PENDING_LOGIN_KEY);
-  history.replaceState(null, "", pending?.place ?? "/ui/");
+  const storageKey = PENDING_LOGIN_PREFIX + params.get("state");
+  const pending = JSON.parse(localStorage.getItem(storageKey) ?? "null") as PendingOidcLogin | null;
+  localStorage.removeItem(storageKey);
+  history.replaceState(null, "", pending?.place ?? `${BASE_URL}/ui/`);
+  dispatchEvent(new HashChangeEvent("hashchange")); // the router does not notice replaceState
   if (!pending)
     throw new Error("This login was started in another browser or has expired. Start again in this browser.");
   const providerError = params.get("error_description") ?? params.get("error");

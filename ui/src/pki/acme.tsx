@@ -1,6 +1,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { type Data, encodePath, get, listKeys, nullOnClientError, post } from "../api";
+import { BASE_URL } from "../base-url";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Card } from "../components/card";
@@ -45,7 +46,7 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
     if (!query.value?.path) {
       const namespace = session.namespace && `${session.namespace.replace(/\/$/, "")}/`;
       await post(encodePath(clusterPath), {
-        path: `${location.origin}/v1/${encodePath(namespace + mount).replace(/\/$/, "")}`,
+        path: `${BASE_URL}/v1/${encodePath(namespace + mount).replace(/\/$/, "")}`,
       });
     }
     await saveConfig({ enabled: true, allowed_roles: [role], default_directory_policy: ROLE_POLICY_PREFIX + role });

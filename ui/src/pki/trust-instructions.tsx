@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { encodePath } from "../api";
+import { BASE_URL } from "../base-url";
 import { Collapsible } from "../components/collapsible";
 import { DescriptionList } from "../components/description-list";
 import { QrCode } from "../components/qr-code";
@@ -10,8 +11,7 @@ import { session } from "../session";
 /** The page with CA installation instructions is `#/trust/MOUNT`. */
 export const TRUST_ROUTE = "trust";
 
-export const trustPageUrl = (origin: string, mount: string): string =>
-  `${origin}${location.pathname}${routeHref(TRUST_ROUTE, mount)}`;
+export const trustPageUrl = (origin: string, mount: string): string => `${origin}/ui/${routeHref(TRUST_ROUTE, mount)}`;
 
 /** How to add a CA certificate to each system's trust store. */
 export const INSTALL_STEPS_BY_SYSTEM: [string, string][] = [
@@ -39,7 +39,7 @@ export function TrustInstructions({ mount }: { mount: string }): JSX.Element {
       </p>
       <LoopbackWarning origin={origin} />
       <p>
-        <a class="button" href={`/v1/${encodePath(namespace + mount)}ca/pem`} download="ca.pem">
+        <a class="button" href={`${BASE_URL}/v1/${encodePath(namespace + mount)}ca/pem`} download="ca.pem">
           Download the CA certificate
         </a>
       </p>

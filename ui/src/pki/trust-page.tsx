@@ -1,5 +1,6 @@
 import type { ComponentChildren, JSX } from "preact";
 import { encodePath } from "../api";
+import { BASE_URL } from "../base-url";
 import { Brand } from "../components/brand";
 import { DescriptionList } from "../components/description-list";
 import { PageTitle } from "../components/page-title";
@@ -70,7 +71,7 @@ export function TrustCaPage({ mount }: { mount: string }): JSX.Element {
       </p>
       <ol>
         <li>
-          <a class="button" href={`/v1/${encodePath(mount.replace(/\/*$/, "/"))}${file}`} download={name}>
+          <a class="button" href={`${BASE_URL}/v1/${encodePath(mount.replace(/\/*$/, "/"))}${file}`} download={name}>
             Download the CA certificate
           </a>
         </li>

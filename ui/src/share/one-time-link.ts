@@ -26,7 +26,7 @@ export async function createOneTimeLink(data: Data, wrapTtl: string): Promise<On
 
 /** Build a link's URL. The token is in the fragment, which browsers do not send, so it appears in no server log. */
 export const oneTimeLinkUrl = (origin: string, { token, expiresAt }: OneTimeLink): string =>
-  `${origin}${location.pathname}#/${OPEN_LINK_ROUTE}/${token}/${expiresAt}`;
+  `${origin}/ui/#/${OPEN_LINK_ROUTE}/${token}/${expiresAt}`;
 
 /** Parse a route path of the form `TOKEN/EXPIRY`. */
 export function parseOneTimeLink(path: string): OneTimeLink {
