@@ -1,41 +1,33 @@
-"""The interface between the cluster and the rest of the server: ``Core.raft``, if the store is raft."""
+"""The interface between a Raft cluster and the rest of the server: ``Core.raft``, if the store is raft."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import logging
-import socket
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
-from functools import partial
-from typing import Any, TypeVar
-from urllib.parse import urlsplit
 
-import orjson
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from ... import VAULT_VERSION
 from ...framework import tasks
 from ...framework.clock import Clock
-from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoredByNewer, Unavailable
+from ...framework.errors import CaveauError, InvalidRequest, Sealed, Unavailable
 from ...framework.metrics import Metrics
-from ...framework.stored_record import from_stored, to_stored
 from ...storage.barrier import Barrier
-from ...storage.raft.interface import Listener, MembershipRefused, NotLeader, Server
-from ...storage.raft.transport.tls import ALPN, node_id_of, set_tcp_user_timeout
-from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
-from ..http.response import Handle
+from ...storage.raft.driver import Driver
+from ...storage.raft.interface import MembershipRefused, NotLeader, Server
+from ...storage.raft.transport.tls import ALPN
+from ..config import ServerConfig
 from ..seal.unseal import SealCore
 from .admission import NODE_PREFIX, Admission
 from .autopilot import Autopilot
 from .certificates import CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials
 from .cluster_metrics import ClusterMetrics
-from .hello import CallbackProtocol, NodeInfo
 from .joining import Joiner
 from .local_node import MemberRecord
+from .node import ClusterNode
 from .peer_unseal import PeerUnseal, delete_peer_credentials
-from .port import FORWARD_ALPN, HELLO, ClusterPort
 from .rotation import CA_KEY, CaRotation
 from .store import ClusterStore
 
@@ -43,115 +35,28 @@ _log = logging.getLogger(__name__)
 
 _TICK_SECONDS = 1.0
 _NO_QUORUM_WARNING_TICKS = 10  # when a cluster starts, its nodes need a moment to find each other
-_CONNECT_TIMEOUT_SECONDS = 5.0
-_HELLO_TIMEOUT_SECONDS = 1.0
-_MAX_RESPONSE_BYTES = 4096
-
-P = TypeVar("P", bound=asyncio.BaseProtocol)
 
 
-class Cluster(Listener):
-    """One node's view of its cluster."""
+class Cluster(ClusterNode):
+    """One node's view of its Raft cluster."""
+
+    engine: Driver
 
     def __init__(self, store: ClusterStore, config: ServerConfig, clock: Clock) -> None:
+        super().__init__(store.node, store.engine, store.tls, config, clock)
         self.store = store
-        self.node = store.node
-        self.engine = store.engine
-        self.tls = store.tls
-        self.config = config
-        self.clock = clock
-        self.port = ClusterPort(self.tls.server)
         self.port.protocols[ALPN] = store.transport.protocol
-        self.port.protocols[HELLO] = partial(CallbackProtocol, self._send_node_info)
         self.autopilot = Autopilot(self)
         self.rotation = CaRotation(self, self.autopilot, store.settings.authority_period)
         self.admission: Admission
         self.joining: Joiner
         self.peer_unseal: PeerUnseal | None = None
         self.metrics: ClusterMetrics
-        self.handle_forwarded: Handle
-        """The handler for requests that other nodes forward. Must be set before the node is unsealed."""
-        self.address = ""
-        """``host:port`` at which other nodes reach this one."""
-        self.active_since = 0.0
-        """The Unix time at which this node became the leader, or 0 if it is not the leader."""
         self.state_changed = asyncio.Event()
         """Set whenever other nodes have changed the state."""
         self._barrier: Barrier | None = None
         self._ticks_without_quorum = 0  # consecutive ticks without a quorum of reachable voters
         self._renew_lock = asyncio.Lock()  # so that the certificate from the newest CA stays in use
-        # by node: the term of its last response, and that response
-        self._node_info_cache: dict[str, tuple[int, NodeInfo]] = {}
-        self._tasks = tasks.Group()
-        self.engine.subscribe(self)
-
-    # Forwarding requests to the leader
-
-    def set_forwarding_protocol(self, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
-        """Set the protocol factory for connections on which other members forward requests to this node.
-
-        ``find_member`` identifies the sender from the transport. Call this once, before the node is unsealed.
-        """
-        self.port.protocols[FORWARD_ALPN] = protocol
-
-    def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
-        """Return the member at the other end of a connection to the cluster port, or None if it has been removed."""
-        try:
-            node = node_id_of(transport.get_extra_info("peercert") or {})
-        except ValueError:
-            return None
-        return self.engine.status.configuration.find(node)
-
-    async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
-        """Connect to the leader to forward requests. Returns transport and protocol, like ``loop.create_connection``.
-
-        The peer is verified to be the last known leader. If it has lost leadership since, it reports that itself.
-        Raises NotLeader if no leader is known or it cannot be reached. Nothing has been sent in that case.
-        """
-        leader = self.engine.leader
-        if leader is None or leader.id == self.node or not leader.address:
-            raise NotLeader(leader)
-        try:
-            return await self.connect(leader, FORWARD_ALPN, protocol)
-        except OSError as error:  # includes TimeoutError and ssl.SSLError
-            _log.info("node %s, the leader, cannot be reached at %s: %s", leader.id, leader.address, error)
-            raise NotLeader(leader) from None
-
-    async def connect(self, server: Server, name: str, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
-        """Connect to a member with mutual TLS and verify its node ID. ``name`` is the ALPN protocol name. Raises
-        OSError.
-        """
-        if self.tls.credentials is None:
-            raise ConnectionError("this node has no cluster certificate because it is sealed")
-        host, port = split_address(server.address)
-        loop = asyncio.get_running_loop()
-        async with asyncio.timeout(_CONNECT_TIMEOUT_SECONDS):
-            transport, instance = await loop.create_connection(
-                protocol, host, port, ssl=self.tls.client(name), server_hostname=host
-            )
-        set_tcp_user_timeout(transport)
-        if node_id_of(transport.get_extra_info("peercert")) != server.id:
-            transport.abort()
-            raise ConnectionError(f"the node at {server.address} is not {server.id}")
-        return transport, instance
-
-    # Other members
-
-    def node_info(self) -> NodeInfo:
-        """Return this node's addresses, version and leadership status, as sent to other members."""
-        return NodeInfo(
-            id=self.node,
-            hostname=socket.gethostname(),
-            api_addr=self.config.api_addr,
-            cluster_addr=f"https://{self.address}",
-            version=VAULT_VERSION,
-            active_since=self.active_since,
-        )
-
-    def _send_node_info(self, transport: asyncio.Transport) -> None:
-        """Respond to a ``HELLO`` connection with this node's info, and close it."""
-        transport.write(to_stored(self.node_info()))
-        transport.close()
 
     def missing_voters(self) -> tuple[Server, ...]:
         """Return the unreachable voters if there is no quorum without them, and otherwise an empty tuple."""
@@ -159,39 +64,6 @@ class Cluster(Listener):
         voters, reachable = status.configuration.voters, {self.node, *status.connected}
         missing = tuple(server for server in voters if server.id not in reachable)
         return missing if 2 * len(missing) >= len(voters) else ()
-
-    async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
-        """Return a member's node info, or None if it cannot be fetched.
-
-        Without ``refresh``, a response from the current term is reused.
-        """
-        if server.id == self.node:
-            return self.node_info()
-        term, cached = self._node_info_cache.get(server.id, (-1, None))
-        if cached is not None and not again and term == self.engine.status.term:
-            return cached
-        try:
-            info = from_stored(NodeInfo, await self.fetch_json(server, HELLO, _HELLO_TIMEOUT_SECONDS))
-        except (OSError, ValueError, TypeError, StoredByNewer):
-            return None
-        self._node_info_cache[server.id] = self.engine.status.term, info
-        return info
-
-    async def fetch_json(self, server: Server, name: str, seconds: float) -> Any:
-        """Connect to a member with the ALPN protocol ``name`` and return the JSON that it sends within ``seconds``.
-
-        Raises OSError if the connection fails, and ValueError if the response is invalid or too long.
-        """
-        reader = asyncio.StreamReader()
-        async with asyncio.timeout(seconds):
-            connection, _ = await self.connect(server, name, partial(asyncio.StreamReaderProtocol, reader))
-            try:
-                await reader.readexactly(_MAX_RESPONSE_BYTES)
-                raise ValueError("the response is too large")
-            except asyncio.IncompleteReadError as eof:
-                return orjson.loads(eof.partial)
-            finally:
-                connection.abort()
 
     def require_leader(self) -> None:
         """Raise NotLeader unless this node is the leader."""
@@ -295,30 +167,6 @@ class Cluster(Listener):
         if settings.retry_join and not self.joining.is_member:
             self.joining.start_retry_join(*settings.retry_join, non_voter=settings.non_voter)
 
-    def bind(self) -> None:
-        """Bind the configured cluster addresses. Raises ConfigError."""
-        port = 0
-        for listener in self.config.listeners:
-            if listener.type != "tcp" or self.config.disable_clustering:
-                continue
-            address = cluster_address(listener)
-            try:
-                port = self.port.bind(*split_address(address))
-            except OSError as error:
-                prefix = f"{listener.origin}: " if listener.origin else ""
-                raise ConfigError(f"{prefix}cluster_address: cannot listen on {address}: {error.strerror}") from None
-        self.address = self._advertised_address(port or 8201)
-
-    def _advertised_address(self, default_port: int) -> str:
-        """Return the ``host:port`` to advertise to other nodes, from ``cluster_addr`` or else the host of
-        ``api_addr``.
-        """
-        configured = self.config.cluster_addr
-        if configured:
-            parts = urlsplit(configured if "://" in configured else f"https://{configured}")
-            return join_address(parts.hostname or "", parts.port or default_port)
-        return join_address(urlsplit(self.config.api_addr).hostname or "127.0.0.1", default_port)
-
     async def bootstrap(self) -> None:
         """Bootstrap a single-node cluster, unless this node is already a member of one. Raises InvalidRequest if a join
         is in progress.
@@ -337,8 +185,7 @@ class Cluster(Listener):
         await self.joining.close()
         if self.peer_unseal is not None:
             await self.peer_unseal.close()
-        await tasks.cancel_and_wait(*self._tasks)
-        self.port.close()
+        await super().close()
 
     # Unsealing and sealing
 
@@ -374,9 +221,8 @@ class Cluster(Listener):
 
     async def set_credentials(self, credentials: Credentials) -> None:
         """Use ``credentials`` for all new connections between nodes."""
-        await self.tls.set_credentials(credentials)
+        await super().set_credentials(credentials)
         self.store.transport.set_contexts(self.tls.client(ALPN), self.tls.server)
-        self.port.set_context(self.tls.server)
 
     async def renew_certificate(self) -> None:
         """Issue a new certificate for this node and start using it. Also rewrite the peer unseal credentials, if
@@ -445,14 +291,14 @@ class Cluster(Listener):
 
     def on_leader_ready(self, term: int) -> None:
         """Record the time at which this node became the leader, and reset autopilot."""
-        self.active_since = self.clock.time()
+        super().on_leader_ready(term)
         self.autopilot.reset()
 
     def on_follower(self, term: int, leader: Server | None) -> None:
         """Mark this node as not active. If it was the leader, record how long it led in the metrics."""
         if self.active_since:
             self.metrics.leadership_lost.observe(self.clock.time() - self.active_since)
-        self.active_since = 0.0
+        super().on_follower(term, leader)
 
     def on_applied(self, index: int, keys: Collection[str] | None) -> None:
         """React to replicated writes to ``keys`` (None means any key): signal the state change, and mark the cluster CA
@@ -463,6 +309,3 @@ class Cluster(Listener):
             self.rotation.changed = True
         if self.peer_unseal is not None and (keys is None or NODE_PREFIX + self.node in keys):
             self.peer_unseal.outdated = True
-
-    def on_failure(self, reason: str) -> None:
-        self.active_since = 0.0

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from ...framework.errors import NoActiveNode, PreconditionFailed, Unavailable
-from ...storage.raft.driver import Driver
+from ...framework.errors import NoActiveNode, PreconditionFailed, StoreUnreachable, Unavailable
 from ..http.replication_state import INCONSISTENT, INDEX, Index
+from .engine import ClusterEngine
 
 _REQUIRED_INDEX_TIMEOUT_SECONDS = 1.0
 _APPLY_TIMEOUT_SECONDS = 0.1
@@ -17,13 +17,13 @@ _APPLY_TIMEOUT_SECONDS = 0.1
 class Consistency:
     """Checks that this node's state is recent enough to serve a request."""
 
-    def __init__(self, engine: Driver) -> None:
+    def __init__(self, engine: ClusterEngine) -> None:
         self._engine = engine
         # shared by the requests of this event loop iteration
         self._pending_read_index: asyncio.Task[bool] | None = None
 
     async def wait_until_current(self) -> bool:
-        """Wait until this node has applied every write that was acknowledged before the call (Raft ReadIndex).
+        """Wait until this node has applied every write that was acknowledged before the call (ReadIndex).
 
         Returns False if that takes too long. Raises NoActiveNode if there is no leader, and Unavailable if it cannot be
         reached.
@@ -48,6 +48,8 @@ class Consistency:
             return True
         except TimeoutError:
             return False
+        except StoreUnreachable as error:
+            raise Unavailable(str(error)) from None
         except Exception:
             raise Unavailable("the active node of the cluster cannot be reached; try again") from None
 

@@ -1,6 +1,6 @@
-"""This node's role in a Raft cluster, active or standby, and how it handles requests in each role.
+"""This node's role in a cluster, active or standby, and how it handles requests in each role.
 
-Raft (``storage/raft``) elects the leader. When an unsealed node becomes active or a standby, it discards its in-memory
+The ``ClusterEngine`` elects the leader. When an unsealed node becomes active or a standby, it discards its in-memory
 state and reloads the stored data for its new role. Requests wait until that is done, except those about the node
 itself. A node that is no longer the leader cannot commit anything.
 """
@@ -15,7 +15,7 @@ from enum import Enum, auto
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
-from ...framework import Response
+from ...framework import Response, tasks
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
@@ -25,6 +25,7 @@ from ...framework.errors import (
     Sealed,
     StoredByNewer,
     StoreError,
+    StoreUnreachable,
     Unavailable,
 )
 from ...storage.barrier import CorruptEntry, WrongRootKey
@@ -36,14 +37,14 @@ from .standby_routing import READ_OPERATIONS, can_standby_handle
 
 if TYPE_CHECKING:
     from ...framework.metrics import Timing
-    from ...storage.raft.driver import Driver
     from ...storage.store import Store
     from ..audit import Broker
     from ..http.http_request import HttpRequest
     from ..namespaces.namespaces import Namespaces
     from ..requests.request import LogicalRequest
     from ..seal.unseal import SealCore
-    from .cluster import Cluster
+    from .engine import ClusterEngine
+    from .node import ClusterNode
     from .request_forwarder import RequestForwarder
     from .standby_reloader import StandbyReloader
 
@@ -78,7 +79,7 @@ class _Server(LocalServer, Protocol):
 
 
 class Leadership(Role):
-    """The role of a Raft node. The Raft driver calls the ``Listener`` methods when the leader changes."""
+    """The role of a cluster node. Its engine calls the ``Listener`` methods when the leader changes."""
 
     can_forward = True
     _server: _Server
@@ -86,7 +87,7 @@ class Leadership(Role):
     def __init__(
         self,
         server: _Server,
-        engine: Driver,
+        engine: ClusterEngine,
         reloader: StandbyReloader,
         *,
         seal: SealCore,
@@ -94,7 +95,7 @@ class Leadership(Role):
         setup_failures: Timing,
         standby_reads: bool,
     ) -> None:
-        """Subscribe to the Raft driver. ``setup_failures`` records the duration of each failed attempt to become
+        """Subscribe to the engine. ``setup_failures`` records the duration of each failed attempt to become
         active.
         """
         super().__init__(server)
@@ -103,13 +104,14 @@ class Leadership(Role):
         self.node = engine.status.node
         self._reloader = reloader
         self._consistency = Consistency(engine)
-        self._cluster: Cluster | None = None
+        self._cluster: ClusterNode | None = None
         self._forwarder: RequestForwarder | None = None
         self.standby_reads = standby_reads
         self.is_sole_writer = False
-        self._epoch = 0  # incremented whenever Raft reports that this node is a follower or has failed
+        self._epoch = 0  # incremented whenever the engine reports that this node is a follower or has failed
         self._loaded_epoch = 0  # the value of _epoch when the stored data was last loaded
         self._role_change_task: asyncio.Task[None] | None = None
+        self._role_reported = asyncio.Event()  # cuts short the pause after a failed role change
         self._leader: str | None = None
         self._seal_task: asyncio.Task[None] | None = None
         self._active_requests = 0  # requests that this node is handling as the active node
@@ -117,7 +119,7 @@ class Leadership(Role):
         self._transfer_grace_until = 0.0  # loop time by which all nodes know the target of the last leadership transfer
         engine.subscribe(self)
 
-    def start_forwarding(self, cluster: Cluster) -> None:
+    def start_forwarding(self, cluster: ClusterNode) -> None:
         """Start forwarding requests to the active node, and accepting those that other nodes forward."""
         from .request_forwarder import RequestForwarder
 
@@ -161,7 +163,7 @@ class Leadership(Role):
 
     @property
     def is_standby(self) -> bool:
-        """Whether this node is unsealed but is not serving as the active Raft leader."""
+        """Whether this node is unsealed but is not serving as the active node."""
         namespaces = self._server.namespaces
         return namespaces is not None and not (namespaces.active and self._engine.is_leader)
 
@@ -179,10 +181,10 @@ class Leadership(Role):
         )  # the Raft log may have been opened before ``subscribe``
         self._reloader.track_store(store)
 
-    # Raft events
+    # Events from the engine
 
     def on_leader_ready(self, term: int) -> None:
-        """Record that this node is now the Raft leader, and start switching the server to the active role."""
+        """Record that this node is now the leader, and start switching the server to the active role."""
         self.failure = ""
         self._set_leader(self.node)
         self._schedule_role_change()
@@ -211,8 +213,8 @@ class Leadership(Role):
         self.is_sole_writer = len(configuration.voters) == 1
 
     def on_failure(self, reason: str) -> None:
-        """Record why Raft has stopped on this node, and treat it as a loss of leadership. If the node was removed from
-        the cluster, seal it in the background.
+        """Record why the engine has stopped on this node, and treat it as a loss of leadership. If the node was removed
+        from the cluster, seal it in the background.
         """
         self.failure = reason
         self._epoch += 1
@@ -242,16 +244,18 @@ class Leadership(Role):
         """Start ``_apply_role_change`` in the background, unless it is running. It needs the seal's lock, so it waits
         while the node is being unsealed or restored from a snapshot.
         """
+        self._role_reported.set()
         if self._role_change_task is None:
             self._role_change_task = asyncio.create_task(self._apply_role_change(), name="change cluster role")
 
     async def _apply_role_change(self) -> None:
-        """Reload the server's state until it matches the Raft role, retrying after errors."""
+        """Reload the server's state until it matches its role, retrying after errors."""
         try:
             while True:
                 async with self._seal.lock:
                     while (namespaces := self._server.namespaces) is not None and not self._matches_role(namespaces):
                         began = perf_counter()
+                        self._role_reported.clear()
                         try:
                             await self.serve()
                         except WrongRootKey:
@@ -262,6 +266,9 @@ class Leadership(Role):
                             with suppress(MembershipRefused):
                                 await self._engine.transfer_leadership()  # perhaps to a newer node
                             break
+                        except StoreUnreachable as error:
+                            _log.info("this node cannot change its role yet: %s", error)
+                            break
                         except Exception:
                             _log.exception("this node failed to %s; will retry", "lead" if self.is_leader else "follow")
                             if self.is_leader:
@@ -271,7 +278,7 @@ class Leadership(Role):
                         _log.info("this node is %s", "following the active node" if self.is_standby else "active")
                     else:
                         return
-                await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
+                await tasks.wait_at_most(_RETRY_INTERVAL_SECONDS, self._role_reported)
         finally:
             self._role_change_task = None
 
@@ -372,10 +379,13 @@ class Leadership(Role):
         if namespaces.active:
             return _Routing.ACTIVE
         if forwarded:
-            raise NotActive
+            # Other nodes can learn that this node was elected before it is ready to lead. The request waits until then.
+            leader = self._engine.leader
+            raise NoActiveNode if leader is not None and leader.id == self.node else NotActive
         if (
             not self.standby_reads
             or self._reloader.outdated
+            or (self._cluster is not None and not self._cluster.receives_changes)
             or incoming.headers.get(_FORWARD_HEADER) == "active-node"
             or not await can_standby_handle(namespaces, incoming)
             or not await self._consistency.wait_for_required_state(incoming.headers, self._server.cluster["cluster_id"])
@@ -397,16 +407,18 @@ class Leadership(Role):
         return namespaces is not None and namespaces.active and not status.removed and voters == [status.node]
 
     async def _handle_as_active(self, incoming: LogicalRequest) -> Response:
-        """Handle a request as the active node: confirm leadership before a read, and add the index header after a
-        write.
+        """Handle a request as the active node: confirm leadership first, and add the index header after a write.
 
         Raises NeedsLeader if leadership cannot be confirmed.
         """
-        reads = incoming.op in READ_OPERATIONS
-        if reads and not (
-            self.is_sole_writer or self._engine.can_read_locally or await self._consistency.wait_until_current()
-        ):
-            raise NeedsLeader  # this node is no longer the leader
+        reads, engine, epoch = incoming.op in READ_OPERATIONS, self._engine, self._epoch
+        # A deposed leader cannot commit, but many requests that are not reads commit nothing, such as a decryption or
+        # a token lookup. They need the lease too, or a leader that wakes from a freeze would accept a revoked token.
+        if not (self.is_sole_writer or (engine.can_read_locally if reads else engine.has_lease)):
+            is_current = await self._consistency.wait_until_current()
+            # Catching up is how such a leader learns that it was replaced. What it loaded as the leader is stale then.
+            if not (is_current and engine.is_leader and epoch == self._epoch):
+                raise NeedsLeader
         response = await self._server.handle(incoming)
         if not reads or incoming.outcome.wrote:
             response.headers = {**response.headers, **self.index.header}
@@ -414,14 +426,16 @@ class Leadership(Role):
 
     @property
     def index(self) -> Index:
-        """The last Raft index that this node has applied. A client can send it with later reads, which are then served
-        only by a node that has applied it.
+        """The last commit index that this node has applied. A client can send it with later reads, which are then
+        served only by a node that has applied it.
         """
         return Index(self._server.cluster["cluster_id"], self._engine.last_applied)
 
     async def is_current(self) -> bool:
         """Return whether this node is the leader and has applied all acknowledged writes."""
-        return self._engine.is_leader and (self.is_sole_writer or await self._consistency.wait_until_current())
+        if not self._engine.is_leader:
+            return False
+        return self.is_sole_writer or (await self._consistency.wait_until_current() and self._engine.is_leader)
 
     async def catch_up(self) -> None:
         """Wait until this node has applied and loaded all acknowledged writes. Gives up silently on failure or after
@@ -436,22 +450,27 @@ class Leadership(Role):
                 await self._wait_until_ready()
 
     async def _handle_as_standby(self, incoming: LogicalRequest) -> Response:
-        """Handle a request as a standby. If an entry cannot be decrypted while a reload is pending, retry once after
-        the reload.
+        """Handle a request as a standby. If an entry cannot be decrypted and this node was behind, retry once after
+        catching up.
         """
+        applied = self._engine.last_applied
         try:
             return await self._server.handle(incoming)
         except CorruptEntry:  # the entry's encryption key may not have been loaded yet
-            if not self._reloader.is_behind:
+            was_reloading = self._reloader.is_behind
+            await self.catch_up()  # in a shared database, the entry can be newer than the last applied commit
+            if not was_reloading and self._engine.last_applied == applied:
                 raise
             await self._wait_until_ready()
             return await self._server.handle(incoming)
 
     async def _forward(self, request: HttpRequest, incoming: LogicalRequest) -> Response:
-        """Forward a request to the active node, or redirect the client there with 307 if it disabled forwarding."""
+        """Forward a request to the active node, or redirect the client there with 307 if the client has disabled
+        forwarding or the active node cannot receive forwarded requests.
+        """
         if self._forwarder is None:
             raise Unavailable("this node is not active and cannot reach the active node; try again")
-        if incoming.headers.get(_NO_FORWARDING_HEADER):
+        if incoming.headers.get(_NO_FORWARDING_HEADER) or (self._cluster is not None and self._cluster.must_redirect):
             if not (address := await self.leader_address()):
                 raise Unavailable("this node is not active and does not know the API address of the active node")
             return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})

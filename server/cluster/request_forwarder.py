@@ -30,7 +30,7 @@ from ..requests.request import LogicalRequest
 from .standby_routing import READ_OPERATIONS
 
 if TYPE_CHECKING:
-    from .cluster import Cluster
+    from .node import ClusterNode
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
@@ -268,7 +268,7 @@ class RequestForwarder:
 
     # On the active node
 
-    def serve(self, cluster: Cluster) -> None:
+    def serve(self, cluster: ClusterNode) -> None:
         """Start accepting forwarded requests on the cluster port. A sender that is no longer a member gets 503."""
 
         async def handle(request: HttpRequest) -> HttpResponse:

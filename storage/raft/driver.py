@@ -283,6 +283,11 @@ class Driver:
         return self._events.is_ready_leader
 
     @property
+    def has_lease(self) -> bool:
+        """Whether this leader holds a lease, during which no other node can be elected."""
+        return self.is_leader and self._raft.reads.has_lease
+
+    @property
     def can_read_locally(self) -> bool:
         """Whether a read is linearizable without ``read_index``, because this leader holds a lease."""
         return self.is_leader and self._raft.reads.can_read_locally

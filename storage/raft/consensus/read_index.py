@@ -68,10 +68,10 @@ class Reads:
     @property
     def can_read_locally(self) -> bool:
         """Whether the state machine is linearizable right now: this node has a lease and has applied all commits."""
-        return self._has_lease and self._replication.commit_index <= self._log.last_applied
+        return self.has_lease and self._replication.commit_index <= self._log.last_applied
 
     @property
-    def _has_lease(self) -> bool:
+    def has_lease(self) -> bool:
         """Whether this node leads, has committed an entry in its term, and holds an unexpired lease."""
         return self._replication.has_committed_in_term and self._clock() < self._replication.lease_expiry
 
@@ -92,7 +92,7 @@ class Reads:
         commit_index = self._replication.commit_index
         if not self._election.is_leader:
             callback(None)
-        elif not self._has_lease:
+        elif not self.has_lease:
             self._pending.append(_PendingRead(callback))
             return True
         elif commit_index <= self._log.last_applied:

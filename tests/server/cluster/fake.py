@@ -123,6 +123,10 @@ class Engine:
         return self._log.leader is self
 
     @property
+    def has_lease(self) -> bool:
+        return self.is_leader
+
+    @property
     def can_read_locally(self) -> bool:
         return self.is_leader and self.last_applied == len(self._log.entries)
 
@@ -190,6 +194,8 @@ class Store:
 
 class Link:
     """Connections between nodes, without TLS. ``members`` controls whether forwarding peers count as members."""
+
+    must_redirect, receives_changes = False, True
 
     def __init__(self, log: Log, engine: Engine, ports: dict[str, asyncio.Server]) -> None:
         self._log = log

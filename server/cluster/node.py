@@ -1,0 +1,259 @@
+"""What the nodes of all clusters have in common, whatever their storage: ``Core.ha``.
+
+A node listens on the cluster port, connects to other nodes with mutual TLS, and describes itself to them. ``Cluster``
+extends it for Raft, and ``PostgresqlNode`` for PostgreSQL.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from abc import abstractmethod
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, TypeVar
+from urllib.parse import urlsplit
+
+import orjson
+
+from ... import VAULT_VERSION
+from ...framework import tasks
+from ...framework.clock import Clock
+from ...framework.errors import StoredByNewer
+from ...framework.metrics import Metrics
+from ...framework.stored_record import from_stored, to_stored
+from ...storage.barrier import Barrier
+from ...storage.raft.interface import Listener, NotLeader, Server
+from ...storage.raft.transport.tls import node_id_of, set_tcp_user_timeout
+from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
+from ..http.response import Handle
+from ..seal.unseal import SealCore
+from .certificates import Credentials, TlsContexts
+from .engine import ClusterEngine
+from .hello import CallbackProtocol, NodeInfo
+from .port import FORWARD_ALPN, HELLO, ClusterPort
+
+_log = logging.getLogger(__name__)
+
+_CONNECT_TIMEOUT_SECONDS = 5.0
+_HELLO_TIMEOUT_SECONDS = 1.0
+_MAX_RESPONSE_BYTES = 4096
+
+P = TypeVar("P", bound=asyncio.BaseProtocol)
+
+
+class ClusterNode(Listener):
+    """One node of a cluster. The server calls the abstract methods as it starts, unseals and seals."""
+
+    def __init__(self, node: str, engine: ClusterEngine, tls: TlsContexts, config: ServerConfig, clock: Clock) -> None:
+        self.node = node
+        self.engine = engine
+        self.tls = tls
+        self.config = config
+        self.clock = clock
+        self.port = ClusterPort(self.tls.server)
+        self.port.protocols[HELLO] = partial(CallbackProtocol, self._send_node_info)
+        self.handle_forwarded: Handle
+        """The handler for requests that other nodes forward. Must be set before the node is unsealed."""
+        self.address = ""
+        """``host:port`` at which other nodes reach this one."""
+        self.active_since = 0.0
+        """The Unix time at which this node became the leader, or 0 if it is not the leader."""
+        # by node: the term of its last response, and that response
+        self._node_info_cache: dict[str, tuple[int, NodeInfo]] = {}
+        self._tasks = tasks.Group()
+        self.engine.subscribe(self)
+
+    # What each kind of cluster implements
+
+    @abstractmethod
+    def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
+        """Connect the node to the rest of the server. Call this first. For ``audit_unseal``, see ``PeerUnseal``."""
+
+    @abstractmethod
+    async def start(self) -> None:
+        """Start the background work of a sealed node, once the store is open. May be called again."""
+
+    @abstractmethod
+    async def bootstrap(self) -> None:
+        """Make this node the leader of an uninitialized store, so that it can write the first entries."""
+
+    @abstractmethod
+    async def post_unseal(self, barrier: Barrier) -> None:
+        """Start participating in the cluster after the node is unsealed."""
+
+    @abstractmethod
+    async def pre_seal(self) -> None:
+        """Give up the leadership and stop participating in the cluster, before the node is sealed."""
+
+    @abstractmethod
+    async def step_down(self) -> None:
+        """Transfer leadership if this node is the leader and another node can lead. Raises MembershipRefused."""
+
+    async def members(self) -> tuple[Server, ...]:
+        """Return the members of the cluster. Raises StoreError."""
+        return self.engine.status.configuration.servers
+
+    def missing_voters(self) -> tuple[Server, ...]:
+        """Return the unreachable voters if there is no quorum without them, and otherwise an empty tuple."""
+        return ()
+
+    @property
+    def must_redirect(self) -> bool:
+        """Whether the leader cannot receive forwarded requests, so that clients must be redirected to it."""
+        return False
+
+    @property
+    def receives_changes(self) -> bool:
+        """Whether the leader reports which keys it changes. A standby needs that to serve reads."""
+        return True
+
+    # Forwarding requests to the leader
+
+    def set_forwarding_protocol(self, protocol: Callable[[], asyncio.BaseProtocol]) -> None:
+        """Set the protocol factory for connections on which other members forward requests to this node.
+
+        ``find_member`` identifies the sender from the transport. Call this once, before the node is unsealed.
+        """
+        self.port.protocols[FORWARD_ALPN] = protocol
+
+    def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
+        """Return the member at the other end of a connection to the cluster port, or None if it has been removed."""
+        try:
+            node = node_id_of(transport.get_extra_info("peercert") or {})
+        except ValueError:
+            return None
+        return self.engine.status.configuration.find(node)
+
+    async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
+        """Connect to the leader to forward requests. Returns transport and protocol, like ``loop.create_connection``.
+
+        The peer is verified to be the last known leader. If it has lost leadership since, it reports that itself.
+        Raises NotLeader if no leader is known or it cannot be reached. Nothing has been sent in that case.
+        """
+        leader = self.engine.leader
+        if leader is None or leader.id == self.node or not leader.address:
+            raise NotLeader(leader)
+        try:
+            return await self.connect(leader, FORWARD_ALPN, protocol)
+        except OSError as error:  # includes TimeoutError and ssl.SSLError
+            _log.info("node %s, the leader, cannot be reached at %s: %s", leader.id, leader.address, error)
+            raise NotLeader(leader) from None
+
+    async def connect(self, server: Server, name: str, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
+        """Connect to a member with mutual TLS and verify its node ID. ``name`` is the ALPN protocol name. Raises
+        OSError.
+        """
+        if self.tls.credentials is None:
+            raise ConnectionError("this node has no cluster certificate because it is sealed")
+        host, port = split_address(server.address)
+        loop = asyncio.get_running_loop()
+        async with asyncio.timeout(_CONNECT_TIMEOUT_SECONDS):
+            transport, instance = await loop.create_connection(
+                protocol, host, port, ssl=self.tls.client(name), server_hostname=host
+            )
+        set_tcp_user_timeout(transport)
+        if node_id_of(transport.get_extra_info("peercert")) != server.id:
+            transport.abort()
+            raise ConnectionError(f"the node at {server.address} is not {server.id}")
+        return transport, instance
+
+    # Other members
+
+    def node_info(self) -> NodeInfo:
+        """Return this node's addresses, version and leadership status, as sent to other members."""
+        return NodeInfo(
+            id=self.node,
+            hostname=socket.gethostname(),
+            api_addr=self.config.api_addr,
+            cluster_addr=f"https://{self.address}",
+            version=VAULT_VERSION,
+            active_since=self.active_since,
+        )
+
+    def _send_node_info(self, transport: asyncio.Transport) -> None:
+        """Respond to a ``HELLO`` connection with this node's info, and close it."""
+        transport.write(to_stored(self.node_info()))
+        transport.close()
+
+    async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
+        """Return a member's node info, or None if it cannot be fetched.
+
+        Without ``refresh``, a response from the current term is reused.
+        """
+        if server.id == self.node:
+            return self.node_info()
+        term, cached = self._node_info_cache.get(server.id, (-1, None))
+        if cached is not None and not again and term == self.engine.status.term:
+            return cached
+        try:
+            info = from_stored(NodeInfo, await self.fetch_json(server, HELLO, _HELLO_TIMEOUT_SECONDS))
+        except (OSError, ValueError, TypeError, StoredByNewer):
+            return None
+        self._node_info_cache[server.id] = self.engine.status.term, info
+        return info
+
+    async def fetch_json(self, server: Server, name: str, seconds: float) -> Any:
+        """Connect to a member with the ALPN protocol ``name`` and return the JSON that it sends within ``seconds``.
+
+        Raises OSError if the connection fails, and ValueError if the response is invalid or too long.
+        """
+        reader = asyncio.StreamReader()
+        async with asyncio.timeout(seconds):
+            connection, _ = await self.connect(server, name, partial(asyncio.StreamReaderProtocol, reader))
+            try:
+                await reader.readexactly(_MAX_RESPONSE_BYTES)
+                raise ValueError("the response is too large")
+            except asyncio.IncompleteReadError as eof:
+                return orjson.loads(eof.partial)
+            finally:
+                connection.abort()
+
+    # The cluster port
+
+    def bind(self) -> None:
+        """Bind the configured cluster addresses. Raises ConfigError."""
+        port = 0
+        for listener in self.config.listeners:
+            if listener.type != "tcp" or self.config.disable_clustering:
+                continue
+            address = cluster_address(listener)
+            try:
+                port = self.port.bind(*split_address(address))
+            except OSError as error:
+                prefix = f"{listener.origin}: " if listener.origin else ""
+                raise ConfigError(f"{prefix}cluster_address: cannot listen on {address}: {error.strerror}") from None
+        self.address = self._advertised_address(port or 8201)
+
+    def _advertised_address(self, default_port: int) -> str:
+        """Return the ``host:port`` to advertise to other nodes, from ``cluster_addr`` or else the host of
+        ``api_addr``.
+        """
+        configured = self.config.cluster_addr
+        if configured:
+            parts = urlsplit(configured if "://" in configured else f"https://{configured}")
+            return join_address(parts.hostname or "", parts.port or default_port)
+        return join_address(urlsplit(self.config.api_addr).hostname or "127.0.0.1", default_port)
+
+    async def set_credentials(self, credentials: Credentials) -> None:
+        """Use ``credentials`` for all new connections between nodes."""
+        await self.tls.set_credentials(credentials)
+        self.port.set_context(self.tls.server)
+
+    async def close(self) -> None:
+        """Stop the background tasks and close the cluster port."""
+        await tasks.cancel_and_wait(*self._tasks)
+        self.port.close()
+
+    # Events from the engine
+
+    def on_leader_ready(self, term: int) -> None:
+        """Record the time at which this node became the leader."""
+        self.active_since = self.clock.time()
+
+    def on_follower(self, term: int, leader: Server | None) -> None:
+        self.active_since = 0.0
+
+    def on_failure(self, reason: str) -> None:
+        self.active_since = 0.0
