@@ -1,6 +1,7 @@
 // All guides, in the order in which they are listed. Register a new guide here.
 
-import { BadgeCheck } from "lucide-preact";
+import { BadgeCheck, Database, Server, SquareTerminal } from "lucide-preact";
+import { lazy } from "../components/lazy";
 import type { Guide } from "./guide";
 
 export const GUIDES: Guide[] = [
@@ -11,5 +12,30 @@ export const GUIDES: Guide[] = [
     icon: BadgeCheck,
     page: "certificates",
     capabilityPath: "sys/mounts/pki",
+  },
+  {
+    name: "machine",
+    title: "Give a machine or CI job access",
+    description:
+      "Create a role that is limited to the folders you choose, and get an agent configuration or a workflow.",
+    icon: Server,
+    page: lazy(async () => (await import("./machine/machine-guide")).MachineGuide),
+    capabilityPath: "identity/entity-alias",
+  },
+  {
+    name: "ssh",
+    title: "Log in with SSH certificates",
+    description: "Log in to all your hosts with short-lived certificates, instead of copying keys to each host.",
+    icon: SquareTerminal,
+    page: lazy(async () => (await import("./ssh/ssh-guide")).SshGuide),
+    capabilityPath: "sys/mounts/ssh",
+  },
+  {
+    name: "database",
+    title: "Generate database credentials",
+    description: "Give each application its own short-lived PostgreSQL user, instead of a shared password.",
+    icon: Database,
+    page: lazy(async () => (await import("./database/database-guide")).DatabaseGuide),
+    capabilityPath: "sys/mounts/database",
   },
 ];

@@ -9,7 +9,7 @@ interface Configuration {
 }
 
 /** Return the PKI mount that issues the server's own TLS certificate, or "" if an external CA does. */
-async function fetchServerCaMount(): Promise<string> {
+export async function fetchServerCaMount(): Promise<string> {
   const config = await nullOnClientError(get<Configuration>("sys/config/state/sanitized"));
   const directories = (config?.listeners ?? []).map(({ config }) => config.tls_acme_ca_directory ?? "");
   return directories.find((directory) => directory && !directory.includes("://")) ?? "";

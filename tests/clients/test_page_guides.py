@@ -1,0 +1,343 @@
+"""Guided setup in the web UI. Each test runs the copied configuration unchanged against the real counterpart."""
+
+from __future__ import annotations
+
+import getpass
+import json
+import os
+import subprocess
+import threading
+import time
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from urllib.parse import parse_qs, quote, urlsplit
+
+import hvac
+import jwt
+import pytest
+import yaml
+from caveau.tests.clients.browser import Browser
+from caveau.tests.clients.conftest import CAVEAU_BINARY, run
+from caveau.tests.engines.ssh.test_openssh import SSHD
+from caveau.tests.peers import Server, caveau_server, clean_environment
+from caveau.tests.tools import require
+from caveau.tests.waiting import until
+from cryptography.hazmat.primitives.asymmetric import ec
+from hvac.exceptions import Forbidden, InvalidRequest
+from jwt.algorithms import ECAlgorithm
+
+pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+
+# Has a meaning in policies, HCL, templates, YAML, shell commands, URLs and GitHub's expressions.
+AWKWARD_NAME = """a'b" ${{ x }} $(touch y) %{z} \\ #: *"""
+
+
+@pytest.fixture(scope="module")
+def page_server() -> Iterator[Server]:
+    """A separate server, because the guides enable engines at their default paths."""
+    with caveau_server() as server:
+        yield server
+
+
+@pytest.fixture
+def shell(tmp_path: Path) -> dict[str, str]:
+    """The environment for the copied commands. It has neither the server's address nor a token."""
+    (tmp_path / "bin").mkdir()
+    (tmp_path / "bin" / "caveau").symlink_to(CAVEAU_BINARY)
+    environment = clean_environment(tmp_path)
+    return environment | {"PATH": f"{tmp_path}/bin:{environment['PATH']}"}
+
+
+def open_guide(page: Browser, title: str) -> None:
+    page.click("Guided setup")
+    page.click(title)
+
+
+def copy(page: Browser, label: str) -> str:
+    """Select a copy button, and return the content of the clipboard."""
+    page.allow_copying()
+    page.click(f"Copy {label}")
+    page.wait_for_text(f"Copied {label}.")
+    return page.run("return await navigator.clipboard.readText()")
+
+
+def fits_the_screen(page: Browser) -> bool:
+    return page.run("return document.documentElement.scrollWidth <= innerWidth")
+
+
+def fail_requests(page: Browser, pattern: str) -> None:
+    """Simulate a network error for the page's requests whose ``METHOD URL`` matches a regular expression."""
+    page.run(
+        """window.realFetch ??= fetch;
+        window.fetch = (url, options) => new RegExp(arguments[0]).test(`${options?.method} ${url}`)
+            ? Promise.reject(new TypeError("offline")) : realFetch(url, options);""",
+        pattern,
+    )
+
+
+def store_secret(client: hvac.Client, path: str, **fields: str) -> None:
+    client.adapter.post(f"v1/secret/data/{quote(path)}", json={"data": fields})
+
+
+def choose_folder(page: Browser, folder: str) -> None:
+    open_guide(page, "Give a machine or CI job access")
+    page.fill("Folder or secret", folder)
+    page.click("Continue")
+    page.wait_for_text("The role will have this access")
+
+
+def test_an_agent_reads_only_the_chosen_folders(page, accessible, client, page_server, shell, tmp_path):
+    store_secret(client, f"{AWKWARD_NAME}/db", password="hunter2")
+    store_secret(client, f"{AWKWARD_NAME}-other/db", password="matches only if * is a wildcard")
+    with page.as_phone():
+        page.run("location.hash = '#/setup'")
+        page.wait_for_text("Log in with SSH certificates")
+        accessible()
+        page.click("Give a machine or CI job access")
+        page.fill("Folder or secret", AWKWARD_NAME)
+        page.click("Add another folder")
+        page.fill("Folder or secret", "reports", position=2)
+        page.click("Continue")
+        page.fill("Name", "nas")
+        page.click("Create role")
+        page.wait_for_text("The role nas is ready.")
+        accessible()
+        assert fits_the_screen(page)
+    for name in ("role-id", "secret-id", "agent.hcl"):
+        (tmp_path / name).write_text(copy(page, name))
+    assert (tmp_path / "secret-id").read_text() not in page.text
+    assert json.loads(run(copy(page, "Test commands"), tmp_path, shell)) == {"password": "hunter2"}
+    assert (tmp_path / "secret-id").exists()  # The agent needs it after a restart.
+    assert {(tmp_path / name).stat().st_mode & 0o777 for name in ("secret-id", "token", "secret.json")} == {0o600}
+    machine = hvac.Client(url=page_server.address, token=(tmp_path / "token").read_text())
+    assert "read" in machine.sys.get_capabilities("secret/data/reports/x")["capabilities"]
+    with pytest.raises(Forbidden):
+        machine.adapter.get(f"v1/secret/data/{quote(AWKWARD_NAME)}-other/db")
+    with pytest.raises(Forbidden):
+        store_secret(machine, f"{AWKWARD_NAME}/db", password="changed")
+    machine.adapter.close()
+    page.run("window.confirm = () => true")
+    page.click("Done")
+
+
+def test_a_failed_setup_leaves_nothing_behind_and_overwrites_nothing(page, client):
+    if "approle/" not in client.sys.list_auth_methods():
+        client.sys.enable_auth_method("approle")
+    client.write("auth/approle/role/taken", token_ttl=77)
+    choose_folder(page, "printer")
+    page.fill("Name", "taken")
+    page.click("Create role")
+    page.wait_for_text("The AppRole taken already exists.")
+    assert client.read("auth/approle/role/taken")["data"]["token_ttl"] == 77
+
+    page.fill("Name", "printer")
+    fail_requests(page, "POST .*/secret-id")
+    page.click("Create role")
+    page.wait_for_text("Cannot connect to the server.")
+    assert client.read("auth/approle/role/printer") is None
+    assert client.read("identity/entity/name/machine-printer") is None
+
+    fail_requests(page, "POST .*/secret-id|DELETE")
+    page.click("Create role")
+    page.wait_for_text("These changes could not be undone: the AppRole printer, the entity machine-printer.")
+    page.run("window.fetch = realFetch; window.confirm = () => true")
+    page.click("Create role")
+    page.wait_for_text("The role printer is ready.")
+    page.click("Done")
+
+
+class CiIssuer(ThreadingHTTPServer):
+    """Publishes signing keys like GitHub and GitLab, and issues JWTs with ``claims`` like a GitHub Actions runner."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), _CiIssuerHandler)
+        self.address = f"http://127.0.0.1:{self.server_port}"
+        self.key = ec.generate_private_key(ec.SECP256R1())
+        self.claims: dict[str, str] = {}
+
+    def sign(self, audience: str, **changes: str) -> str:
+        now = int(time.time())
+        claims = {"iss": self.address, "sub": "job", "aud": audience, "iat": now, "exp": now + 3600}
+        return jwt.encode(claims | self.claims | changes, self.key, "ES256")
+
+
+class _CiIssuerHandler(BaseHTTPRequestHandler):
+    def do_GET(self) -> None:
+        issuer, url = self.server, urlsplit(self.path)
+        if url.path == "/.well-known/openid-configuration":
+            body = {"issuer": issuer.address, "jwks_uri": f"{issuer.address}/keys"}
+        elif url.path == "/keys":
+            body = {"keys": [ECAlgorithm.to_jwk(issuer.key.public_key(), as_dict=True)]}
+        elif url.path == "/token" and self.headers["Authorization"] == "Bearer runner":
+            body = {"value": issuer.sign(parse_qs(url.query)["audience"][0])}
+        else:
+            self.send_error(404)
+            return
+        self.send_response(200)
+        self.end_headers()
+        self.wfile.write(json.dumps(body).encode())
+
+    def log_message(self, *arguments) -> None:
+        pass
+
+
+@pytest.fixture
+def issuer() -> Iterator[CiIssuer]:
+    with CiIssuer() as server:
+        thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.02})
+        thread.start()
+        yield server
+        server.shutdown()
+        thread.join()
+
+
+def fill_ci_role(page: Browser, platform: str, name: str, issuer_address: str) -> None:
+    page.fill("Name", name)
+    page.choose(platform)
+    page.fill("Repository", "house/shop")
+    page.run("document.querySelector('details').open = true")
+    page.fill("Issuer", issuer_address)
+
+
+def test_a_github_workflow_of_one_repository_reads_a_secret(page, client, page_server, issuer, shell, tmp_path):
+    store_secret(client, f"github/{AWKWARD_NAME}?", token="deploy-me")
+    choose_folder(page, "github")
+    fill_ci_role(page, "GitHub Actions", "deploy", f"{issuer.address}/wrong")
+    page.click("Create role")
+    until(lambda: page.run("return Boolean(document.querySelector('[role=alert]'))"))
+    assert "ci-deploy/" not in client.sys.list_auth_methods()
+    page.fill("Issuer", issuer.address)
+    page.click("Create role")
+    text = copy(page, "secrets.yml")
+    assert "${{" not in text
+    workflow = yaml.safe_load(text)
+    assert workflow["permissions"]["id-token"] == "write"
+    issuer.claims = {"repository": "house/shop", "ref": "refs/heads/main"}
+    runner = {"ACTIONS_ID_TOKEN_REQUEST_URL": f"{issuer.address}/token?v=2", "ACTIONS_ID_TOKEN_REQUEST_TOKEN": "runner"}
+    output = run(workflow["jobs"]["secrets"]["steps"][0]["run"], tmp_path, shell | runner)
+    assert json.loads(output) == ["token"]
+    assert json.loads((tmp_path / "secret.json").read_text()) == {"token": "deploy-me"}
+    for claim, token in {
+        '"repository"': issuer.sign(page_server.address, repository="house/shop-fork"),
+        '"ref"': issuer.sign(page_server.address, ref="refs/heads/feature"),
+        "aud": issuer.sign("https://another.example"),
+    }.items():
+        with pytest.raises(InvalidRequest, match=claim):
+            client.write("auth/ci-deploy/login", role="deploy", jwt=token)
+
+
+def test_two_gitlab_jobs_of_one_repository_have_separate_access(page, client, page_server, issuer, shell, tmp_path):
+    issuer.claims = {"project_path": "house/shop", "ref": "main", "ref_type": "branch"}
+    for name in ("production", "staging"):
+        store_secret(client, f"{name}/db", password=name)
+        choose_folder(page, name)
+        fill_ci_role(page, "GitLab CI", name, issuer.address)
+        page.click("Create role")
+        page.wait_for_text(f"The role {name} is ready.")
+    job = yaml.safe_load(copy(page, ".gitlab-ci.yml"))["read-secrets"]
+    tokens = {variable: issuer.sign(settings["aud"]) for variable, settings in job["id_tokens"].items()}
+    run("\n".join(job["script"]), tmp_path, shell | tokens)
+    assert json.loads((tmp_path / "secret.json").read_text()) == {"password": "staging"}
+    login = client.write("auth/ci-staging/login", role="staging", jwt=issuer.sign(page_server.address))
+    capabilities = client.sys.get_capabilities("secret/data/production/db", token=login["auth"]["client_token"])
+    assert capabilities["capabilities"] == ["deny"]
+    with pytest.raises(InvalidRequest, match="ref_type"):
+        client.write("auth/ci-staging/login", role="staging", jwt=issuer.sign(page_server.address, ref_type="tag"))
+
+
+def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, client, page_server, shell, tmp_path):
+    require("sshd", "ssh-keygen")
+    open_guide(page, "Log in with SSH certificates")
+    page.click("Create CA")
+    page.fill("Usernames", "*")
+    page.click("Create role")
+    page.wait_for_text("“*” is not a valid username.")
+    page.fill("Usernames", f"{getpass.getuser()}, deploy")
+    page.click("Create role")
+    page.fill("File for the CA's public key", "/etc/ssh/a b")
+    page.wait_for_text("Enter an absolute path without spaces")
+    page.fill("File for the CA's public key", f"{tmp_path}/ca.pub")
+    page.fill("Host", "web.invalid")
+    accessible()
+    run(copy(page, "Command that adds the key"), tmp_path, shell)
+    run('mkdir .ssh; for key in host .ssh/id_ed25519; do ssh-keygen -q -t ed25519 -N "" -f $key; done', tmp_path, shell)
+    if os.geteuid() == 0:
+        Path("/run/sshd").mkdir(mode=0o755, exist_ok=True)  # Normally, the system service creates it.
+    (tmp_path / "sshd_config").write_text(
+        copy(page, "sshd_config") + f"HostKey {tmp_path}/host\nAuthorizedKeysFile none\nUsePAM no\n"
+        "PasswordAuthentication no\nKbdInteractiveAuthentication no\nForceCommand echo welcome\n"
+    )
+    # ssh ignores $HOME, so this wrapper connects it to a private sshd, which listens on no port.
+    (tmp_path / "bin" / "ssh").write_text(
+        f'#!/bin/sh\nPATH=${{PATH#*:}} exec ssh -F none -o "ProxyCommand={SSHD} -i -f {tmp_path}/sshd_config" '
+        '-o UserKnownHostsFile=/dev/null -o StrictHostKeyChecking=no -o IdentityAgent=none -o BatchMode=yes "$@" '
+        "</dev/null\n"
+    )
+    (tmp_path / "bin" / "ssh").chmod(0o755)
+    assert "welcome" in run(copy(page, "Login commands"), tmp_path, shell | {"VAULT_TOKEN": page_server.token})
+    with pytest.raises(InvalidRequest, match="stranger"):
+        client.write("ssh/sign/admins", public_key=(tmp_path / "host.pub").read_text(), valid_principals="stranger")
+
+    open_guide(page, "Log in with SSH certificates")
+    page.click("Use the existing CA")
+    page.fill("Usernames", "stranger")
+    page.click("Create role")
+    page.wait_for_text("The role admins already exists.")
+    assert client.read("ssh/config/ca")["data"]["public_key"].strip() == (tmp_path / "ca.pub").read_text().strip()
+    assert "stranger" not in client.read("ssh/roles/admins")["data"]["allowed_users"]
+
+
+def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_server, postgresql, shell, tmp_path):
+    require("psql")
+    database, schema = "shop's #1/?", """sales"; DROP TABLE x; -- $$ '"""
+    quoted_schema = '"' + schema.replace('"', '""') + '"'
+    postgresql.psql("CREATE ROLE guide_owner LOGIN CREATEROLE PASSWORD 'p@ss/w:rd#'")
+    postgresql.psql(f'CREATE DATABASE "{database}" OWNER guide_owner')
+    postgresql.psql(
+        f'SET ROLE guide_owner; REVOKE CONNECT ON DATABASE "{database}" FROM PUBLIC; CREATE SCHEMA {quoted_schema}; '
+        f"CREATE TABLE {quoted_schema}.orders (id serial)",
+        database,
+    )
+
+    def insert_order() -> subprocess.CompletedProcess[str]:
+        url = postgresql.url(quote(database, safe=""), copy(page, "username"), quote(copy(page, "password")))
+        command = ["psql", url, "-c", f"INSERT INTO {quoted_schema}.orders DEFAULT VALUES"]
+        return subprocess.run(command, capture_output=True, text=True, env=shell, check=False)
+
+    open_guide(page, "Generate database credentials")
+    fields = {"Name": "shop", "Host": "127.0.0.1", "Port": str(postgresql.port), "Database": database}
+    for label, value in (fields | {"Username": "guide_owner", "Password": "wrong"}).items():
+        page.fill(label, value)
+    accessible()
+    page.choose("Off (only for a trusted network)")
+    page.click("Test and save")
+    page.wait_for_text("password authentication failed")
+    page.fill("Password", "p@ss/w:rd#")
+    page.click("Test and save")
+    page.fill("Schema", "missing")
+    page.click("Create role")
+    page.wait_for_text('schema "missing" does not exist')
+    assert client.read("database/roles/shop-read") is None
+    assert not client.read("database/config/shop")["data"]["allowed_roles"]
+    page.fill("Schema", schema)
+    page.click("Create role")
+    page.wait_for_text("The role shop-read is ready.")
+    accessible()
+    privileges = run(copy(page, "Test command"), tmp_path, shell | {"PGPASSWORD": copy(page, "password")})
+    assert "orders" in privileges
+    assert "permission denied for table orders" in insert_order().stderr
+    output = run(copy(page, "Commands for a new credential"), tmp_path, shell | {"VAULT_TOKEN": page_server.token})
+    assert "database/creds/shop-read/" in output
+
+    open_guide(page, "Generate database credentials")
+    page.choose("shop in database/")
+    page.click("Continue")
+    page.choose("read-write")
+    page.fill("Schema", schema)
+    page.click("Create role")
+    page.wait_for_text("The role shop-write is ready.")
+    assert insert_order().stdout == "INSERT 0 1\n"
+    assert client.read("database/config/shop")["data"]["allowed_roles"] == ["shop-read", "shop-write"]
+    client.sys.disable_secrets_engine("database")  # revokes the leases
+    assert not postgresql.psql("SELECT rolname FROM pg_roles WHERE rolname ~ '^v-.*-shop-(rea|wri)'")

@@ -1,0 +1,104 @@
+// Creates PostgreSQL connections and roles in the database secrets engine.
+
+import { apiRequest, encodePath, get, listKeys, nullOnClientError, post } from "../../api";
+import { listMounts } from "../../engines/mounts";
+import { type Changes, ensureSecretsEngine } from "../changes";
+import { type AccessLevel, creationStatements } from "./postgresql";
+
+const PLUGIN = "postgresql-database-plugin";
+
+export interface Connection {
+  /** Without a trailing slash. */
+  mount: string;
+  name: string;
+  url: string;
+  /** The database's CA certificate in PEM, or "". */
+  caCertificate: string;
+}
+
+interface StoredConnection {
+  plugin_name: string;
+  allowed_roles: string[] | null;
+  connection_details: { connection_url?: string; tls_ca?: string };
+}
+
+export interface Credential {
+  role: string;
+  username: string;
+  password: string;
+  leaseSeconds: number;
+}
+
+const connectionPath = (mount: string, name: string): string => encodePath(`${mount}/config/${name}`);
+
+/** List the PostgreSQL connections that the token can read, in all mounts. */
+export async function listConnections(): Promise<Connection[]> {
+  const connections: Connection[] = [];
+  for (const { path } of await listMounts("secret", "database")) {
+    const mount = path.slice(0, -1);
+    for (const name of (await nullOnClientError(listKeys(`${encodePath(mount)}/config`))) ?? []) {
+      const stored = await nullOnClientError(get<StoredConnection>(connectionPath(mount, name)));
+      if (stored?.plugin_name !== PLUGIN) continue;
+      const { connection_url: url = "", tls_ca: caCertificate = "" } = stored.connection_details;
+      connections.push({ mount, name, url, caCertificate });
+    }
+  }
+  return connections;
+}
+
+/** Create a connection. The server stores it only if it can log in to the database. */
+export async function createConnection(
+  changes: Changes,
+  { mount, name, url, caCertificate }: Connection,
+  username: string,
+  password: string,
+): Promise<void> {
+  await ensureSecretsEngine(mount, "database");
+  await changes.create(`the connection ${name}`, connectionPath(mount, name), {
+    plugin_name: PLUGIN,
+    connection_url: url,
+    username,
+    password,
+    password_authentication: "scram-sha-256",
+    ...(caCertificate ? { tls_ca: caCertificate } : {}),
+  });
+}
+
+/** Add a role to the connection's `allowed_roles`, and keep the connection's other settings. */
+async function allowRole(changes: Changes, { mount, name }: Connection, role: string): Promise<void> {
+  const path = connectionPath(mount, name);
+  const readAllowed = async (): Promise<string[]> => (await get<StoredConnection>(path)).allowed_roles ?? [];
+  const allowed = await readAllowed();
+  if (allowed.includes("*") || allowed.includes(role)) return;
+  await changes.make(
+    `${role} in the allowed roles of the connection ${name}`,
+    () => post(path, { allowed_roles: [...allowed, role] }),
+    async () => post(path, { allowed_roles: (await readAllowed()).filter((other) => other !== role) }),
+  );
+}
+
+export interface RoleSettings {
+  name: string;
+  level: AccessLevel;
+  schema: string;
+  ttl: string;
+}
+
+/** Create a role, and generate its first credential, which shows that the database accepts the role's statements. */
+export async function createRole(
+  changes: Changes,
+  connection: Connection,
+  { name, level, schema, ttl }: RoleSettings,
+): Promise<Credential> {
+  await changes.create(`the role ${name}`, encodePath(`${connection.mount}/roles/${name}`), {
+    db_name: connection.name,
+    creation_statements: creationStatements(level, schema),
+    default_ttl: ttl,
+  });
+  await allowRole(changes, connection, name);
+  const { data, leaseSeconds = 0 } = await apiRequest<{ username: string; password: string }>(
+    "GET",
+    encodePath(`${connection.mount}/creds/${name}`),
+  );
+  return { role: name, username: data.username, password: data.password, leaseSeconds };
+}

@@ -1,0 +1,109 @@
+// Creates the role, entity and grants of a machine or CI job.
+//
+// The role has no policy. Its logins map to an entity, and the entity has grants, whose paths the server treats as
+// literal text.
+
+import { type Data, get, post, remove } from "../../api";
+import { listMounts } from "../../engines/mounts";
+import type { GrantsByPath } from "../../identity/grants-api";
+import { type Changes, requireAbsent } from "../changes";
+
+export interface AppRoleCredentials {
+  roleId: string;
+  secretId: string;
+}
+
+export type CiPlatform = "github" | "gitlab";
+
+/** The JWTs that may log in as a CI job. */
+export interface CiBinding {
+  platform: CiPlatform;
+  issuer: string;
+  repository: string;
+  /** Empty for all branches and tags. */
+  branch: string;
+  audience: string;
+}
+
+export const APPROLE_MOUNT = "approle";
+
+/**
+ * Return the path of a CI job's JWT auth method, which is also the name of its entity.
+ *
+ * Each job has its own mount, because a mount maps all logins from one repository to the same entity. Two jobs of a
+ * repository, such as for staging and production, would otherwise share their grants.
+ */
+export const ciMount = (name: string): string => `ci-${name}`;
+
+export const machineEntity = (name: string): string => `machine-${name}`;
+
+/** Create an entity with grants, and make it the entity of the logins with this alias name at an auth mount. */
+async function createEntity(
+  changes: Changes,
+  name: string,
+  grants: GrantsByPath,
+  mount: string,
+  alias: string,
+): Promise<void> {
+  const path = `identity/entity/name/${name}`;
+  await changes.create(`the entity ${name}`, path, {});
+  const [{ id }, { accessor }] = await Promise.all([
+    get<{ id: string }>(path),
+    get<{ accessor: string }>(`sys/auth/${mount}`),
+  ]);
+  // Deleting the entity also deletes its grants and its alias.
+  await post(`sys/grants/entity/id/${id}`, { grants });
+  await post("identity/entity-alias", { name: alias, canonical_id: id, mount_accessor: accessor });
+}
+
+/** Create an AppRole with the grants, and return its credentials. The auth method is enabled if necessary. */
+export async function createAppRole(changes: Changes, name: string, grants: GrantsByPath): Promise<AppRoleCredentials> {
+  if (!(await listMounts("auth", "approle")).some(({ path }) => path === `${APPROLE_MOUNT}/`)) {
+    await post(`sys/auth/${APPROLE_MOUNT}`, { type: "approle" }); // never undone, because others may start to use it
+  }
+  const path = `auth/${APPROLE_MOUNT}/role/${name}`;
+  await changes.create(`the AppRole ${name}`, path, { token_ttl: "1h", token_max_ttl: "24h" });
+  const { role_id: roleId } = await get<{ role_id: string }>(`${path}/role-id`);
+  await createEntity(changes, machineEntity(name), grants, APPROLE_MOUNT, roleId);
+  const { secret_id: secretId } = await post<{ secret_id: string }>(`${path}/secret-id`);
+  return { roleId, secretId };
+}
+
+/** Return the settings of a JWT role that accepts only the tokens that `binding` describes. */
+function jwtRole({ platform, repository, branch, audience }: CiBinding): Data {
+  const repositoryClaim = platform === "github" ? "repository" : "project_path";
+  // GitLab's ref is the same for a branch and a tag with the same name.
+  const branchClaims = platform === "github" ? { ref: `refs/heads/${branch}` } : { ref: branch, ref_type: "branch" };
+  return {
+    role_type: "jwt",
+    user_claim: repositoryClaim,
+    bound_audiences: [audience],
+    bound_claims_type: "string",
+    bound_claims: { [repositoryClaim]: repository, ...(branch ? branchClaims : {}) },
+    token_ttl: "10m",
+    token_max_ttl: "1h",
+  };
+}
+
+/** Create a JWT auth method with one role, whose logins have the grants. */
+export async function createCiRole(
+  changes: Changes,
+  name: string,
+  grants: GrantsByPath,
+  binding: CiBinding,
+): Promise<void> {
+  const mount = ciMount(name);
+  if ((await listMounts("auth")).some(({ path }) => path === `${mount}/`)) {
+    throw new Error(`The auth method ${mount} already exists. Choose another name.`);
+  }
+  await requireAbsent(`identity/entity/name/${mount}`, `The entity ${mount}`);
+  await changes.make(
+    `the auth method ${mount}`,
+    () => post(`sys/auth/${mount}`, { type: "jwt", description: `CI jobs of ${binding.repository}` }),
+    () => remove(`sys/auth/${mount}`),
+  );
+  await post(`auth/${mount}/config`, { oidc_discovery_url: binding.issuer });
+  await createEntity(changes, mount, grants, mount, binding.repository);
+  // The role comes last, because a login before the alias exists would create another entity for the repository.
+  await post(`auth/${mount}/role/${name}`, jwtRole(binding));
+}
