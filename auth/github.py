@@ -73,7 +73,7 @@ class LoginParams(Params):
 class Config(StoredRole):
     """The stored configuration."""
 
-    organization: Annotated[str, Field("Name of the organization that users must belong to.")] = ""
+    organization: Annotated[str, Field("Name of the organization that users must belong to.", form_required=True)] = ""
     organization_id: Annotated[int, Field("ID of the organization. If omitted, it is looked up in GitHub.")] = 0
     base_url: Annotated[str, Field("URL of the API of a GitHub Enterprise Server.")] = ""
 

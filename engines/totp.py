@@ -54,13 +54,13 @@ class KeyParams(KeyName):
         str, Field("Name of the account associated with the key. Required if generate is true.")
     ] = ""
     period: Annotated[int, Field("How long a code is valid.", SECONDS)] = 30
-    algorithm: Annotated[str, Field("SHA1, SHA256 or SHA512.")] = "SHA1"
+    algorithm: Annotated[str, Field("SHA1, SHA256 or SHA512.", form_choices=("SHA1", "SHA256", "SHA512"))] = "SHA1"
     digits: Annotated[int, Field("Digits of a code: 6 or 8.")] = 6
     skew: Annotated[int, Field("How many periods before and after are also accepted: 0 or 1.")] = 1
 
 
 class CodeParams(KeyName):
-    code: Annotated[str, Field("The code to check.", sensitive=True)] = ""
+    code: Annotated[str, Field("The code to check.", sensitive=True, form_required=True)] = ""
 
 
 @dataclass(frozen=True, slots=True)

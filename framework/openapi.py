@@ -180,6 +180,10 @@ def _body_schema(fields: list[Spec]) -> dict[str, Any]:
         schema = {**_schema(spec), "description": spec.field.doc}
         if spec.field.sensitive:
             schema["x-vault-displayAttrs"] = {"sensitive": True}
+        if spec.field.form_required:
+            schema["x-caveau-required"] = True
+        if spec.field.form_choices:
+            schema["x-caveau-choices"] = list(spec.field.form_choices)
         if spec.field.deprecated:
             schema["deprecated"] = True
         properties[spec.key] = schema

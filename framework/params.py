@@ -55,6 +55,10 @@ class Field:
     to_allow_all: Any = None  # the value of a limit that allows everything, if that is not its default
     # with ``path``, for the optional end of a path: a value in the body is appended to the path before authorization
     completes_path: bool = False
+    # The next two only shape the forms of the web UI. The handler does the validation, because it must return Vault's
+    # error message, accept other spellings, or let an update omit the field.
+    form_required: bool = False  # whether a new object needs the field
+    form_choices: tuple[str, ...] = ()  # the values to offer
 
 
 @dataclass(frozen=True, slots=True)

@@ -55,7 +55,11 @@ class TokenSettings:
     )
     token_ttl: Annotated[int, Field("Initial TTL of tokens.", SECONDS)] = 0
     token_type: Annotated[
-        str, Field("Type of the tokens: service, batch, or default for the type that the mount is tuned to.")
+        str,
+        Field(
+            "Type of the tokens: service, batch, or default for the type that the mount is tuned to.",
+            form_choices=("default", "service", "batch"),
+        ),
     ] = "default"
     old_names: tuple[str, ...] = ()  # settings that were given without their prefix
     alias_metadata: Annotated[Mapping[str, str], Field(

@@ -58,7 +58,11 @@ class CertificateName(Params):
 class CertificateParams(CertificateName):
     aws_public_cert: Annotated[str, Field("PEM-encoded certificate, optionally base64-encoded.")] = ""
     type: Annotated[
-        str, Field("Certificate type: pkcs7 verifies the pkcs7 and rsa2048 documents, and identity verifies signature.")
+        str,
+        Field(
+            "Certificate type: pkcs7 verifies the pkcs7 and rsa2048 documents, and identity verifies signature.",
+            form_choices=("pkcs7", "identity"),
+        ),
     ] = "pkcs7"
 
 

@@ -32,14 +32,19 @@ class Identity(Settings):
         str,
         Field(
             "Entity alias of IAM principals: role_id (of the Caveau role), unique_id, full_arn, or "
-            "canonical_arn, which is the same for all sessions of an IAM role."
+            "canonical_arn, which is the same for all sessions of an IAM role.",
+            form_choices=("role_id", "unique_id", "full_arn", "canonical_arn"),
         ),
     ] = "role_id"
     iam_metadata: Annotated[
         tuple[str, ...], Field("Metadata of iam logins; default: account_id and auth_type.", _IAM_METADATA.wire)
     ] = _IAM_METADATA.default_fields
     ec2_alias: Annotated[
-        str, Field("Entity alias of instances: role_id (of the Caveau role), instance_id, or image_id.")
+        str,
+        Field(
+            "Entity alias of instances: role_id (of the Caveau role), instance_id, or image_id.",
+            form_choices=("role_id", "instance_id", "image_id"),
+        ),
     ] = "role_id"
     ec2_metadata: Annotated[
         tuple[str, ...], Field("Metadata of ec2 logins; default: account_id and auth_type.", _EC2_METADATA.wire)

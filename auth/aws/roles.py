@@ -36,7 +36,9 @@ class Role(StoredRole):
 
     role_id: str = ""
     tag_key: str = field(default="", repr=False)
-    auth_type: Annotated[str, Field("Auth type: iam or ec2. It cannot be changed.")] = "iam"
+    auth_type: Annotated[str, Field("Auth type: iam or ec2. It cannot be changed.", form_choices=("iam", "ec2"))] = (
+        "iam"
+    )
     bound_iam_principal_arn: Annotated[
         tuple[str, ...], Field("ARNs of the IAM users and roles that may log in. A trailing * is a wildcard.", LIMITS)
     ] = ()

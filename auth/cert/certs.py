@@ -63,7 +63,8 @@ class Entry(StoredRole):
         str,
         Field(
             "PEM-encoded CA certificates, which may be intermediates, or client certificates. CA "
-            "certificates that follow a client certificate are ignored."
+            "certificates that follow a client certificate are ignored.",
+            form_required=True,
         ),
     ] = ""
     allowed_names: Annotated[

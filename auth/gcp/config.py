@@ -26,15 +26,23 @@ SERVICES = ("api", "iam", "crm", "compute")
 class Config(GoogleConfig):
     """The stored configuration."""
 
-    iam_alias: Annotated[str, Field("Entity alias of service accounts: role_id (of the Caveau role) or unique_id.")] = (
-        "role_id"
-    )
+    iam_alias: Annotated[
+        str,
+        Field(
+            "Entity alias of service accounts: role_id (of the Caveau role) or unique_id.",
+            form_choices=("role_id", "unique_id"),
+        ),
+    ] = "role_id"
     iam_metadata: Annotated[
         tuple[str, ...], Field("Metadata of logins with roles of the type iam; default: all.", _IAM_METADATA.wire)
     ] = _IAM_METADATA.default_fields
-    gce_alias: Annotated[str, Field("Entity alias of instances: role_id (of the Caveau role) or instance_id.")] = (
-        "role_id"
-    )
+    gce_alias: Annotated[
+        str,
+        Field(
+            "Entity alias of instances: role_id (of the Caveau role) or instance_id.",
+            form_choices=("role_id", "instance_id"),
+        ),
+    ] = "role_id"
     gce_metadata: Annotated[
         tuple[str, ...], Field("Metadata of logins with roles of the type gce; default: all.", _GCE_METADATA.wire)
     ] = _GCE_METADATA.default_fields

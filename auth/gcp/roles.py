@@ -44,7 +44,14 @@ class Role(StoredRole):
     """A stored role. ``role_id`` is random."""
 
     role_id: str = ""
-    type: Annotated[str, Field("iam for service accounts, gce for instances. It cannot be changed.")] = ""
+    type: Annotated[
+        str,
+        Field(
+            "iam for service accounts, gce for instances. It cannot be changed.",
+            form_required=True,
+            form_choices=("iam", "gce"),
+        ),
+    ] = ""
     bound_service_accounts: Annotated[
         tuple[str, ...],
         Field(

@@ -26,14 +26,19 @@ class Role(StoredRole):
 
     never_empty = ("role_type",)
     role_type: Annotated[
-        str, Field("Role type: jwt (the client presents a token) or oidc (the user logs in at an OIDC provider).")
+        str,
+        Field(
+            "Role type: jwt (the client presents a token) or oidc (the user logs in at an OIDC provider).",
+            form_choices=_ROLE_TYPES,
+        ),
     ] = "oidc"
     allowed_redirect_uris: Annotated[tuple[str, ...], Field("Allowed values of redirect_uri for OIDC logins.")] = ()
     callback_mode: Annotated[
         str,
         Field(
             "Callback mode: client (redirect to the client), direct (redirect to the server) or device (the "
-            "user enters a code)."
+            "user enters a code).",
+            form_choices=_CALLBACK_MODES,
         ),
     ] = "client"
     poll_interval: Annotated[
@@ -53,7 +58,7 @@ class Role(StoredRole):
     verbose_oidc_logging: Annotated[bool, Field("Accepted and ignored. Claims are never logged.", deprecated=True)] = (
         False
     )
-    user_claim: Annotated[str, Field("Claim that identifies the user.")] = ""
+    user_claim: Annotated[str, Field("Claim that identifies the user.", form_required=True)] = ""
     user_claim_json_pointer: Annotated[bool, Field("Whether user_claim is a JSON pointer.")] = False
     bound_audiences: Annotated[
         tuple[str, ...], Field("If set, the JWT's aud claim must contain one of these audiences.", LIMITS)
@@ -64,7 +69,10 @@ class Role(StoredRole):
         Field("Additional claims that the JWT must have, each with a value or a list of allowed values.", OBJECT),
     ] = field(default_factory=dict)
     bound_claims_type: Annotated[
-        str, Field("How bound_claims are matched: string (exactly) or glob (* is a wildcard).")
+        str,
+        Field(
+            "How bound_claims are matched: string (exactly) or glob (* is a wildcard).", form_choices=("string", "glob")
+        ),
     ] = "string"
     claim_mappings: Annotated[
         Mapping[str, str], Field("Map of claims to the metadata keys that they are copied to.", PAIRS)

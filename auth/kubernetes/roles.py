@@ -26,7 +26,8 @@ class Role(StoredRole):
 
     never_empty = ("alias_name_source",)
     bound_service_account_names: Annotated[
-        tuple[str, ...], Field("Names of the service accounts that may log in. Supports * wildcards.")
+        tuple[str, ...],
+        Field("Names of the service accounts that may log in. Supports * wildcards.", form_required=True),
     ] = ()
     bound_service_account_namespaces: Annotated[
         tuple[str, ...], Field("Kubernetes namespaces of the service accounts that may log in. Supports * wildcards.")
@@ -39,7 +40,8 @@ class Role(StoredRole):
         str,
         Field(
             "Source of the entity alias: serviceaccount_uid, or serviceaccount_name (namespace and name, "
-            "which a recreated account shares)."
+            "which a recreated account shares).",
+            form_choices=("serviceaccount_uid", "serviceaccount_name"),
         ),
     ] = "serviceaccount_uid"
 

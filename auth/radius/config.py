@@ -24,9 +24,11 @@ _MAX_TIMEOUT_SECONDS = 300
 class Config(StoredRole):
     """The stored configuration."""
 
-    host: Annotated[str, Field("Name or address of the RADIUS server.")] = ""
+    host: Annotated[str, Field("Name or address of the RADIUS server.", form_required=True)] = ""
     port: Annotated[int, Field("UDP port of the RADIUS server.")] = 1812
-    secret: Annotated[str, Field("RADIUS shared secret.", LINE, sensitive=True)] = field(default="", repr=False)
+    secret: Annotated[str, Field("RADIUS shared secret.", LINE, sensitive=True, form_required=True)] = field(
+        default="", repr=False
+    )
     unregistered_user_policies: Annotated[tuple[str, ...], Field("Policies of users that have none of their own.")] = ()
     dial_timeout: Annotated[int, Field("Timeout for resolving the host. 0 means 10 seconds.", SECONDS)] = 10
     read_timeout: Annotated[int, Field("Timeout for a response. 0 means 10 seconds.", SECONDS)] = 10

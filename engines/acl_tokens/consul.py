@@ -23,7 +23,7 @@ _GLOBAL_MANAGEMENT_POLICY_ID = "00000000-0000-0000-0000-000000000001"
 
 @dataclass(frozen=True, slots=True)
 class ConsulAccess(Access):
-    scheme: Annotated[str, Field("http or https.")] = "http"
+    scheme: Annotated[str, Field("http or https.", form_choices=("http", "https"))] = "http"
 
     @property
     def url(self) -> str:

@@ -89,7 +89,9 @@ class Role(Settings):
 
 
 class RoleParams(RoleName, fields_of=Role):
-    type: Annotated[str, Field("Token type: client, or management for unrestricted access.")] = "client"
+    type: Annotated[
+        str, Field("Token type: client, or management for unrestricted access.", form_choices=("client", "management"))
+    ] = "client"
 
 
 class Nomad(TokenRoutes[NomadAccess, Role]):

@@ -114,7 +114,7 @@ class Role(Settings):
 
 
 class RoleParams(RoleName, fields_of=Role):
-    credential_type: Annotated[str, Field("Type of credentials to issue.", choices=TYPES)] = ""
+    credential_type: Annotated[str, Field("Type of credentials to issue.", choices=TYPES, form_required=True)] = ""
     policy: Annotated[str, Field("Use policy_document.", deprecated=True)] = ""
     arn: Annotated[str, Field("Use role_arns or policy_arns.", deprecated=True)] = ""
 

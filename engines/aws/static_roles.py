@@ -39,7 +39,7 @@ class StaticRole(Schedule):
     epoch.
     """
 
-    username: Annotated[str, Field("An existing IAM user.")] = ""
+    username: Annotated[str, Field("An existing IAM user.", form_required=True)] = ""
     assume_role_arn: Annotated[str, Field("ARN of the role to assume if the user is in another account.")] = ""
     assume_role_session_name: Annotated[str, Field("Session name of the assumed role.")] = ""
     external_id: Annotated[str, Field("External ID that the assumed role requires.")] = ""

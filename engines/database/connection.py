@@ -37,7 +37,9 @@ _PLACEHOLDERS = ("{{password}}", "'{{password}}'")
 class Connection(AutomatedRotation):
     """A stored connection. ``details`` are the plugin's settings. The rotation schedule applies to the root user."""
 
-    plugin_name: Annotated[str, Field("Name of the database plugin, such as postgresql-database-plugin.")] = ""
+    plugin_name: Annotated[
+        str, Field("Name of the database plugin, such as postgresql-database-plugin.", form_required=True)
+    ] = ""
     plugin_version: Annotated[str, Field("Version of a registered plugin. Built-in plugins have only one version.")] = (
         ""
     )

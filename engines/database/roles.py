@@ -14,7 +14,7 @@ from ...framework.wire import PAIRS, SECONDS, STRINGS
 from ..stored_roles import RoleName, RoleRoutes
 from .credential_types import CREDENTIAL_TYPES, SECRET_SETTINGS, check_config, config_warnings
 
-DbName = Annotated[str, Field("Name of the connection.")]
+DbName = Annotated[str, Field("Name of the connection.", form_required=True)]
 CredentialType = Annotated[str, Field("Type of credential to generate.", choices=CREDENTIAL_TYPES)]
 CredentialConfig = Annotated[
     dict[str, Any], Field("Settings of the credential type, such as password_policy or key_bits.", PAIRS)

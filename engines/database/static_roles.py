@@ -40,7 +40,7 @@ class StaticRole(AutomatedRotation):
     """
 
     db_name: DbName = ""
-    username: Annotated[str, Field("An existing user of the database.")] = ""
+    username: Annotated[str, Field("An existing user of the database.", form_required=True)] = ""
     credential_type: CredentialType = "password"
     credential_config: CredentialConfig = field(default_factory=dict)
     rotation_statements: Annotated[

@@ -26,7 +26,7 @@ _TOKEN_TTL_SECONDS = 3600  # the limit, unless the organization raises it
 class ImpersonatedAccount(Settings):
     """A stored impersonated account. ``project`` is the service account's project."""
 
-    service_account_email: Annotated[str, Field("E-mail address of the service account.")] = ""
+    service_account_email: Annotated[str, Field("E-mail address of the service account.", form_required=True)] = ""
     token_scopes: Scopes = ()
     ttl: Annotated[int, Field("TTL of access tokens. 0 uses the TTL in config, up to one hour.", SECONDS)] = 0
     project: str = ""

@@ -24,7 +24,9 @@ _MAX_DISPLAY_NAME_LENGTH = 100
 
 
 class RolesetParams(AccountParams):
-    project: Annotated[str, Field("Id of the project that the service account will belong to.")] = ""
+    project: Annotated[str, Field("Id of the project that the service account will belong to.", form_required=True)] = (
+        ""
+    )
 
 
 class RolesetRoutes(Provisioning):

@@ -19,7 +19,7 @@ from .provisioning import Provisioning, cleanup_details
 
 
 class StaticAccountParams(AccountParams):
-    service_account_email: Annotated[str, Field("E-mail address of the service account.")] = ""
+    service_account_email: Annotated[str, Field("E-mail address of the service account.", form_required=True)] = ""
 
 
 class StaticAccountRoutes(Provisioning):

@@ -51,9 +51,15 @@ class Role(Settings):
     generated_role_rules: Annotated[
         str, Field("Rules, as JSON or YAML. New service accounts are bound to a new role with these rules.")
     ] = ""
-    kubernetes_role_type: Annotated[str, Field("Kind of the role: Role or ClusterRole.")] = "Role"
+    kubernetes_role_type: Annotated[
+        str, Field("Kind of the role: Role or ClusterRole.", form_choices=("Role", "ClusterRole"))
+    ] = "Role"
     kubernetes_role_ref_type: Annotated[
-        str, Field("Kind of role that bindings refer to, if it differs from kubernetes_role_type.")
+        str,
+        Field(
+            "Kind of role that bindings refer to, if it differs from kubernetes_role_type.",
+            form_choices=("Role", "ClusterRole"),
+        ),
     ] = ""
     name_template: Annotated[str, Field("Template for the names of new objects.")] = ""
     extra_labels: Annotated[dict[str, str] | None, Field("Additional labels for new objects.", PAIRS)] = None

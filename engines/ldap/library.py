@@ -29,7 +29,10 @@ class LibrarySet(Settings):
 
     service_account_names: Annotated[
         tuple[str, ...],
-        Field("Names of existing accounts, as in the userattr attribute. An account can belong to only one set."),
+        Field(
+            "Names of existing accounts, as in the userattr attribute. An account can belong to only one set.",
+            form_required=True,
+        ),
     ] = ()
     ttl: Annotated[int, Field("Duration of a check-out. 0 uses the mount's setting.", SECONDS)] = _DAY_SECONDS
     max_ttl: Annotated[

@@ -36,9 +36,13 @@ class Role(Settings):
 
     creation_ldif: Annotated[
         str,
-        Field("LDIF that creates an account, with {{.Username}} and {{.Password}}, optionally base64-encoded.", _LDIF),
+        Field(
+            "LDIF that creates an account, with {{.Username}} and {{.Password}}, optionally base64-encoded.",
+            _LDIF,
+            form_required=True,
+        ),
     ] = ""
-    deletion_ldif: Annotated[str, Field("LDIF that removes the account.", _LDIF)] = ""
+    deletion_ldif: Annotated[str, Field("LDIF that removes the account.", _LDIF, form_required=True)] = ""
     rollback_ldif: Annotated[
         str, Field("LDIF that removes an account whose creation failed. Defaults to deletion_ldif.", _LDIF)
     ] = ""

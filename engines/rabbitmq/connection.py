@@ -15,11 +15,13 @@ from ...framework.schedules import AutomatedRotation
 class Connection(AutomatedRotation):
     """The stored connection settings. The rotation schedule applies to the root user's password."""
 
-    connection_uri: Annotated[str, Field("URL of RabbitMQ's management API, such as https://mq.example.com:15671.")] = (
-        ""
+    connection_uri: Annotated[
+        str, Field("URL of RabbitMQ's management API, such as https://mq.example.com:15671.", form_required=True)
+    ] = ""
+    username: Annotated[str, Field("The root user, which has the tag administrator.", form_required=True)] = ""
+    password: Annotated[str, Field("Password of the root user.", sensitive=True, form_required=True)] = field(
+        default="", repr=False
     )
-    username: Annotated[str, Field("The root user, which has the tag administrator.")] = ""
-    password: Annotated[str, Field("Password of the root user.", sensitive=True)] = field(default="", repr=False)
     password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
     username_template: Annotated[str, Field("Template for the names of new users.")] = ""
 

@@ -32,9 +32,13 @@ class KeyParams(Params):
     private_key: Annotated[str, Field("An existing private key. Default: generate one.", sensitive=True)] = ""
     public_key: Annotated[str, Field("The public key that belongs to private_key.")] = ""
     generate_signing_key: Annotated[bool, Field("Whether to generate a key if none is given.")] = True
-    key_type: Annotated[str, Field("Type of a new key: rsa, ec, ed25519, or a full name such as ssh-ed25519.")] = (
-        "ssh-rsa"
-    )
+    key_type: Annotated[
+        str,
+        Field(
+            "Type of a new key: rsa, ec, ed25519, or a full name such as ssh-ed25519.",
+            form_choices=("ssh-rsa", "ec", "ed25519"),
+        ),
+    ] = "ssh-rsa"
     key_bits: Annotated[int, Field("Size of a new key in bits; 0: 4096 for RSA, 256 for EC.")] = 0
     issuer_name: Annotated[str, Field("Name of the new issuer.")] = ""
 

@@ -21,7 +21,7 @@ from .store import OLD_SALT, PASSWORDS, ROLES, ZERO_ADDRESS, Store
 
 
 class AddressParams(Params):
-    ip: Annotated[str, Field("IP address of the remote host.")] = ""
+    ip: Annotated[str, Field("IP address of the remote host.", form_required=True)] = ""
 
 
 class PasswordParams(AddressParams, RoleName):

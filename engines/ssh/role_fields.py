@@ -21,7 +21,14 @@ _DEFAULT_PORT = 22
 class RoleFields(Params):
     """The fields of a role, in requests and in storage. Lists are comma-separated strings, as Vault clients expect."""
 
-    key_type: Annotated[str, Field("What the role issues: ca for certificates, otp for one-time passwords.")] = ""
+    key_type: Annotated[
+        str,
+        Field(
+            "What the role issues: ca for certificates, otp for one-time passwords.",
+            form_required=True,
+            form_choices=(CA, OTP),
+        ),
+    ] = ""
     default_user: Annotated[str, Field(
         "Default username if a request specifies none. For certificates, it must also be in "
         "allowed_users.",

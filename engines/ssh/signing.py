@@ -26,7 +26,7 @@ _DEFAULT_KEY_ID_FORMAT = "vault-{{token_display_name}}-{{public_key_hash}}"
 
 
 class CertificateParams(RoleName):
-    cert_type: Annotated[str, Field("Type of the certificate: user or host.")] = "user"
+    cert_type: Annotated[str, Field("Type of the certificate: user or host.", form_choices=("user", "host"))] = "user"
     valid_principals: Annotated[
         str, Field("Names of users or hosts, separated by commas. Default: default_user.", COMMA_TEXT)
     ] = ""
@@ -41,11 +41,13 @@ class CertificateParams(RoleName):
 
 
 class SignParams(CertificateParams):
-    public_key: Annotated[str, Field("The public key to sign: the content of a .pub file.")] = ""
+    public_key: Annotated[str, Field("The public key to sign: the content of a .pub file.", form_required=True)] = ""
 
 
 class IssueParams(CertificateParams):
-    key_type: Annotated[str, Field("Type of the new key: rsa, ec or ed25519.")] = "rsa"
+    key_type: Annotated[
+        str, Field("Type of the new key: rsa, ec or ed25519.", form_choices=("rsa", "ec", "ed25519"))
+    ] = "rsa"
     key_bits: Annotated[int, Field("Size of the new key in bits; 0: 4096 for RSA, 256 for EC.")] = 0
 
 

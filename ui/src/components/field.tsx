@@ -5,6 +5,8 @@ export interface FieldProps extends Omit<JSX.InputHTMLAttributes, "label"> {
   label: string;
   hint?: string;
   multiline?: boolean;
+  /** Values that the browser offers in a list. Other values are accepted too. */
+  suggestions?: string[] | undefined;
   /** The range of text to select and scroll to on mount. */
   initialSelection?: [number, number] | null;
   /** Omit it to read the field by `name` on submit, which also works when autofill fires no input event. */
@@ -24,6 +26,7 @@ export function Field({
   label,
   hint,
   multiline,
+  suggestions,
   onValueChange,
   autofocus,
   size,
@@ -41,6 +44,7 @@ export function Field({
     autocapitalize: "off", // phones would alter passwords and names
     autocorrect: "off",
     spellcheck: false,
+    list: suggestions && `${id}-suggestions`,
     ...rest,
     id,
     ref: elementRef,
@@ -55,6 +59,13 @@ export function Field({
       ) : (
         <input {...(inputProps as JSX.InputHTMLAttributes)} />
       )}
+      {suggestions ? (
+        <datalist id={`${id}-suggestions`}>
+          {suggestions.map((value) => (
+            <option key={value} value={value} />
+          ))}
+        </datalist>
+      ) : null}
       {hint ? (
         <small id={`${id}-hint`} class="quiet">
           {hint}

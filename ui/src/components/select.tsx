@@ -3,24 +3,35 @@ import { useId } from "preact/hooks";
 
 interface Props {
   label: string;
+  hint?: string;
   value: string;
   /** Pairs of value and label. */
   options: readonly (readonly [string, string])[];
   onValueChange: (text: string) => void;
 }
 
-export function Select({ label, value, options, onValueChange }: Props): JSX.Element {
+export function Select({ label, hint, value, options, onValueChange }: Props): JSX.Element {
   const id = useId();
   return (
     <div class="field">
       <label for={id}>{label}</label>
-      <select id={id} value={value} onChange={(event) => onValueChange(event.currentTarget.value)}>
+      <select
+        id={id}
+        aria-describedby={hint ? `${id}-hint` : undefined}
+        value={value}
+        onChange={(event) => onValueChange(event.currentTarget.value)}
+      >
         {options.map(([optionValue, optionLabel]) => (
           <option key={optionValue} value={optionValue}>
             {optionLabel}
           </option>
         ))}
       </select>
+      {hint ? (
+        <small id={`${id}-hint`} class="quiet">
+          {hint}
+        </small>
+      ) : null}
     </div>
   );
 }

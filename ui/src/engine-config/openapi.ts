@@ -10,12 +10,19 @@ export interface Setting {
   default?: unknown;
   deprecated?: boolean;
   "x-vault-displayAttrs"?: { sensitive?: boolean };
+  /** Whether a new object needs the setting. */
+  "x-caveau-required"?: boolean;
+  /** Like `enum`, but the server may accept other spellings. */
+  "x-caveau-choices"?: string[];
+  /** Values to suggest for a setting that also accepts others. */
+  examples?: string[];
 }
 
 export type Settings = Record<string, Setting>;
 
 interface Schema {
   properties?: Settings;
+  required?: string[];
 }
 
 interface Operation {
@@ -83,6 +90,19 @@ const DATABASE_SETTINGS: Settings = {
   password: { type: "string", "x-vault-displayAttrs": { sensitive: true } },
 };
 
+/** The built-in database plugins. They are only suggestions, because operators can register more. */
+const DATABASE_PLUGINS = [
+  "postgresql",
+  "mysql",
+  "mssql",
+  "mongodb",
+  "redis",
+  "valkey",
+  "cassandra",
+  "elasticsearch",
+  "influxdb",
+].map((name) => `${name}-database-plugin`);
+
 /** Matches sentences about omitted request fields, which do not apply to the UI. */
 const API_ONLY_SENTENCES = / [^.]*\b(missing|in the request)\b[^.]*\./g;
 
@@ -115,9 +135,13 @@ const labelOf = (path: string): string => {
 const pluralize = (word: string): string => (word.endsWith("s") ? word : `${word.replace(/y$/, "ie")}s`);
 
 /** Return an endpoint's request fields without the deprecated ones, adding the database plugins' common fields. */
-function settingsOf({ body: { properties = {} } }: PathItem): Settings {
-  const supported = Object.entries(properties).filter(([, { deprecated }]) => !deprecated);
-  return { ...("plugin_name" in properties ? DATABASE_SETTINGS : {}), ...Object.fromEntries(supported) };
+function settingsOf({ body: { properties = {}, required = [] } }: PathItem): Settings {
+  const supported = Object.entries(properties)
+    .filter(([, { deprecated }]) => !deprecated)
+    .map(([name, setting]) => [name, required.includes(name) ? { ...setting, "x-caveau-required": true } : setting]);
+  const settings: Settings = Object.fromEntries(supported);
+  if (!settings.plugin_name) return settings;
+  return { ...DATABASE_SETTINGS, ...settings, plugin_name: { ...settings.plugin_name, examples: DATABASE_PLUGINS } };
 }
 
 /** Convert an OpenAPI path to an action, choosing between GET and POST. */

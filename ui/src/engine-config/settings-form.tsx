@@ -7,6 +7,7 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
 import { useUnsavedChangesWarning } from "../router";
+import { MultilineListField, rowsFor } from "./list-field";
 import { humanize, type Setting, type Settings } from "./openapi";
 
 /** Settings that are collapsed under "More settings". */
@@ -14,7 +15,23 @@ const ADVANCED_SETTING =
   /rotation|^token_(?!policies|ttl)|^(alias_metadata|anonymous|case|client_tls|dereference|discoverdn|enable_samaccountname|insecure|schema$|use_token_groups|username_as_alias|verify|skip|disable|defer|tls|identity_token|max_|rollback|renew|revocation|deletion|plugin_version|mfa|sts_)|template|password_policy|endpoint|timeout|boundary|partition/;
 /** The address of the external system, which is shown first. */
 const CONNECTION_SETTING = /^(address|connection_url|host|url)$/;
-const MULTILINE_SETTING = /cert|ldif|document|rules$|credentials|bindings|jwt|_key$|^azure_/;
+const MULTILINE_SETTING =
+  /cert(?!_type)|ldif|document|rules$|credentials|bindings|jwt|_key$|_pem$|^crl$|selector$|^azure_/;
+/** Lists whose items usually have several lines: SQL statements, and keys in PEM. */
+const MULTILINE_LIST_SETTING = /_statements$|^pem_keys$|_pubkeys$/;
+/** Lists of objects, which are edited as JSON. */
+const OBJECT_LIST_SETTING = /^jwks_pairs$/;
+
+const isRequired = (setting: Setting): boolean => setting["x-caveau-required"] ?? false;
+const isSecret = (setting: Setting): boolean => setting["x-vault-displayAttrs"]?.sensitive ?? false;
+const isStringList = (value: unknown): value is string[] =>
+  Array.isArray(value) && value.every((item) => typeof item === "string");
+
+/** Return a setting's position in the form: required settings, the address, the other settings, and then secrets. */
+function rank([name, setting]: [string, Setting]): number {
+  if (isRequired(setting)) return isSecret(setting) ? 1 : 0;
+  return CONNECTION_SETTING.test(name) ? 2 : isSecret(setting) ? 4 : 3;
+}
 
 const isEmpty = (value: unknown): boolean =>
   value == null || value === "" || value === 0 || (typeof value === "object" && !Object.keys(value).length);
@@ -22,17 +39,21 @@ const isEmpty = (value: unknown): boolean =>
 /** Format a setting's value for a text field: one line per item for string arrays, JSON for other objects. */
 function toText(value: unknown): string {
   if (isEmpty(value)) return "";
-  if (Array.isArray(value) && value.every((item) => typeof item === "string")) return value.join("\n");
+  if (isStringList(value)) return value.join("\n");
   return typeof value === "object" ? JSON.stringify(value, null, 2) : String(value);
 }
 
-/** Convert a field's text to a value of its OpenAPI type. Arrays have one item per line. Throws on invalid JSON. */
-function toValue(name: string, text: string, type?: string): unknown {
-  if (type === "boolean") return text === "true";
-  if (type === "array") return text.split("\n").filter((line) => line.trim());
-  if (type !== "object") return text;
+/**
+ * Convert an edit to a value of its OpenAPI type. The text of a list has one item per line, so a list with multi-line
+ * items is edited as an array instead. Throws on invalid JSON.
+ */
+function toValue(name: string, edit: string | string[], type?: string): unknown {
+  if (Array.isArray(edit)) return edit.filter((item) => item.trim());
+  if (type === "boolean") return edit === "true";
+  if (type === "array" && !OBJECT_LIST_SETTING.test(name)) return edit.split("\n").filter((line) => line.trim());
+  if (type !== "object" && type !== "array") return edit;
   try {
-    return JSON.parse(text || "{}") as unknown;
+    return JSON.parse(edit || (type === "array" ? "[]" : "{}")) as unknown;
   } catch {
     throw new Error(`${humanize(name)} is not valid JSON.`);
   }
@@ -58,7 +79,7 @@ export function SettingsForm({
   onCancel,
   children,
 }: Props): JSX.Element {
-  const [edits, setEdits] = useState<Record<string, string>>({});
+  const [edits, setEdits] = useState<Record<string, string | string[]>>({});
   useUnsavedChangesWarning(Object.keys(edits).length > 0);
   const save = async (): Promise<void> => {
     // Some engines replace the whole configuration, so resend the existing values.
@@ -67,10 +88,27 @@ export function SettingsForm({
     await onSubmit({ ...Object.fromEntries(existing), ...Object.fromEntries(changed) });
   };
   const renderField = ([name, setting]: [string, Setting]): JSX.Element => {
-    const value = edits[name] ?? toText(currentValues[name] ?? (setting.type === "boolean" ? setting.default : ""));
-    const change = (text: string): void => setEdits({ ...edits, [name]: text });
+    const [current, edit] = [currentValues[name], edits[name]];
+    const change = (changed: string | string[]): void => setEdits({ ...edits, [name]: changed });
     const label = humanize(name);
-    const secret = isSecret([name, setting]);
+    const hint = [isRequired(setting) && "Required.", setting.description].filter(Boolean).join(" ");
+    const currentItems = isStringList(current) ? current : [];
+    if (
+      setting.type === "array" &&
+      (MULTILINE_LIST_SETTING.test(name) || currentItems.some((item) => item.includes("\n")))
+    ) {
+      return (
+        <MultilineListField
+          key={name}
+          label={label}
+          hint={hint}
+          items={Array.isArray(edit) ? edit : currentItems}
+          onChange={change}
+        />
+      );
+    }
+    const currentText = toText(current ?? (setting.type === "boolean" ? setting.default : ""));
+    const value = typeof edit === "string" ? edit : currentText;
     if (setting.type === "boolean") {
       return (
         <div key={name}>
@@ -79,39 +117,42 @@ export function SettingsForm({
         </div>
       );
     }
-    if (setting.enum) {
-      const defaultLabel = setting.default ? `${setting.default} (default)` : "";
-      const options = setting.enum.filter((entry) => entry !== setting.default).map((entry) => [entry, entry] as const);
+    const choices = setting.enum ?? setting["x-caveau-choices"];
+    if (choices) {
+      // The stored value can be another spelling of a choice. It is empty only if the setting has no default.
+      const initial = currentText || toText(setting.default);
+      const options = [...new Set([...(initial ? [] : [""]), ...choices.filter(Boolean), initial])];
       return (
         <Select
           key={name}
           label={label}
-          value={value}
-          options={[["", defaultLabel], ...options]}
+          hint={hint}
+          value={typeof edit === "string" ? edit : initial}
+          options={options.map((option) => [option, option === setting.default ? `${option} (default)` : option])}
           onValueChange={change}
         />
       );
     }
     const isList = setting.type === "array";
+    const secret = isSecret(setting);
     return (
       <Field
         key={name}
         label={label}
         value={value}
         onValueChange={change}
-        hint={[setting.description, isList ? "One per line." : ""].filter(Boolean).join(" ")}
-        multiline={isList || setting.type === "object" || MULTILINE_SETTING.test(name)}
-        size={Math.min(value.split("\n").length + 1, 12)}
+        hint={isList ? `${hint} ${OBJECT_LIST_SETTING.test(name) ? "In JSON." : "One per line."}` : hint}
+        // A single-line input would remove the line breaks of the stored value.
+        multiline={isList || setting.type === "object" || MULTILINE_SETTING.test(name) || currentText.includes("\n")}
+        size={rowsFor(value)}
+        suggestions={setting.examples}
         class={secret ? "covered" : ""}
         placeholder={secret && Object.keys(currentValues).length ? "unchanged" : toText(setting.default)}
       />
     );
   };
-  const isSecret = ([, setting]: [string, Setting]): number =>
-    Number(setting["x-vault-displayAttrs"]?.sensitive ?? false);
-  const rank = (entry: [string, Setting]): number => (CONNECTION_SETTING.test(entry[0]) ? -1 : isSecret(entry));
   const sorted = Object.entries(settings).sort((a, b) => rank(a) - rank(b));
-  const advanced = sorted.filter(([name]) => ADVANCED_SETTING.test(name));
+  const advanced = sorted.filter(([name, setting]) => !isRequired(setting) && ADVANCED_SETTING.test(name));
   return (
     <Form action={save} submitLabel={submitLabel} onCancel={onCancel}>
       {children}
