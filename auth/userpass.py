@@ -95,6 +95,7 @@ class Userpass(Engine):
             self.context.system.user_created(req.storage, p.username)
         if user is None or p.password or p.password_hash:
             user = await _with_password(user or User(), p)
+            await self._revoke_refresh_tokens(req, p.username)
         elif "must_change_password" in p.given:
             user = replace(user, must_change=p.must_change_password)
         self._store_user(req, p, user.changed(p, req.data))
@@ -106,12 +107,19 @@ class Userpass(Engine):
     async def delete_user(self, req: Request, p: Username) -> None:
         """Delete a user. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"user/{p.username}")
+        await self._revoke_refresh_tokens(req, p.username)
 
     @update("users/{username}/password")
     async def write_password(self, req: Request, p: NewPassword) -> None:
         """Change the password of a user."""
         user = await self._require_user(req.storage, p.username)
         self._store_user(req, p, await _with_password(user, p))
+        await self._revoke_refresh_tokens(req, p.username)
+
+    async def _revoke_refresh_tokens(self, req: Request, username: str) -> None:
+        """Revoke the OIDC refresh tokens that applications hold for a user."""
+        if self.context.system is not None:
+            await self.context.system.revoke_refresh_tokens(req, username)
 
     @update("users/{username}/change-password", login="username")
     async def change_password(self, req: Request, p: OwnPassword) -> None:

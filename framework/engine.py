@@ -137,6 +137,10 @@ class System(Protocol):
         """Revoke the sessions of the user with this alias name, except the caller's, in the transaction of ``req``.
         Call this only if the caller has proved that it knows the user's password."""
 
+    async def revoke_refresh_tokens(self, req: Request, name: str) -> None:
+        """Revoke the OIDC refresh tokens of the user with this alias name, in the transaction of ``req``. Call this
+        when the user is deleted or gets a new password, because refresh tokens outlive the user's sessions."""
+
     def intend(self, kind: str, details: Mapping[str, Any]) -> AbstractAsyncContextManager[Intent]:
         """Record an intent like ``Request.intend``, for external work that no request has started:
 

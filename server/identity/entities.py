@@ -43,6 +43,8 @@ class EntityRoutes(Engine):
         entity = replace(entity, **requested_fields(p, "entity"), last_update_time=now)
         if "disabled" in p.given:
             entity = replace(entity, disabled=p.disabled)
+            if p.disabled:  # Enabling the entity again must not revive its OIDC refresh tokens.
+                await req.tenant.identity.refresh_grants.revoke(view, entity.id)
         entities.save(view, entity, old)
         if old is not None:
             return Response(status=200)

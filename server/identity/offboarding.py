@@ -95,8 +95,8 @@ class OffboardingRoutes(AssignmentRoutes):
     async def _oidc_client_sessions(self, req: CoreRequest, entity: Entity) -> Remaining:
         """Report the OIDC clients that may still hold their own session for the entity.
 
-        Authorization codes and access tokens need no separate step, because they are only accepted while their entity
-        exists.
+        Authorization codes, access tokens and refresh tokens need no separate step, because they are only accepted
+        while their entity exists.
         """
         profile = existing(await req.tenant.identity.profile(req.root, entity.id))
         subrequests = Subrequests(req)

@@ -116,9 +116,11 @@ async def other_sessions(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
     """Return the sessions of an entity, except the caller's, which the caller is about to revoke.
 
     Logins that are waiting for MFA validation are discarded at the commit, since they would become new sessions.
+    OIDC refresh tokens are revoked here too, because they can come from sessions that have already expired.
     """
     req.on_commit(partial(req.tenant.namespaces.mfa.logins.discard, {entity.id, *entity.merged}))
     current = await caller_lineage(req)
+    await req.tenant.identity.refresh_grants.revoke(req.root, entity.id, lambda grant: grant.session not in current)
     return [session for session in await sessions_of(req, entity) if session.key not in current]
 
 
@@ -139,6 +141,14 @@ async def revoke_after_password_change(req: CoreRequest, username: str) -> None:
     entity = await req.tenant.identity.entities.by_alias(req.root, req.mount.entry.accessor, username)
     if entity is not None:
         await _revoke(req, await other_sessions(req, entity))
+
+
+async def revoke_refresh_tokens(req: CoreRequest, username: str) -> None:
+    """Revoke the OIDC refresh tokens of a user of the request's auth mount."""
+    identity = req.tenant.identity
+    entity = await identity.entities.by_alias(req.root, req.mount.entry.accessor, username)
+    if entity is not None:
+        await identity.refresh_grants.revoke(req.root, entity.id)
 
 
 async def _revoke(req: CoreRequest, sessions: Sequence[TokenEntry]) -> None:

@@ -14,6 +14,7 @@
     identity/entity-grants/<mount uuid>/<id>       marks an entity that has KV grants in this mount
     identity/group-grants/<mount uuid>/<id>        the same for a group
     identity/invitation/<id>                       the pending Invitation of an entity
+    identity/refresh-...                           OIDC refresh tokens, see refresh_grants.py
     identity/mfa/...                               login MFA, see mfa/store.py
 
 Names are not case-sensitive. Their keys are hashes, so that names can have any length and any characters.
@@ -35,6 +36,7 @@ from ..mounts.mounts import MountEntry
 from .directory import Directory, GroupStore
 from .mfa.store import MfaStore
 from .records import EXTERNAL, Alias, Entity, Invitation, Profile, new_id
+from .refresh_grants import RefreshGrants
 
 _PROFILE_CACHE_SIZE = 2000  # number of cached profiles; each also caches part of its tokens' ACLs
 
@@ -67,6 +69,7 @@ class IdentityStore:
 
     def __init__(self, prefix: str, clock: Clock, on_creation: Callable[[MountEntry], None]) -> None:
         self.mfa = MfaStore(prefix)
+        self.refresh_grants = RefreshGrants(prefix)
         prefix = f"{prefix}identity/"
         self.entities = Directory(prefix, "entity", "alias", Entity)
         self.groups = GroupStore(prefix)
@@ -189,6 +192,7 @@ class IdentityStore:
         for id_ in await self.groups.direct_group_ids(view, entity.id):
             await self.groups.remove_member(view, id_, entity.id)
         self.invitations.delete(view, entity.id)
+        await self.refresh_grants.revoke(view, entity.id)
         self.entities.remove(view, entity)
 
     async def merge(self, view: View, target: Entity, source: Entity, aliases: Iterable[Alias]) -> Entity:

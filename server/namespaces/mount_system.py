@@ -181,6 +181,13 @@ class MountSystem:
         assert isinstance(req, CoreRequest)
         await revoke_after_password_change(req, name)
 
+    async def revoke_refresh_tokens(self, req: Request, name: str) -> None:
+        """Revoke the OIDC refresh tokens of the user with the alias ``name``."""
+        from ..identity.sessions import revoke_refresh_tokens  # a sealed server does not load the routes
+
+        if isinstance(req, CoreRequest):  # otherwise the server itself calls the engine, as during a migration
+            await revoke_refresh_tokens(req, name)
+
     @contextlib.asynccontextmanager
     async def intend(self, kind: str, details: Mapping[str, Any]) -> AsyncIterator[Intent]:
         """Record an intent for external work that the block does under a timeout. Unless settled, it is recovered."""

@@ -26,6 +26,7 @@ from ..events.events import Events
 from ..expiry.expiry_index import ExpiryIndex
 from ..expiry.lease_index import LeaseIndexes
 from ..identity.mfa.enforcer import MfaEnforcer
+from ..identity.refresh_grants import revoke_session_grants
 from ..leases.leases import LEASE_KIND
 from ..leases.revocations import Revocations, schedule_token_lease_revocation
 from ..mounts.layout import (
@@ -121,6 +122,7 @@ class Namespaces:
             self.expiry_index,
             self.metrics,
             on_revoke=[
+                lambda view, tokens: revoke_session_grants(view, tokens, self.clock.time()),
                 lambda view, tokens: schedule_token_lease_revocation(
                     view, tokens, self.expiry_index, self.clock.time()
                 ),

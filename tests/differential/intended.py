@@ -843,6 +843,18 @@ INTENDED = (
         r".*GET identity/oidc/provider/.*",
     ),
     Intended(
+        "Caveau's OIDC provider supports refresh tokens, RP-initiated logout and built-in scopes. Its clients have "
+        "settings for these features, and its discovery document lists the logout endpoint. OpenBao has none of them.",
+        r"keys (end_session_endpoint|data\.(.*\.)?(standard_scopes|refresh_token_\w+|post_logout_redirect_uris))",
+        r".*(GET|LIST) identity/oidc/(provider|client).*",
+    ),
+    Intended(
+        "In an OIDC authorization request, Caveau treats `max_age=0` as a request for a new login, as OpenID Connect "
+        "Core specifies. OpenBao rejects the value as invalid.",
+        r"value error(_description)?",
+        r'.*POST identity/oidc/provider/.*/authorize .*"max_age": 0.*',
+    ),
+    Intended(
         "Caveau and OpenBao use different parsers, so their errors for an invalid template in an OIDC role or "
         "scope differ.",
         "error",

@@ -2,8 +2,9 @@
 
 Identity tokens are implemented in ``keys.py``, ``roles.py`` (including token and introspect) and ``wellknown.py``
 (including the issuer). The provider is configured in ``clients.py``, ``assignments.py``, ``scopes.py`` and
-``providers.py``, and its flows are in ``authorize.py`` and ``token.py`` (including userinfo). ``signing.py`` and
-``template.py`` do no I/O. ``records.py`` defines the stored records.
+``providers.py``, and its flows are in ``authorize.py``, ``token.py`` (including userinfo), ``refresh.py`` and
+``logout.py``. ``session.py`` finds the user's login. ``signing.py`` and ``template.py`` do no I/O. ``records.py``
+defines the stored records.
 """
 
 from __future__ import annotations
@@ -17,11 +18,12 @@ from ...expiry.expiry import Expiry, ExpiryHandler
 from ...mounts.mounts import Router
 from .authorize import CODE_KIND
 from .keys import ROTATION_KIND
+from .logout import LogoutRoutes
 from .roles import RoleRoutes
 from .token import TokenRoutes
 
 
-class OidcRoutes(RoleRoutes, TokenRoutes):
+class OidcRoutes(LogoutRoutes, RoleRoutes, TokenRoutes):
     """All OIDC routes, as a base class for the identity engine."""
 
 

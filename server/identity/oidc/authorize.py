@@ -3,6 +3,9 @@
 The checks and errors follow OpenID Connect Core 1.0 (section 3.1.2) and PKCE (RFC 7636). Vault adds three error codes
 on which its UI does not redirect the user: ``invalid_client_id``, ``invalid_redirect_uri`` and ``max_age_violation``.
 After the last one, the user has to log in again.
+
+Unless the request has ``prompt=none``, the errors ``login_required``, ``consent_required`` and
+``account_selection_required`` are also meant for the UI, which interacts with the user and then repeats the request.
 """
 
 from __future__ import annotations
@@ -15,14 +18,16 @@ from typing import Annotated, Final
 from ....framework import Field, Response, read, update
 from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
-from ...tokens.tokens import random_id
+from ...tokens.tokens import TokenEntry, random_id
 from ..records import Profile
+from . import signing
 from .assignments import AssignmentRoutes
 from .base import Name, OAuthError
 from .clients import PUBLIC
-from .providers import ProviderRoutes
-from .records import Client, Code
-from .scopes import OPENID
+from .providers import ProviderRoutes, provider_issuer
+from .records import Client, Code, Provider
+from .scopes import OPENID, allowed_scopes
+from .session import is_login_after_challenge, login_token, new_login_challenge
 
 CODE_KIND: Final = "oidc-code"
 """The kind of entries in the expiry index that delete unused codes."""
@@ -47,6 +52,18 @@ class AuthorizeParams(Name):
     ] = "plain"
     request: Annotated[str, Field("Not supported.")] = ""
     request_uri: Annotated[str, Field("Not supported.")] = ""
+    prompt: Annotated[
+        str, Field("Required interactions, separated by spaces: login, consent or select_account. Or none.")
+    ] = ""
+    id_token_hint: Annotated[
+        str, Field("With prompt=none: an ID token of the user who is expected to be logged in.", sensitive=True)
+    ] = ""
+    login_challenge: Annotated[
+        str, Field("With prompt=login or max_age: the result of authorize/check from before the user logged in.")
+    ] = ""
+    confirmed: Annotated[
+        bool, Field("With prompt=consent or select_account: whether the user has agreed to use this account.")
+    ] = False
 
 
 class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
@@ -55,19 +72,27 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     async def authorize_oidc(self, req: CoreRequest, p: AuthorizeParams) -> Response:
         """Issue an authorization code, which the application can exchange for the caller's ID token."""
         try:
-            code = await self._authorize(req, p)
+            provider, client = await self._validate_request(req, p)
+            code = await self._authorize(req, p, provider, client)
         except OAuthError as error:
             return error.response(state=p.state)
         raw_code = random_id(_CODE_LENGTH)
-        name = code_name(raw_code)
-        self.oidc.codes.put(req.storage, name, code)
-        req.tenant.expiry.add(req.root, code.expires, CODE_KIND, name)
-        return Response(data={"code": raw_code, "state": p.state}, bare=True)
+        self.store_code(req, raw_code, code)
+        issuer = {"iss": provider_issuer(req, p.name, provider)} if client.uses_extensions else {}  # RFC 9207
+        return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True)
 
-    async def _authorize(self, req: CoreRequest, p: AuthorizeParams) -> Code:
-        """Validate an authorization request, and return the record to store for its code. Raises OAuthError if it is
-        invalid.
-        """
+    # The active node creates the login's token, so its clock must also date the challenge.
+    @update("oidc/provider/{name}/authorize/check", auth=False, writes=False, node="active")
+    async def check_oidc_authorization(self, req: CoreRequest, p: AuthorizeParams) -> Response:
+        """Validate an authorization request before the user logs in, and return a login challenge for it."""
+        try:
+            await self._validate_request(req, p)
+        except OAuthError as error:
+            return error.response(state=p.state)
+        return Response(data={"login_challenge": new_login_challenge(req, _request_identity(p))}, bare=True)
+
+    async def _validate_request(self, req: CoreRequest, p: AuthorizeParams) -> tuple[Provider, Client]:
+        """Check what does not depend on the user, and return the provider and the client. Raises OAuthError."""
         # Checked first, because the user must not be redirected to an unverified client.
         client = await self._validate_client(req.storage, p)
         if p.request:
@@ -77,8 +102,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         provider = await self.oidc.providers.get(req.storage, p.name)
         if provider is None:
             raise OAuthError("invalid_request", "provider not found")
-        scopes = p.scope.split()
-        if OPENID not in scopes:
+        if OPENID not in p.scope.split():
             raise OAuthError("invalid_request", f'scope parameter must contain the "{OPENID}" value')
         if not p.response_type:
             raise OAuthError("invalid_request", "response_type parameter is required")
@@ -88,28 +112,34 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             raise OAuthError("unauthorized_client", "client is not authorized to use the provider")
         if not client.authorization_code:
             raise OAuthError("invalid_grant", "client not allowed to perform authorization code credential flow")
+        prompts = set(p.prompt.split())
+        if "none" in prompts and len(prompts) > 1:
+            raise OAuthError("invalid_request", "prompt=none cannot be combined with other values")
+        if p.max_age < 0:
+            raise OAuthError("invalid_request", "max_age must not be negative")
+        return provider, client
+
+    async def _authorize(self, req: CoreRequest, p: AuthorizeParams, provider: Provider, client: Client) -> Code:
+        """Check that the caller may log in to the client, and return the record for the code. Raises OAuthError."""
         identity = await self._caller_profile(req)
+        login = await login_token(req, req.caller)
+        _check_interaction(req, p, identity, login)  # first, so that the user can switch to an assigned account
         if not await self.is_assigned(req.storage, client, identity):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
         self._check_challenge(client, p)
-        now = self.clock.time()
-        auth_time = int(req.caller.creation_time)
-        if "max_age" in p.given:
-            if p.max_age <= 0:
-                raise OAuthError("invalid_request", "max_age must be greater than zero")
-            if now - auth_time > p.max_age:
-                raise OAuthError("max_age_violation", "active re-authentication is required by max_age")
         return Code(
             provider=p.name,
             client_id=client.client_id,
             entity_id=identity.id,
             redirect_uri=p.redirect_uri,
-            scopes=tuple(dict.fromkeys(scope for scope in scopes if scope in provider.scopes_supported)),
-            expires=now + _CODE_TTL_SECONDS,
+            scopes=allowed_scopes(provider, client, p.scope.split()),
+            expires=self.clock.time() + _CODE_TTL_SECONDS,
             nonce=p.nonce,
             code_challenge=p.code_challenge,
             code_challenge_method=p.code_challenge_method if p.code_challenge else "",
-            auth_time=auth_time if "max_age" in p.given else 0,
+            auth_time=int(login.creation_time) if "max_age" in p.given or client.uses_extensions else 0,
+            session=login.key if client.uses_extensions else "",
+            client_instance=client.instance,
         )
 
     async def _validate_client(self, view: ReadView, p: AuthorizeParams) -> Client:
@@ -147,6 +177,12 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         if not _CHALLENGE_PATTERN.fullmatch(p.code_challenge):
             raise OAuthError("invalid_request", "invalid code_challenge")
 
+    def store_code(self, req: CoreRequest, raw_code: str, code: Code) -> None:
+        """Store the record of an authorization code until it expires."""
+        name = code_name(raw_code)
+        self.oidc.codes.put(req.storage, name, code)
+        req.tenant.expiry.add(req.root, code.expires, CODE_KIND, name)
+
     async def redeem_code(self, req: CoreRequest, raw_code: str) -> Code | None:
         """Redeem an authorization code, which invalidates it. Returns None if the code is unknown or has expired."""
         name = code_name(raw_code)
@@ -155,6 +191,34 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             self.oidc.codes.delete(req.storage, name)
             req.tenant.expiry.remove(req.root, code.expires, CODE_KIND, name)
         return None if code is None or code.expires <= self.clock.time() else code
+
+
+def _check_interaction(req: CoreRequest, p: AuthorizeParams, identity: Profile, login: TokenEntry) -> None:
+    """Raise OAuthError if ``prompt`` or ``max_age`` requires something that the user has not done yet.
+
+    Unknown values of ``prompt`` are ignored, as section 3.1.2.1 allows.
+    """
+    prompts = p.prompt.split()
+    # A login after the request satisfies any max_age, including 0, however long the browser then takes to return.
+    just_logged_in = is_login_after_challenge(req, _request_identity(p), p.login_challenge, login)
+    if "login" in prompts and not just_logged_in:
+        raise OAuthError("login_required", "active re-authentication is required by prompt=login")
+    is_too_old = not p.max_age or req.tenant.clock.time() - int(login.creation_time) > p.max_age
+    if "max_age" in p.given and is_too_old and not just_logged_in:
+        error = "login_required" if "none" in prompts else "max_age_violation"
+        raise OAuthError(error, "active re-authentication is required by max_age")
+    # The hint can only prevent a login, so its signature does not matter.
+    if "none" in prompts and p.id_token_hint and signing.unverified_claim(p.id_token_hint, "sub") != identity.id:
+        raise OAuthError("login_required", "the user in id_token_hint is not logged in")
+    if "consent" in prompts and not p.confirmed:
+        raise OAuthError("consent_required", "the user's consent is required by prompt=consent")
+    if "select_account" in prompts and not (p.confirmed or just_logged_in):
+        raise OAuthError("account_selection_required", "an account selection is required by prompt=select_account")
+
+
+def _request_identity(p: AuthorizeParams) -> tuple[str, ...]:
+    """Return the parameters that bind a login challenge to one authorization request."""
+    return p.name, p.client_id, p.redirect_uri, p.state, p.nonce, p.code_challenge
 
 
 def code_name(raw_code: str) -> str:

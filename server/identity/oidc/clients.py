@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 from typing import Any
 
 from ....framework import NoParams, View, delete, list_, read, update
-from ....framework.errors import InvalidRequest, existing
+from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.storage import ReadView
 from ...requests.request import CoreRequest
+from ...requests.subrequests import Subrequests
 from ...tokens.tokens import random_id
 from .base import Name, requested_changes
 from .keys import KeyRoutes
@@ -16,6 +18,9 @@ from .records import Client
 
 _CLIENT_ID_PREFIX = "oidc/client-id/"
 _ID_LENGTH, _SECRET_LENGTH = 32, 64
+_CLIENT_ID_PATTERN = re.compile(r"[A-Za-z0-9][\w.-]{0,127}", re.ASCII)
+_UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
+_MAX_REUSE_INTERVAL_SECONDS = 60
 SECRET_PREFIX = "hvo_secret_"
 CONFIDENTIAL, PUBLIC = "confidential", "public"
 
@@ -29,15 +34,17 @@ class ClientRoutes(KeyRoutes):
         """Read a client, including its secret."""
         client = existing(await self.oidc.clients.get(req.storage, p.name))
         secret = {"client_secret": client.client_secret} if client.client_type == CONFIDENTIAL else {}
-        return _format_client(client) | secret
+        return client.wire() | secret
 
     @update("oidc/client/{name}", exists="oidc_exists")
     async def write_oidc_client(self, req: CoreRequest, p: ClientParams) -> None:
-        """Create or update a client. Its ID and secret are generated once and never change."""
+        """Create or update a client. Its ID and its generated secret never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
         updates = requested_changes(p)
+        if not p.client_id:
+            updates.pop("client_id", None)
         if old is not None:
-            for name in ("key", "client_type"):
+            for name in ("key", "client_type", "client_id"):
                 if updates.get(name, getattr(old, name)) != getattr(old, name):
                     raise InvalidRequest(f"{name} modification is not allowed")
         client = replace(old or Client(), **updates)
@@ -45,6 +52,10 @@ class ClientRoutes(KeyRoutes):
             raise InvalidRequest(f'invalid client_type "{client.client_type[:32]}"')
         if client.client_credentials and client.client_type == PUBLIC:
             raise InvalidRequest("client_credentials=true is only allowed for client_type=confidential")
+        if client.refresh_token_ttl < 0:
+            raise InvalidRequest("refresh_token_ttl must not be negative")
+        if not 0 <= client.refresh_token_reuse_interval <= _MAX_REUSE_INTERVAL_SECONDS:
+            raise InvalidRequest(f"refresh_token_reuse_interval must be 0 to {_MAX_REUSE_INTERVAL_SECONDS} seconds")
         for assignment in client.assignments:
             if await self.oidc.assignments.get(req.storage, assignment) is None:
                 raise InvalidRequest(f'assignment "{assignment}" does not exist')
@@ -57,10 +68,36 @@ class ClientRoutes(KeyRoutes):
             )
         if old is None:
             secret = SECRET_PREFIX + random_id(_SECRET_LENGTH) if client.client_type == CONFIDENTIAL else ""
-            client = replace(client, client_id=random_id(_ID_LENGTH), client_secret=secret)
+            if client.client_id:
+                await self._check_chosen_id(req, client.client_id)
+                client = replace(client, instance=random_id(), client_secret=secret)
+            else:
+                client = replace(client, client_id=random_id(_ID_LENGTH), client_secret=secret)
             self.add_client(req.storage, p.name, client)
         else:
             self.oidc.clients.put(req.storage, p.name, client)
+
+    async def _check_chosen_id(self, req: CoreRequest, client_id: str) -> None:
+        """Raise InvalidRequest or PermissionDenied unless the caller may give a new client this ID."""
+        if not _CLIENT_ID_PATTERN.fullmatch(client_id):
+            raise InvalidRequest(
+                "client_id must have 1 to 128 letters, digits, dots, hyphens or underscores, and begin with a letter "
+                "or digit"
+            )
+        # In the client credentials grant, the ID becomes the sub claim, so it could impersonate a user (RFC 9700
+        # section 4.15). Migrated entities can have IDs that are not UUIDs.
+        if _UUID_PATTERN.fullmatch(client_id) or await req.tenant.identity.profile(req.root, client_id):
+            raise InvalidRequest("client_id must not be a UUID or an entity ID, which could be mistaken for a user")
+        if await self.client_by_id(req.storage, client_id) is not None:
+            raise InvalidRequest(f'client_id "{client_id}" is already used by another client')
+        # Permission to create clients must not be enough to get onto the allowlist of a key or provider.
+        keys, providers = self.oidc.keys.items(req.storage), self.oidc.providers.items(req.storage)
+        paths = [f"key/{name}" async for name, key in keys if client_id in key.allowed_client_ids]
+        paths += [f"provider/{name}" async for name, provider in providers if client_id in provider.allowed_client_ids]
+        if not all(Subrequests(req).may("update", f"{req.mount_point}oidc/{path}") for path in paths):
+            raise PermissionDenied(
+                hint="This client_id is in the allowed_client_ids of a key or provider that you may not update."
+            )
 
     def add_client(self, view: View, name: str, client: Client) -> None:
         """Store a new client, and index it by client ID and signing key."""
@@ -70,7 +107,7 @@ class ClientRoutes(KeyRoutes):
 
     @delete("oidc/client/{name}", loses="details")
     async def delete_oidc_client(self, req: CoreRequest, p: Name) -> None:
-        """Delete a client. Users can no longer log in to it."""
+        """Delete a client. Users can no longer log in to it, and its refresh and access tokens stop working."""
         client = await self.oidc.clients.get(req.storage, p.name)
         if client is not None:
             req.storage.delete(_CLIENT_ID_PREFIX + client.client_id)
@@ -80,14 +117,10 @@ class ClientRoutes(KeyRoutes):
     @list_("oidc/client")
     async def list_oidc_clients(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List clients with their settings."""
-        info = existing({name: _format_client(client) async for name, client in self.oidc.clients.items(req.storage)})
+        info = existing({name: client.wire() async for name, client in self.oidc.clients.items(req.storage)})
         return {"keys": list(info), "key_info": info}
 
     async def client_by_id(self, view: ReadView, client_id: str) -> Client | None:
         """Return the client with this client ID, or None."""
-        name = await view.get(_CLIENT_ID_PREFIX + client_id) if client_id.isalnum() else None
+        name = await view.get(_CLIENT_ID_PREFIX + client_id) if _CLIENT_ID_PATTERN.fullmatch(client_id) else None
         return None if name is None else await self.oidc.clients.get(view, name.decode())
-
-
-def _format_client(client: Client) -> dict[str, Any]:
-    return {"client_id": client.client_id, **client.wire()}

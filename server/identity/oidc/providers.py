@@ -11,7 +11,7 @@ from ...requests.request import CoreRequest
 from .base import ISSUER_WARNING, Name, check_issuer, oidc_url, requested_changes
 from .clients import ClientRoutes
 from .records import ANY, Provider
-from .scopes import OPENID, ScopeRoutes
+from .scopes import OPENID, STANDARD_SCOPES, ScopeRoutes
 from .signing import ALGORITHMS
 from .wellknown import CACHE_HEADERS, WellKnownRoutes
 
@@ -82,20 +82,23 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         """Read the discovery document of a provider (OpenID Connect Discovery 1.0, RFC 8414)."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))
         issuer = provider_issuer(req, p.name, provider)
+        clients = [client async for _, client in self.oidc.clients.items(req.storage) if client.standard_scopes]
+        standard_scopes = STANDARD_SCOPES if any(provider.allows(client.client_id) for client in clients) else ()
         document = {
             "issuer": issuer,
             "jwks_uri": f"{issuer}/.well-known/keys",
             "authorization_endpoint": oidc_url(req, provider.issuer, f"/provider/{p.name}/authorize", "ui/vault"),
             "token_endpoint": f"{issuer}/token",
             "userinfo_endpoint": f"{issuer}/userinfo",
+            "end_session_endpoint": f"{issuer}/logout",
             "request_parameter_supported": False,
             "request_uri_parameter_supported": False,
             "id_token_signing_alg_values_supported": ALGORITHMS,
             "response_types_supported": ["code"],
-            "scopes_supported": [*provider.scopes_supported, OPENID],
+            "scopes_supported": list(dict.fromkeys([*provider.scopes_supported, *standard_scopes, OPENID])),
             "claims_supported": [],
             "subject_types_supported": ["public"],
-            "grant_types_supported": ["authorization_code", "client_credentials"],
+            "grant_types_supported": ["authorization_code", "client_credentials", "refresh_token"],
             "token_endpoint_auth_methods_supported": ["none", "client_secret_basic", "client_secret_post"],
             "code_challenge_methods_supported": ["plain", "S256"],
         }

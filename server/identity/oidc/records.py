@@ -15,7 +15,7 @@ from ....framework import Field
 from ....framework.folder import Folder
 from ....framework.records import dataclass
 from ....framework.settings import Settings
-from ....framework.stored_record import from_stored, tuples
+from ....framework.stored_record import from_stored, later_field, tuples
 from ....framework.wire import SECONDS
 from .signing import KeyPair
 
@@ -93,7 +93,7 @@ class Scope(Settings):
 class Client(Settings):
     """An application that authenticates its users with this server."""
 
-    client_id: str = ""
+    client_id: Annotated[str, Field("ID of the client. Defaults to a random ID. It cannot be changed later.")] = ""
     client_secret: str = field(default="", repr=False)  # empty for a public client
     key: Annotated[str, Field("Name of the key that signs the tokens. It cannot be changed later.")] = "default"
     redirect_uris: Annotated[tuple[str, ...], Field(
@@ -112,6 +112,31 @@ class Client(Settings):
     client_credentials: Annotated[
         bool, Field("If true, the client can obtain its own tokens with the client credentials flow.")
     ] = False
+    # Earlier releases can ignore the following fields, because they then issue and reveal less.
+    standard_scopes: Annotated[
+        bool, Field("If true, the client can request the built-in scopes profile, email and groups.")
+    ] = later_field(False, ignorable=True)
+    refresh_token_ttl: Annotated[int, Field(
+        "How long after a login the client can refresh its tokens. With 0, it gets no refresh tokens.", SECONDS,
+    )] = later_field(0, ignorable=True)  # fmt: skip
+    refresh_token_reuse_interval: Annotated[int, Field(
+        "How long a used refresh token is still accepted, for clients that refresh concurrently. At most 60 seconds.",
+        SECONDS,
+    )] = later_field(0, ignorable=True)  # fmt: skip
+    post_logout_redirect_uris: Annotated[
+        tuple[str, ...], Field("URIs to which the client may have users redirected after a logout.")
+    ] = later_field((), ignorable=True)
+    # Random if the client ID was chosen. It distinguishes the client from a deleted one that had the same ID.
+    instance: str = later_field("", ignorable=True)
+
+    @property
+    def uses_extensions(self) -> bool:
+        """Whether the client has a setting that Vault lacks. Other clients get exactly Vault's claims and fields."""
+        return bool(self.standard_scopes or self.refresh_token_ttl or self.post_logout_redirect_uris)
+
+    def is_same(self, client_id: str, instance: str) -> bool:
+        """Return whether a code or token that records this client ID and instance was issued to this client."""
+        return (client_id, instance) == (self.client_id, self.instance)
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +157,7 @@ class Provider(Settings):
 
 @dataclass(frozen=True, slots=True)
 class Code(Settings):
-    """An issued authorization code, without the code itself. ``auth_time`` is 0 if it was not requested."""
+    """An issued authorization code, without the code itself. ``auth_time`` is 0 if the claim is omitted."""
 
     provider: str
     client_id: str
@@ -144,6 +169,11 @@ class Code(Settings):
     code_challenge: str = ""
     code_challenge_method: str = ""
     auth_time: int = 0
+    # key of the user's login token; empty for a batch token, and unless the client uses extensions
+    session: str = later_field("", ignorable=True)
+    client_instance: str = later_field("")
+    # Set once the code has been exchanged for a refresh token, which is revoked if the code is used again.
+    grant_name: str = later_field("")
 
 
 class OidcCollections:

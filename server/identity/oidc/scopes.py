@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -14,9 +14,11 @@ from ...requests.request import CoreRequest
 from ..records import Profile
 from . import template
 from .base import Name, OAuthError, OidcEngine, check_unused
-from .records import Scope
+from .records import Client, Provider, Scope
 
 OPENID = "openid"
+STANDARD_SCOPES = ("profile", "email", "groups")
+"""The built-in scopes, which only clients with ``standard_scopes`` can request."""
 
 
 class ScopeParams(Name, fields_of=Scope): ...
@@ -52,13 +54,42 @@ class ScopeRoutes(OidcEngine):
             scope_by_claim |= dict.fromkeys(claims, name)
         return conflicts
 
-    async def scope_claims(self, view: ReadView, scopes: Iterable[str], identity: Profile) -> dict[str, Any]:
-        """Render the claims of ``scopes`` for an entity. Raises OAuthError if a template cannot be rendered."""
+    async def scope_claims(
+        self, view: ReadView, provider: Provider, client: Client, scopes: Sequence[str], identity: Profile
+    ) -> dict[str, Any]:
+        """Render the claims of ``scopes`` for an entity. Raises OAuthError if a template cannot be rendered.
+
+        A provider's scope replaces the built-in scope of the same name, and its claims override built-in claims.
+        """
         claims: dict[str, Any] = {}
-        for name in scopes:
+        for name in allowed_scopes(provider, client, scopes):
+            if name not in provider.scopes_supported:
+                claims |= _standard_claims(name, identity)
+        for name in [name for name in scopes if name in provider.scopes_supported]:
             scope = await self.oidc.scopes.get(view, name) or Scope()
             try:
                 claims |= template.render(scope.template, identity, self.clock.time())
             except InvalidRequest as error:
                 raise OAuthError("invalid_request", str(error)) from None
         return claims
+
+
+def allowed_scopes(provider: Provider, client: Client, scopes: Iterable[str]) -> tuple[str, ...]:
+    """Return those of ``scopes`` that give the client claims at this provider, without duplicates."""
+    supported = {*provider.scopes_supported, *(STANDARD_SCOPES if client.standard_scopes else ())}
+    return tuple(dict.fromkeys(scope for scope in scopes if scope in supported))
+
+
+def _standard_claims(scope: str, identity: Profile) -> dict[str, Any]:
+    """Return the claims of a built-in scope (OpenID Connect Core 1.0, section 5.4).
+
+    Applications match accounts and grant roles by these claims, so they come only from what administrators set: the
+    entity and its groups. An alias is no source, because a user may be able to edit their name or address at the
+    system that the alias comes from.
+    """
+    if scope == "profile":
+        return {"name": identity.metadata.get("name") or identity.name, "preferred_username": identity.name}
+    if scope == "groups":
+        return {"groups": sorted(group.name for group in identity.groups)}
+    email = identity.metadata.get("email")
+    return {"email": email, "email_verified": True} if email else {}

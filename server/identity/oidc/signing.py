@@ -11,6 +11,7 @@ import uuid
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from ....framework import jsontext
 from ....framework.base64text import encode_urlsafe
 from ....framework.records import dataclass
 from ....framework.web_tokens import Jws, key_from_jwk
@@ -90,6 +91,16 @@ def verify(token: str, jwks: Iterable[Mapping[str, str]]) -> dict[str, Any]:
             claims: dict[str, Any] = json.loads(jws.payload)  # written by ``sign``, or by the Vault that had this key
             return claims
     raise ValueError("unable to validate the token signature")
+
+
+def unverified_claim(token: str, name: str) -> str:
+    """Return a string claim of a token without verifying the signature, or "" if there is no such claim."""
+    try:
+        claims = jsontext.loads(Jws.parse(token).payload)
+    except ValueError:
+        return ""
+    value = claims.get(name) if isinstance(claims, dict) else None
+    return value if isinstance(value, str) else ""
 
 
 def half_hash(algorithm: str, text: str) -> str:

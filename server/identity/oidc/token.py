@@ -1,7 +1,7 @@
-"""``identity/oidc/provider/NAME/token`` and ``userinfo``: exchange a code for tokens.
+"""``identity/oidc/provider/NAME/token`` and ``userinfo``: exchange a code or a refresh token for tokens.
 
-This implements RFC 6749 sections 4.1.3, 4.4 and 5, RFC 7636 section 4.6, and OpenID Connect Core 1.0 sections 3.1.3 and
-5.3. An access token is a batch token without policies and without an entity. It only gives access to userinfo.
+This implements RFC 6749 sections 4.1.3, 4.4, 5 and 6, RFC 7636 section 4.6, and OpenID Connect Core 1.0 sections 3.1.3,
+5.3 and 12. An access token is a batch token without policies and without an entity. It only gives access to userinfo.
 """
 
 from __future__ import annotations
@@ -10,43 +10,60 @@ import asyncio
 import base64
 import hashlib
 import hmac
+import urllib.parse
 import uuid
-from typing import Annotated, Any, Final
+from dataclasses import replace
+from typing import Annotated, Any, Final, NamedTuple
 
 from ....framework import Field, Response, read, update
 from ....framework.base64text import encode_urlsafe
 from ...requests.request import CoreRequest
 from ...tokens.tokens import TokenEntry
 from ..records import Profile
-from . import signing
+from ..refresh_grants import RefreshGrant
+from . import refresh, signing
 from .authorize import AuthorizeRoutes
 from .base import Name, OAuthError, basic_claims
 from .clients import CONFIDENTIAL
 from .providers import provider_issuer
 from .records import Client, Code, Key, Provider
-from .scopes import OPENID
+from .scopes import OPENID, allowed_scopes
+from .session import session_id
 
 _TOKEN_PATH_PREFIX = "oidc/provider/"  # not under an auth mount, so clients cannot create tokens with this path
 _NO_CACHE_HEADERS: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}
-_GRANT_TYPES: Final = ("authorization_code", "client_credentials")
+_GRANT_TYPES: Final = ("authorization_code", "client_credentials", "refresh_token")
 
 
 class TokenParams(Name):
     code: Annotated[str, Field("Authorization code from the authorize endpoint.", sensitive=True)] = ""
-    grant_type: Annotated[str, Field("authorization_code, or client_credentials.")] = ""
+    grant_type: Annotated[str, Field("authorization_code, refresh_token or client_credentials.")] = ""
+    refresh_token: Annotated[str, Field("Refresh token from the previous token response.", sensitive=True)] = ""
     redirect_uri: Annotated[str, Field("Redirect URI that was used in the authorization request.")] = ""
     code_verifier: Annotated[str, Field("PKCE code verifier.", sensitive=True)] = ""
     client_id: Annotated[str, Field("ID of the client, unless it is in the Authorization header.")] = ""
     client_secret: Annotated[
         str, Field("Secret of the client, unless it is in the Authorization header.", sensitive=True)
     ] = ""
-    scope: Annotated[str, Field("For client_credentials: scopes, separated by spaces; must include openid.")] = ""
+    scope: Annotated[str, Field(
+        "Scopes, separated by spaces. For client_credentials, they must include openid. For refresh_token, they "
+        "select from the granted scopes.",
+    )] = ""  # fmt: skip
+
+
+class _Login(NamedTuple):
+    """What a token response tells the client about a user. ``claims`` are for the ID token."""
+
+    identity: Profile
+    scopes: tuple[str, ...]
+    claims: dict[str, Any]
+    refresh_token: refresh.RefreshToken | None
 
 
 class TokenRoutes(AuthorizeRoutes):
     @update("oidc/provider/{name}/token", auth=False)
     async def exchange_oidc_code(self, req: CoreRequest, p: TokenParams) -> Response:
-        """Exchange an authorization code, or the client's own credentials, for tokens."""
+        """Exchange an authorization code, a refresh token or the client's own credentials for tokens."""
         try:
             data = await self._exchange(req, p)
         except OAuthError as error:
@@ -68,22 +85,15 @@ class TokenRoutes(AuthorizeRoutes):
             raise OAuthError("invalid_client", "client is not authorized to use the key")
         if p.grant_type not in _GRANT_TYPES:
             raise OAuthError("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
+        if p.grant_type == "refresh_token":
+            if not (client.refresh_token_ttl and client.authorization_code):
+                raise OAuthError("unsupported_grant_type", "unsupported grant_type or parameter is empty value")
+            return await self._refresh(req, p, provider, client, key)
         if not getattr(client, p.grant_type):
             raise OAuthError("invalid_grant", "client is not authorized to use given credentials flow")
         if p.grant_type == "client_credentials":
             return await self._issue_client_token(req, p, provider, client, key)
-        if not p.code:
-            raise OAuthError("invalid_request", "code parameter is required")
-        code = await self.redeem_code(req, p.code)
-        if code is None:
-            raise OAuthError("invalid_grant", "authorization grant is invalid or expired")
-        _check_code(code, p, client)
-        identity = await self.enabled_profile(req, code.entity_id)
-        if identity is None:
-            raise OAuthError("invalid_request", "identity entity for authorization grant not found")
-        if not await self.is_assigned(req.storage, client, identity):
-            raise OAuthError("invalid_request", "identity entity not authorized by client assignment")
-        return await self._issue_user_tokens(req, p, provider, client, key, code, identity)
+        return await self._redeem(req, p, provider, client, key)
 
     async def _authenticate(self, req: CoreRequest, p: TokenParams) -> Client:
         """Authenticate the client with HTTP Basic credentials or request parameters.
@@ -104,34 +114,70 @@ class TokenRoutes(AuthorizeRoutes):
             raise OAuthError("invalid_client", "client failed to authenticate")
         return client
 
-    async def _issue_user_tokens(
-        self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key, code: Code,
-        identity: Profile,
-    ) -> dict[str, Any]:  # fmt: skip
-        """Build the token response for a valid code: an access token, and an ID token that identifies the user."""
-        if conflicts := await self.claim_conflicts(req.storage, code.scopes):
+    async def _redeem(
+        self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
+    ) -> dict[str, Any]:
+        """Exchange an authorization code for tokens. Raises OAuthError."""
+        if not p.code:
+            raise OAuthError("invalid_request", "code parameter is required")
+        code = await self.redeem_code(req, p.code)
+        if code is not None:
+            _check_code(code, p, client)
+            if code.grant_name:  # Either this request or the first one was not the user's (RFC 6749 section 4.1.2).
+                req.tenant.identity.refresh_grants.delete(req.root, code.entity_id, code.grant_name)
+        if code is None or code.grant_name:
+            raise OAuthError("invalid_grant", "authorization grant is invalid or expired")
+        identity = await self.enabled_profile(req, code.entity_id)
+        if identity is None:
+            raise OAuthError("invalid_request", "identity entity for authorization grant not found")
+        if not await self.is_assigned(req.storage, client, identity):
+            raise OAuthError("invalid_request", "identity entity not authorized by client assignment")
+        claims = await self._user_claims(req, provider, client, code.scopes, identity)
+        claims |= _login_claims(code) | {"c_hash": signing.half_hash(key.algorithm, p.code)}
+        if code.nonce:
+            claims["nonce"] = code.nonce
+        refresh_token = None
+        # A batch token has no session. It cannot be revoked, so it must not be exchanged for longer-lived access.
+        if client.refresh_token_ttl and code.session:
+            refresh_token = await refresh.issue(req, client, code, identity)
+            self.store_code(req, p.code, replace(code, entity_id=identity.id, grant_name=refresh_token.grant_name))
+        return await _user_tokens(req, p, provider, client, key, _Login(identity, code.scopes, claims, refresh_token))
+
+    async def _refresh(
+        self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
+    ) -> dict[str, Any]:
+        """Exchange a refresh token for new tokens with the user's current claims. Raises OAuthError."""
+        if not p.refresh_token:
+            raise OAuthError("invalid_request", "refresh_token parameter is required")
+        token, grant = await refresh.look_up(req, p.refresh_token, p.name, client)
+        identity = await self.enabled_profile(req, token.entity_id)
+        if (
+            identity is None
+            or identity.id != token.entity_id  # merged, so the sub claim would change
+            or not refresh.has_login_alias(req, grant, identity)
+            or not await self.is_assigned(req.storage, client, identity)
+        ):
+            refresh.revoke(req, token)
+            raise OAuthError("invalid_grant", "the user may no longer log in to the client")
+        # Many clients repeat their original scopes, including unsupported ones, so additional scopes are ignored.
+        requested = set(p.scope.split() or grant.scopes)
+        scopes = allowed_scopes(provider, client, (scope for scope in grant.scopes if scope in requested))
+        claims = await self._user_claims(req, provider, client, scopes, identity) | _login_claims(grant)
+        login = _Login(identity, scopes, claims, refresh.rotate(req, token, grant))
+        return await _user_tokens(req, p, provider, client, key, login)
+
+    async def _user_claims(
+        self, req: CoreRequest, provider: Provider, client: Client, scopes: tuple[str, ...], identity: Profile
+    ) -> dict[str, Any]:
+        """Return the claims of ``scopes`` for an ID token. Raises OAuthError if two templates set the same claim."""
+        templates = [scope for scope in scopes if scope in provider.scopes_supported]
+        if conflicts := await self.claim_conflicts(req.storage, templates):
             claim, first, second = conflicts[0]
             raise OAuthError(
                 "invalid_request",
                 f'found scopes with conflicting top-level claim: claim "{claim}" in scopes "{first}", "{second}"',
             )
-        now = self.clock.time()
-        claims = await self.scope_claims(req.storage, code.scopes, identity)
-        access_token, lifetime = await _create_access_token(req, p, client, code, identity, now)
-        issuer = provider_issuer(req, p.name, provider)
-        claims |= basic_claims(req, issuer, identity.id, client.client_id, now, client.id_token_ttl)
-        claims["at_hash"] = signing.half_hash(key.algorithm, access_token)
-        claims["c_hash"] = signing.half_hash(key.algorithm, p.code)
-        if code.nonce:
-            claims["nonce"] = code.nonce
-        if code.auth_time:
-            claims["auth_time"] = code.auth_time
-        return {
-            "access_token": access_token,
-            "expires_in": lifetime,
-            "id_token": await _sign_claims(key, claims),
-            "token_type": "Bearer",
-        }
+        return await self.scope_claims(req.storage, provider, client, scopes, identity)
 
     async def _issue_client_token(
         self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
@@ -179,13 +225,45 @@ class TokenRoutes(AuthorizeRoutes):
         identity = await self.enabled_profile(req, req.token.meta["entity_id"])
         if identity is None:
             raise OAuthError("invalid_token", "permission denied")
-        client = await self.client_by_id(req.storage, req.token.meta["client_id"])
-        if client is None or not provider.allows(client.client_id):
+        meta = req.token.meta
+        client = await self.client_by_id(req.storage, meta["client_id"])
+        instance = meta.get("client_instance", "")
+        if client is None or not client.is_same(meta["client_id"], instance) or not provider.allows(client.client_id):
             raise OAuthError("access_denied", "client is not authorized to use the provider")
+        grants = req.tenant.identity.refresh_grants
+        if "grant" in meta and await grants.get(req.root, meta["entity_id"], meta["grant"]) is None:
+            raise OAuthError("invalid_token", "access token was revoked")
         if not await self.is_assigned(req.storage, client, identity):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
-        scopes = [scope for scope in req.token.meta["scopes"].split() if scope in provider.scopes_supported]
-        return await self.scope_claims(req.storage, scopes, identity) | {"sub": identity.id}
+        claims = await self.scope_claims(req.storage, provider, client, meta["scopes"].split(), identity)
+        return claims | {"sub": identity.id}
+
+
+def _login_claims(record: Code | RefreshGrant) -> dict[str, Any]:
+    """Return the claims that describe the user's login. They stay the same when the tokens are refreshed."""
+    claims = {"auth_time": record.auth_time, "sid": record.session and session_id(record.session)}
+    return {name: value for name, value in claims.items() if value}
+
+
+async def _user_tokens(
+    req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key, login: _Login
+) -> dict[str, Any]:
+    """Build a token response: an access token, an ID token that identifies the user, and the refresh token if any."""
+    now, issuer = req.tenant.clock.time(), provider_issuer(req, p.name, provider)
+    access_token, lifetime = await _create_access_token(req, p, client, login, now)
+    claims = login.claims | basic_claims(req, issuer, login.identity.id, client.client_id, now, client.id_token_ttl)
+    claims["at_hash"] = signing.half_hash(key.algorithm, access_token)
+    response = {
+        "access_token": access_token,
+        "expires_in": lifetime,
+        "id_token": await _sign_claims(key, claims),
+        "token_type": "Bearer",
+    }
+    if client.uses_extensions:
+        response["scope"] = " ".join((OPENID, *login.scopes))
+    if login.refresh_token is not None:
+        response["refresh_token"] = login.refresh_token.text
+    return response
 
 
 def _token_path(provider: str) -> str:
@@ -203,7 +281,7 @@ def _check_code(code: Code, p: TokenParams, client: Client) -> None:
     """Raise OAuthError if the code does not match the client, provider and redirect URI, or if the PKCE verifier is
     wrong.
     """
-    if code.client_id != client.client_id:
+    if not client.is_same(code.client_id, code.client_instance):
         raise OAuthError("invalid_grant", "authorization code was not issued to the client")
     if code.provider != p.name:
         raise OAuthError("invalid_grant", "authorization code was not issued by the provider")
@@ -227,32 +305,40 @@ def _check_code(code: Code, p: TokenParams, client: Client) -> None:
 
 
 async def _create_access_token(
-    req: CoreRequest, p: TokenParams, client: Client, code: Code, identity: Profile, now: float
+    req: CoreRequest, p: TokenParams, client: Client, login: _Login, now: float
 ) -> tuple[str, int]:
     """Create the batch token with which an application reads its user's claims. Returns the token and its TTL in
     seconds.
     """
     default, maximum = req.tenant.ttls(req.mount_point)
     lifetime = min(client.access_token_ttl or default, maximum)
+    meta = {
+        "oidc_token_type": "access token",
+        "client_id": client.client_id,
+        "entity_id": login.identity.id,
+        "scopes": " ".join(login.scopes),
+    }
+    if client.instance:
+        meta["client_instance"] = client.instance
+    if login.refresh_token is not None:
+        meta["grant"] = login.refresh_token.grant_name
     entry = TokenEntry(
         namespace=req.tenant.namespace.token_id,
         path=_token_path(p.name),
         creation_time=now,
         creation_ttl=lifetime,
         type="batch",
-        meta={
-            "oidc_token_type": "access token",
-            "client_id": client.client_id,
-            "entity_id": identity.id,
-            "scopes": " ".join(code.scopes),
-        },
+        meta=meta,
     )
     _, token = await req.tenant.tokens.create(req.root, entry)
     return token, lifetime
 
 
 def _parse_basic_auth(header: str) -> tuple[str, str] | None:
-    """Return the username and password in a Basic Authorization header (RFC 7617), or None if there are none."""
+    """Return the client ID and secret in a Basic Authorization header (RFC 7617), or None if there are none.
+
+    Clients URL-encode both values (RFC 6749 section 2.3.1), and some libraries even encode ``-`` and ``_``.
+    """
     scheme, _, credentials = header.partition(" ")
     if scheme.lower() != "basic":
         return None
@@ -260,4 +346,4 @@ def _parse_basic_auth(header: str) -> tuple[str, str] | None:
         user, _, password = base64.b64decode(credentials.strip(), validate=True).decode().partition(":")
     except ValueError:
         return None
-    return user, password
+    return urllib.parse.unquote_plus(user), urllib.parse.unquote_plus(password)

@@ -63,6 +63,15 @@ class Provider:
         headers = {"Authorization": "Basic " + base64.b64encode(basic.encode()).decode()} if basic else {}
         return await self.server.call("update", f"identity/oidc/provider/{provider}/token", body, "", headers=headers)
 
+    async def tokens(self, **params: Any) -> dict[str, Any]:
+        """Log in to the client, and return the token response. ``params`` are for the authorization request."""
+        return (await self.exchange(await self.code(**params))).data
+
+    async def refresh(self, tokens: dict[str, Any], **params: Any) -> dict[str, Any]:
+        """Use the refresh token of a token response, and return the next token response or the error."""
+        grant = {"grant_type": "refresh_token", "refresh_token": tokens["refresh_token"], "redirect_uri": None}
+        return (await self.exchange("", **grant | params)).data
+
     async def userinfo(self, access_token: str, provider: str = "default", **headers: str) -> Response:
         headers = {"Authorization": f"Bearer {access_token}"} | headers
         return await self.server.call("read", f"identity/oidc/provider/{provider}/userinfo", token=access_token,

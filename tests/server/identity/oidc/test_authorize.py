@@ -53,7 +53,8 @@ async def test_max_age_requires_a_new_login(provider):
     provider.server.clock.advance(60)
     assert await provider.code(max_age=60)
     assert await authorize_error(provider, max_age=59) == "max_age_violation"
-    assert await authorize_error(provider, max_age=0) == "invalid_request"
+    assert await authorize_error(provider, max_age=0) == "max_age_violation"
+    assert await authorize_error(provider, max_age=-1) == "invalid_request"
 
 
 @pytest.mark.parametrize(

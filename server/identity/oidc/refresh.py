@@ -1,0 +1,129 @@
+"""Refresh tokens (RFC 6749 section 6), with rotation and reuse detection (RFC 9700 section 4.14.2).
+
+A refresh token has the form ``hvo_refresh_<entity id>.<family>.<secret>``. All tokens of one grant share the random
+family, whose hash is the grant's name, and each rotation changes the secret. Only someone who has seen a token of the
+grant knows the family. A known family with an outdated secret therefore means that two parties hold these tokens.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import re
+from dataclasses import replace
+from typing import Final, NamedTuple
+
+from ....framework.base64text import encode_urlsafe
+from ...requests.request import CoreRequest
+from ...tokens.tokens import random_id
+from ..records import Profile
+from ..refresh_grants import RefreshGrant
+from .base import OAuthError
+from .records import Client, Code
+
+_PREFIX: Final = "hvo_refresh_"
+_RANDOM_LENGTH: Final = 32
+_TOKEN_PATTERN: Final = re.compile(_PREFIX + r"([\w-]{1,128})\.(\w{32})\.([\w-]{1,64})", re.ASCII)
+_INVALID_MESSAGE: Final = "refresh token is invalid, expired or revoked"
+
+
+class RefreshToken(NamedTuple):
+    entity_id: str
+    family: str
+    secret: str
+
+    @property
+    def text(self) -> str:
+        """The token as the client receives it."""
+        return _PREFIX + ".".join(self)
+
+    @property
+    def grant_name(self) -> str:
+        """The storage name of the token's grant. It is a hash, because storage keys are not encrypted."""
+        return _hash(self.family)
+
+
+async def issue(req: CoreRequest, client: Client, code: Code, identity: Profile) -> RefreshToken:
+    """Store a grant for a redeemed authorization code, and return its first refresh token.
+
+    Raises OAuthError if the user's session has been revoked since the code was issued.
+    """
+    tenant, now = req.tenant, req.tenant.clock.time()
+    session = await tenant.tokens.trees.unless_revoked(req.root, await tenant.tokens.by_key(req.root, code.session))
+    if session is None:
+        raise OAuthError("invalid_grant", "the user has logged out since the authorization code was issued")
+    mount = tenant.router.match(session.path)
+    alias = identity.aliases.get(mount[0].entry.accessor) if mount else None
+    token = RefreshToken(identity.id, random_id(_RANDOM_LENGTH), random_id(_RANDOM_LENGTH))
+    grant = RefreshGrant(
+        provider=code.provider,
+        client_id=client.client_id,
+        client_instance=client.instance,
+        scopes=code.scopes,
+        session=code.session,
+        alias_id=alias.id if alias else "",
+        auth_time=code.auth_time,
+        creation_time=now,
+        expire_time=now + client.refresh_token_ttl,
+        rotation_time=now,
+        rotation_key=random_id(_RANDOM_LENGTH),
+        token_hash=_hash(token.secret),
+    )
+    await tenant.identity.refresh_grants.add(req.root, identity.id, token.grant_name, grant)
+    return token
+
+
+async def look_up(req: CoreRequest, text: str, provider: str, client: Client) -> tuple[RefreshToken, RefreshGrant]:
+    """Return a refresh token with its grant. Raises OAuthError unless the client may use the token now.
+
+    If the token has already been replaced, this revokes the grant.
+    """
+    if (match := _TOKEN_PATTERN.fullmatch(text)) is None:
+        raise OAuthError("invalid_grant", _INVALID_MESSAGE)
+    token, now = RefreshToken(*match.groups()), req.tenant.clock.time()
+    grant = await req.tenant.identity.refresh_grants.get(req.root, token.entity_id, token.grant_name)
+    if grant is None or grant.provider != provider or not client.is_same(grant.client_id, grant.client_instance):
+        raise OAuthError("invalid_grant", _INVALID_MESSAGE)
+    if now >= min(grant.expire_time, grant.creation_time + client.refresh_token_ttl):
+        revoke(req, token)
+        raise OAuthError("invalid_grant", _INVALID_MESSAGE)
+    token_hash = _hash(token.secret)
+    is_retry = hmac.compare_digest(token_hash, grant.previous_token_hash) and (
+        0 <= now - grant.rotation_time < client.refresh_token_reuse_interval
+    )
+    if not is_retry and not hmac.compare_digest(token_hash, grant.token_hash):
+        revoke(req, token)
+        raise OAuthError("invalid_grant", "refresh token was already used; all tokens from this login are now revoked")
+    return token, grant
+
+
+def rotate(req: CoreRequest, token: RefreshToken, grant: RefreshGrant) -> RefreshToken:
+    """Return the successor of a token that ``look_up`` has accepted, and make it the grant's current token.
+
+    The successor is derived instead of random, so that a retry within the reuse interval gets the same token again. If
+    a retry got its own successor, a thief and the client could each continue with a separate chain undetected.
+    """
+    secret = encode_urlsafe(hmac.digest(grant.rotation_key.encode(), token.secret.encode(), "sha256"))
+    if _hash(secret) != grant.token_hash:
+        now = req.tenant.clock.time()
+        rotated = replace(grant, token_hash=_hash(secret), previous_token_hash=grant.token_hash, rotation_time=now)
+        req.tenant.identity.refresh_grants.put(req.root, token.entity_id, token.grant_name, rotated)
+    return token._replace(secret=secret)
+
+
+def revoke(req: CoreRequest, token: RefreshToken) -> None:
+    """Revoke the grant of a refresh token, and with it the grant's access tokens."""
+    req.tenant.identity.refresh_grants.delete(req.root, token.entity_id, token.grant_name)
+
+
+def has_login_alias(req: CoreRequest, grant: RefreshGrant, identity: Profile) -> bool:
+    """Return whether the alias with which the user logged in still belongs to the user, and its auth mount exists."""
+    if not grant.alias_id:
+        return True
+    alias = identity.entity.alias(grant.alias_id)
+    return alias is not None and any(mount.entry.accessor == alias.mount_accessor for mount in req.tenant.router)
+
+
+def _hash(secret: str) -> str:
+    """Hash a random value. One round is enough, since it has at least 190 random bits."""
+    return hashlib.sha256(secret.encode()).hexdigest()

@@ -1,0 +1,245 @@
+"""Refresh tokens: rotation, reuse detection, and everything that revokes them."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from caveau.server.identity import refresh_grants
+from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
+from caveau.tests.server.identity.oidc.conftest import CHALLENGE, VERIFIER, unverified_claims
+
+DAY = 86400
+SETTINGS = {"key": "fast", "refresh_token_ttl": 30 * DAY, "standard_scopes": True}
+
+
+@pytest.fixture
+async def app(provider):
+    await provider.register("wiki", client_id="wiki", **SETTINGS)
+    return provider
+
+
+@pytest.fixture
+async def ann(app):
+    """The provider with a userpass user, whose session expires after an hour."""
+    app.id = await add_user(app.server, "ann", allow("auth/userpass/users/ann/change-password", "identity/self/*"))
+    await app.server.call("update", "auth/userpass/users/ann", {"token_ttl": "1h"})
+    app.ada = await log_in(app.server, "ann")
+    return app
+
+
+async def is_revoked(app, tokens):
+    return (await app.refresh(tokens)).get("error") == "invalid_grant"
+
+
+async def stored_grants(app):
+    return await app.server.keys_stored("namespaces/root/identity/refresh-")
+
+
+async def test_a_refresh_returns_new_tokens_with_current_claims(app):
+    first = await app.tokens(scope="openid groups offline_access", nonce="n")
+    await app.server.group("ops", member_entity_ids=[app.id])
+    app.server.clock.advance(100)
+    second = await app.refresh(first)
+    before, after = unverified_claims(first["id_token"]), unverified_claims(second["id_token"])
+    assert (before["groups"], after["groups"]) == (["dev"], ["dev", "ops"])
+    assert all(after[name] == before[name] for name in ("iss", "sub", "aud", "auth_time", "sid"))
+    assert after["iat"] == before["iat"] + 100
+    assert "nonce" not in after
+    assert second["scope"] == "openid groups"
+    assert second["refresh_token"] != first["refresh_token"]
+    assert (await app.userinfo(second["access_token"])).data["groups"] == ["dev", "ops"]
+    stored = str(await app.server.plain())
+    assert not any(part in stored for part in second["refresh_token"].split(".")[1:])
+
+
+async def test_a_refresh_can_narrow_the_scopes_but_not_widen_them(app):
+    narrow = await app.refresh(await app.tokens(scope="openid profile groups"), scope="openid email groups")
+    assert narrow["scope"] == "openid groups"
+    assert "name" not in unverified_claims(narrow["id_token"])
+    assert (await app.refresh(narrow))["scope"] == "openid profile groups"
+
+
+async def test_a_client_without_the_new_settings_gets_what_it_always_got(provider):
+    await provider.server.write("entity/id/" + provider.id, metadata={"email": "ada@example.com"})
+    response = await provider.authorize(scope="openid profile email groups offline_access")
+    assert response.data.keys() == {"code", "state"}
+    tokens = (await provider.exchange(response.data["code"])).data
+    assert tokens.keys() == {"access_token", "expires_in", "id_token", "token_type"}
+    assert sorted(unverified_claims(tokens["id_token"])) == [
+        "at_hash",
+        "aud",
+        "c_hash",
+        "exp",
+        "iat",
+        "iss",
+        "namespace",
+        "sub",
+    ]
+    assert (await provider.userinfo(tokens["access_token"])).data == {"sub": provider.id}
+    assert (await provider.refresh({"refresh_token": "x"}))["error"] == "unsupported_grant_type"
+
+
+@pytest.mark.parametrize("rotations", [1, 3])
+async def test_reuse_revokes_all_tokens_of_that_login(app, rotations):
+    other_login = await app.tokens()
+    stolen = current = await app.tokens()
+    for _ in range(rotations):
+        current = await app.refresh(current)
+    assert "already used" in (await app.refresh(stolen))["error_description"]
+    assert await is_revoked(app, current)
+    assert (await app.userinfo(current["access_token"])).status == 401
+    assert not await is_revoked(app, other_login)
+
+
+async def test_only_one_of_two_concurrent_refreshes_succeeds(app):
+    tokens = await app.tokens()
+    results = await asyncio.gather(app.refresh(tokens), app.refresh(tokens))
+    assert sorted(result.get("error", "") for result in results) == ["", "invalid_grant"]
+
+
+async def test_within_the_reuse_interval_a_retry_gets_the_same_successor(app):
+    await app.register("wiki", refresh_token_reuse_interval=10)
+    first = await app.tokens()
+    second = await app.refresh(first)
+    app.server.clock.advance(9)
+    assert (await app.refresh(first))["refresh_token"] == second["refresh_token"]
+    app.server.clock.advance(1)
+    assert await is_revoked(app, first)
+    assert await is_revoked(app, second)
+
+
+async def test_the_lifetime_counts_from_the_login_and_follows_the_setting(app):
+    tokens, other = await app.tokens(), await app.tokens()
+    app.server.clock.advance(30 * DAY - 1)
+    tokens = await app.refresh(tokens)
+    await app.register("wiki", refresh_token_ttl=DAY)
+    assert await is_revoked(app, other)
+    await app.register("wiki", refresh_token_ttl=60 * DAY)
+    app.server.clock.advance(1)
+    assert await is_revoked(app, tokens)
+
+
+async def test_a_token_is_bound_to_its_client_and_provider(app):
+    tokens, wiki = await app.tokens(), app.client
+    await app.server.write("oidc/provider/other", allowed_client_ids="*")
+    assert (await app.refresh(tokens, provider="other"))["error"] == "invalid_grant"
+    assert (await app.refresh(tokens, client_secret="wrong"))["error"] == "invalid_client"
+    await app.register("chat", **SETTINGS)
+    assert await is_revoked(app, tokens)
+    app.client = wiki
+    for text in ("x", tokens["refresh_token"].replace(app.id, "../" + app.id), "hvo_refresh_a." + "é" * 32 + ".a"):
+        assert await is_revoked(app, {"refresh_token": text})
+    assert not await is_revoked(app, tokens)
+
+
+async def test_a_public_client_refreshes_without_a_secret(app):
+    await app.register("spa", client_type="public", **SETTINGS)
+    code = await app.code(code_challenge=CHALLENGE, code_challenge_method="S256")
+    assert "id_token" in await app.refresh((await app.exchange(code, code_verifier=VERIFIER)).data)
+
+
+async def test_a_recreated_client_inherits_nothing(app):
+    tokens, code = await app.tokens(), await app.code()
+    await app.server.call("delete", "identity/oidc/client/wiki")
+    assert (await app.refresh(tokens))["error"] == "invalid_client"
+    await app.register("wiki", client_id="wiki", **SETTINGS)
+    assert await is_revoked(app, tokens)
+    assert (await app.exchange(code)).data["error"] == "invalid_grant"
+    assert (await app.userinfo(tokens["access_token"])).status == 403
+
+
+async def test_using_a_code_twice_revokes_its_refresh_token(app):
+    code = await app.code()
+    tokens = (await app.exchange(code)).data
+    assert (await app.exchange(code)).data["error"] == "invalid_grant"
+    assert await is_revoked(app, tokens)
+
+
+async def test_a_user_who_is_no_longer_assigned_cannot_refresh(app):
+    await app.server.write("oidc/assignment/dev", group_ids=[app.group])
+    await app.register("wiki", assignments="dev")
+    tokens = await app.tokens()
+    await app.server.write("group/id/" + app.group, member_entity_ids=[])
+    assert await is_revoked(app, tokens)
+    await app.server.write("group/id/" + app.group, member_entity_ids=[app.id])
+    assert await is_revoked(app, tokens)
+
+
+async def test_a_merge_revokes_the_tokens_of_the_merged_entity_only(app):
+    target = await app.server.entity("target")
+    merged, kept = await app.tokens(), await app.tokens(token=await app.server.token_of(target))
+    await app.server.write("entity/merge", from_entity_ids=[app.id], to_entity_id=target)
+    assert await is_revoked(app, merged)
+    assert not await is_revoked(app, kept)
+    after_merge = await app.tokens()  # with the session of the merged entity
+    await app.server.call("update", "auth/token/revoke-self", token=app.ada)
+    assert await is_revoked(app, after_merge)
+
+
+ENTITY = "identity/entity/id/{id}"
+REVOCATIONS = {
+    "disable": [("update", ENTITY, {"disabled": True}), ("update", ENTITY, {"disabled": False})],
+    "delete entity": [("delete", ENTITY, {})],
+    "offboard": [("update", f"{ENTITY}/offboard", {})],
+    "reset password": [("update", f"{ENTITY}/reset-password", {})],
+    "lost phone": [("update", f"{ENTITY}/lost-phone", {})],
+    "revoke sessions": [("update", f"{ENTITY}/sessions/revoke", {"all": True})],
+    "set password": [("update", "auth/userpass/users/Ann/password", {"password": "new"})],
+    "rewrite user": [("update", "auth/userpass/users/ann", {"password": "new"})],
+    "delete user": [("delete", "auth/userpass/users/ann", {})],
+    "delete alias": [("delete", "identity/entity-alias/id/{alias}", {})],
+    "disable auth method": [("delete", "sys/auth/userpass", {})],
+}
+
+
+@pytest.mark.parametrize("action", REVOCATIONS)
+async def test_tokens_outlive_an_expired_session_until_an_administrator_acts(ann, action):
+    tokens = await ann.tokens()
+    ann.server.clock.advance(3601)
+    await ann.server.reap()
+    assert not await ann.server.alive(ann.ada)
+    tokens = await ann.refresh(tokens)
+    alias = (await ann.server.read(f"entity/id/{ann.id}"))["aliases"][0]["id"]
+    for operation, path, data in REVOCATIONS[action]:
+        await ann.server.call(operation, path.format(id=ann.id, alias=alias), data)
+    assert await is_revoked(ann, tokens)
+    assert (await ann.userinfo(tokens["access_token"])).status == 401
+    assert not await stored_grants(ann)
+
+
+async def test_revoking_a_session_revokes_its_tokens_and_codes(ann):
+    phone = await log_in(ann.server, "ann")
+    tokens, code, kept = await ann.tokens(token=phone), await ann.code(token=phone), await ann.tokens()
+    await ann.server.call("update", "auth/token/revoke-self", token=phone)
+    assert await is_revoked(ann, tokens)
+    assert not await is_revoked(ann, kept)
+    assert (await ann.exchange(code)).data["error"] == "invalid_grant"
+
+
+async def test_changing_the_password_keeps_only_the_tokens_of_the_current_session(ann):
+    other, current = await ann.tokens(token=await log_in(ann.server, "ann")), await ann.tokens()
+    change = {"password": PASSWORD, "new_password": "another password"}
+    await ann.server.call("update", "auth/userpass/users/ann/change-password", change, ann.ada)
+    assert await is_revoked(ann, other)
+    assert not await is_revoked(ann, current)
+
+
+async def test_a_batch_token_gets_no_refresh_token(app):
+    tokens = await app.tokens(token=await app.server.token_of(app.id, type_="batch"))
+    assert "id_token" in tokens
+    assert "refresh_token" not in tokens
+
+
+async def test_the_least_recently_used_and_expired_grants_are_deleted(app, monkeypatch):
+    monkeypatch.setattr(refresh_grants, "MAX_GRANTS_PER_ENTITY", 2)
+    used, unused = await app.tokens(), await app.tokens()
+    app.server.clock.advance(1)
+    used = await app.refresh(used)
+    await app.tokens()
+    assert await is_revoked(app, unused)
+    assert not await is_revoked(app, used)
+    app.server.clock.advance(31 * DAY)
+    await app.server.reap()
+    await app.tokens(token=await app.server.token_of(app.id))
+    assert len(await stored_grants(app)) == 2  # the new grant, and the entry of its session
