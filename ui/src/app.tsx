@@ -15,8 +15,9 @@ import { INVITATION_ROUTE } from "./login/invitation";
 import { InvitationPage, LegacyInvitationPage } from "./login/invitation-page";
 import { LoginPage } from "./login/login";
 import type { PendingMfaLogin } from "./login/login-response";
+import { LogoutPage } from "./login/logout-page";
 import { finishOidcLogin, isOidcCallback } from "./login/oidc";
-import { currentAuthorizationRequest } from "./login/oidc-provider";
+import { currentAuthorizationRequest, currentProviderRequest, isSilent } from "./login/oidc-provider";
 import { renewWhileActive } from "./login/token-renewal";
 import { fetchUserKey } from "./login/user-key";
 import { Menu } from "./menu";
@@ -86,12 +87,16 @@ export function App(): JSX.Element {
   if (page === OPEN_LINK_ROUTE) return <OpenLinkPage key={path} path={path} />;
   if (page === INVITATION_ROUTE) return <InvitationPage key={path} path={path} />;
   if (page === LEGACY_INVITATION_ROUTE) return <LegacyInvitationPage key={path} path={path} />;
-  if (loggedIn && mustChangePassword) return <RequiredPasswordChange />;
+  const logoutRequest = currentProviderRequest("logout");
+  if (logoutRequest) return <LogoutPage request={logoutRequest} />;
   const authorizationRequest = currentAuthorizationRequest();
-  if (authorizationRequest && loggedIn) return <AuthorizePage request={authorizationRequest} />;
+  const mayInteract = !authorizationRequest || !isSilent(authorizationRequest);
+  if (loggedIn && mustChangePassword && mayInteract) return <RequiredPasswordChange />;
+  if (authorizationRequest)
+    return <AuthorizePage request={authorizationRequest} reason={logoutReason} pendingMfa={pendingMfa} />;
   return (
     <>
-      {loggedIn ? null : <LoginPage reason={logoutReason} pendingMfa={pendingMfa} application={authorizationRequest} />}
+      {loggedIn ? null : <LoginPage reason={logoutReason} pendingMfa={pendingMfa} application={null} />}
       {loggedIn || keepMounted ? (
         <div class="app" ref={appRef} key={userKey} hidden={!loggedIn}>
           <Menu page={page} />

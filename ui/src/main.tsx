@@ -4,10 +4,11 @@ import { App } from "./app";
 import { BASE_URL, currentPagePath } from "./base-url";
 import { installFocusRecovery } from "./components/focus-recovery";
 import { isOidcCallback } from "./login/oidc";
-import { currentAuthorizationRequest } from "./login/oidc-provider";
+import { currentProviderRequest } from "./login/oidc-provider";
 import { canonicalUrl } from "./vault-links";
 
-const url = isOidcCallback() || currentAuthorizationRequest() ? null : canonicalUrl(currentPagePath(), location.search);
+const keepsUrl = isOidcCallback() || currentProviderRequest("authorize") || currentProviderRequest("logout");
+const url = keepsUrl ? null : canonicalUrl(currentPagePath(), location.search);
 if (url) history.replaceState(null, "", BASE_URL + url);
 installFocusRecovery();
 const root = document.getElementById("app") as HTMLElement;

@@ -1,6 +1,7 @@
 // All views, in menu order. The first is the default. Register a new view here.
 
 import { accountView } from "./account/view";
+import { applicationsView } from "./applications/view";
 import { clusterView } from "./cluster/view";
 import { dashboardView } from "./dashboard/view";
 import { enginesView } from "./engines/view";
@@ -25,6 +26,7 @@ export const VIEWS: View[] = [
   transitView,
   guidesView,
   peopleView,
+  applicationsView,
   policiesView,
   tokensView,
   enginesView,

@@ -14,6 +14,7 @@ import { GrantsCard } from "./grants";
 import { EntityMfaBadge } from "./mfa";
 import { type Entity, entityDisplayName, type Group } from "./model";
 import { OffboardButton } from "./offboard";
+import { ProfileCard } from "./profile";
 import { SessionsCard } from "./sessions";
 import { entityOperationPath } from "./users-api";
 
@@ -74,6 +75,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               entity={entity}
               mayChange={may(path, "update")}
             />
+            {may(path, "update") ? <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} /> : null}
             {may(path, "delete") ? <OffboardButton entity={entity} /> : null}
           </>
         )}

@@ -14,6 +14,7 @@ export interface Entity {
   name: string;
   policies: string[] | null;
   disabled: boolean;
+  metadata?: Record<string, string> | null;
   aliases: Alias[] | null;
   group_ids: string[] | null;
 }

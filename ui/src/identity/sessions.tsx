@@ -43,7 +43,8 @@ export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
     <Card
       title="Sessions"
       actions={
-        otherCount > 1 ? (
+        // Also without other sessions: applications can hold refresh tokens from sessions that have expired.
+        query.value ? (
           <Button
             label={otherCount < sessions.length ? "Log out other sessions" : "Log out all sessions"}
             icon={LogOut}

@@ -5,29 +5,69 @@ import { Brand } from "../components/brand";
 import { Button } from "../components/button";
 import { ErrorMessage } from "../components/error-message";
 import { PageTitle } from "../components/page-title";
+import { session } from "../session";
 import { logOut } from "./log-out";
-import { type AuthorizationRequest, authorize, ReauthenticationRequiredError } from "./oidc-provider";
+import { LoginPage } from "./login";
+import type { PendingMfaLogin } from "./login-response";
+import { type AuthorizationRequest, authorize, decline, type NextStep, requireLogin } from "./oidc-provider";
+
+interface Props {
+  request: AuthorizationRequest;
+  /** Why the previous session ended, or why a login through another provider failed. */
+  reason: string;
+  pendingMfa: PendingMfaLogin | null;
+}
 
 /**
- * Authorizes an OIDC client for the logged-in user and redirects back to it. Anyone can link to this page, so it never
- * logs the user out without asking.
+ * Authorizes an OIDC client for the user, with a login if necessary, and redirects back to the client. Anyone can link
+ * to this page, so it keeps the current session until the user logs out or logs in again.
  */
-export function AuthorizePage({ request }: { request: AuthorizationRequest }): JSX.Element {
+export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Element {
+  const [step, setStep] = useState<NextStep | null>(null);
   const [error, setError] = useState<Error | null>(null);
+  const proceed = (next: Promise<NextStep>): void => {
+    setStep(null);
+    setError(null);
+    next.then((result) => (result.kind === "redirect" ? location.replace(result.url) : setStep(result)), setError);
+  };
   useEffect(() => {
-    authorize(request).then((url) => location.replace(url), setError);
+    proceed(authorize(request));
+    // After a login with a temporary password, the app replaces this page until the password has been changed.
+    return session.subscribe(() => void ((session.token && session.mustChangePassword) || proceed(authorize(request))));
   }, []);
+  if (step?.kind === "log in")
+    return <LoginPage reason={reason || step.reason} pendingMfa={pendingMfa} application={request} />;
   return (
     <main class="narrow">
       <Brand />
       <PageTitle text={`Log in to ${request.application || "an application"}`} />
-      {error ? <ErrorMessage error={error} /> : <p role="status">You are logged in. Redirecting to the application…</p>}
-      {error instanceof ReauthenticationRequiredError ? (
-        <div class="buttons">
-          <Button label="Log out and continue" kind="main" onClick={() => void logOut(error.message)} />
-          <Button label="Stay logged in" onClick={() => location.assign(`${BASE_URL}/ui/`)} />
-        </div>
-      ) : null}
+      {error ? (
+        <ErrorMessage error={error} />
+      ) : step?.kind === "log out" ? (
+        <>
+          <p class="problem" role="alert">
+            {step.reason}
+          </p>
+          <div class="buttons">
+            <Button label="Log out and continue" kind="main" onClick={() => void logOut(step.reason)} />
+            <Button label="Stay logged in" onClick={() => location.assign(`${BASE_URL}/ui/`)} />
+          </div>
+        </>
+      ) : step?.kind === "confirm" ? (
+        <>
+          <p>
+            You are logged in as <strong>{step.username}</strong>. The application requests these scopes:{" "}
+            <code>{request.parameters.scope}</code>. It receives no access to your secrets.
+          </p>
+          <div class="buttons">
+            <Button label="Continue" kind="main" onClick={() => proceed(authorize(request, true))} />
+            <Button label="Use another account" onClick={() => proceed(requireLogin(request))} />
+            <Button label="Cancel" onClick={() => proceed(decline(request, "access_denied"))} />
+          </div>
+        </>
+      ) : (
+        <p role="status">Loading…</p>
+      )}
     </main>
   );
 }

@@ -1,4 +1,4 @@
-import { get, post } from "../api";
+import { apiRequest } from "../api";
 import { unsavedChangesPrompt } from "../router";
 import { session } from "../session";
 
@@ -9,12 +9,17 @@ import { session } from "../session";
 export async function logOut(reason = ""): Promise<void> {
   const prompt = reason ? "" : unsavedChangesPrompt();
   if (prompt && !confirm(prompt)) return;
+  await revokeLogin({ token: session.token, namespace: session.namespace });
+  session.end(reason);
+}
+
+/** Revoke a token if it is a service token that came from a login. */
+export async function revokeLogin(login: { token: string; namespace: string }): Promise<void> {
   try {
-    const { type, path } = await get<{ type: string; path: string }>("auth/token/lookup-self");
-    if (type === "service" && !path.startsWith("auth/token/")) await post("auth/token/revoke-self");
+    const { data } = await apiRequest<{ type: string; path: string }>("GET", "auth/token/lookup-self", undefined, login);
+    if (data.type === "service" && !data.path.startsWith("auth/token/"))
+      await apiRequest("POST", "auth/token/revoke-self", {}, login);
   } catch {
     // The token has expired, or may not revoke itself.
-  } finally {
-    session.end(reason);
   }
 }

@@ -1,83 +1,152 @@
 // The authorization endpoint for applications that use this server as their OIDC provider. It redirects the browser
-// back to the application with an authorization code.
+// back to the application with an authorization code. The server decides which interactions are required.
 
-import { ApiError, apiRequest } from "../api";
-import { currentPagePath } from "../base-url";
+import { ApiError, apiRequest, hasStatus, nullOnClientError } from "../api";
+import { BASE_PATH, currentPagePath } from "../base-url";
 import { session } from "../session";
+import { revokeLogin } from "./log-out";
 
-const AUTHORIZE_URL_PATTERN = /^\/ui\/vault\/((?:[^/]+\/)*)(identity\/oidc\/provider\/[^/]+\/authorize)\/?$/;
+const PROVIDER_URL_PATTERN = /^\/ui\/vault\/((?:[^/]+\/)*)(identity\/oidc\/provider\/[^/]+\/(authorize|logout))\/?$/;
+const UNSAFE_PROTOCOLS = ["javascript:", "data:", "vbscript:", "blob:"];
 
-function tryParseUrl(url = ""): URL | null {
+/** Parse a URL that the browser can be redirected to. Returns null if it is malformed or would run a script. */
+export function parseRedirectUrl(text = ""): URL | null {
   try {
-    return new URL(url);
+    const url = new URL(text);
+    return UNSAFE_PROTOCOLS.includes(url.protocol) ? null : url;
   } catch {
     return null;
   }
 }
 
-/** An application's OIDC authorization request. */
-export interface AuthorizationRequest {
+/** An application's request to an endpoint of the OIDC provider. */
+export interface ProviderRequest {
   /** The provider's namespace, without a trailing slash. */
   namespace: string;
   path: string;
   parameters: Record<string, string>;
+}
+
+export interface AuthorizationRequest extends ProviderRequest {
   /** The host or scheme of the redirect URI, for display. The server validates the URI. */
   application: string;
 }
 
+/** Parse the page's URL as a request to this endpoint. Returns null if it is not one. */
+export function currentProviderRequest(endpoint: "authorize" | "logout"): ProviderRequest | null {
+  const [, namespace = "", path = "", name] = PROVIDER_URL_PATTERN.exec(currentPagePath()) ?? [];
+  if (name !== endpoint) return null;
+  // Parameters without a value count as omitted (RFC 6749 section 3.1).
+  const parameters = Object.fromEntries([...new URLSearchParams(location.search)].filter(([, value]) => value));
+  return { namespace: namespace.slice(0, -1), path, parameters };
+}
+
 /** Parse the page's URL as an authorization request. Returns null if it is not one. */
 export function currentAuthorizationRequest(): AuthorizationRequest | null {
-  const [, namespace = "", path] = AUTHORIZE_URL_PATTERN.exec(currentPagePath()) ?? [];
-  if (!path) return null;
-  const parameters = Object.fromEntries(new URLSearchParams(location.search));
-  const redirectUrl = tryParseUrl(parameters.redirect_uri);
-  return {
-    namespace: namespace.slice(0, -1),
-    path,
-    parameters,
-    application: redirectUrl?.host || redirectUrl?.protocol || "",
-  };
+  const request = currentProviderRequest("authorize");
+  const redirectUrl = parseRedirectUrl(request?.parameters.redirect_uri);
+  return request && { ...request, application: redirectUrl?.host || redirectUrl?.protocol || "" };
 }
+
+/** Check whether the request has `prompt=none`, which forbids any interaction with the user. */
+export const isSilent = ({ parameters }: ProviderRequest): boolean =>
+  (parameters.prompt ?? "").split(" ").includes("none");
 
 /** Errors for which the redirect URI is unverified, so that we must not redirect to it. */
 const NON_REDIRECTABLE_ERRORS = ["invalid_client_id", "invalid_redirect_uri"];
-const UNSAFE_PROTOCOLS = ["javascript:", "data:", "vbscript:", "blob:"];
+/** In localStorage, because a login through another OIDC provider leaves the page. */
+const LOGIN_CHALLENGE_KEY = `caveau-login-challenge${BASE_PATH}`;
 
 interface AuthorizationResponse {
   code?: string;
   state?: string;
+  login_challenge?: string;
   error?: string;
   error_description?: string;
 }
 
-/** The current session cannot be used for this authorization request. */
-export class ReauthenticationRequiredError extends Error {}
+/** What has to happen next. With "log out", the user must agree to give up the current session. */
+export type NextStep =
+  | { kind: "redirect"; url: string }
+  | { kind: "log in" | "log out"; reason: string }
+  | { kind: "confirm"; username: string };
 
-/**
- * Submit an authorization request, and return the redirect URL with the code or the OAuth error. Throws
- * ReauthenticationRequiredError if a new login is needed, and Error if redirecting would be unsafe.
- */
-export async function authorize({ path, parameters, namespace }: AuthorizationRequest): Promise<string> {
-  if (session.namespace !== namespace)
-    throw new ReauthenticationRequiredError("This application belongs to another namespace.");
-  const response = await apiRequest<AuthorizationResponse>("POST", path, parameters).then(
+/** The shared session that this page was opened with. A login on this page replaces it. */
+const initialSession = { token: session.hasPastedToken ? "" : session.token, namespace: session.namespace };
+
+/** Send a request to the provider, and return its response, which may be an OAuth error. */
+const send = (path: string, body: object, options: { namespace: string; token?: string }) =>
+  apiRequest<AuthorizationResponse>("POST", path, { ...body }, options).then(
     ({ data }) => data,
     (error: ApiError): AuthorizationResponse => {
       if (!(error instanceof ApiError) || !error.data.error) throw error;
       return error.data;
     },
   );
+
+/** Return the step that sends a code or an OAuth error to the application. Throws if redirecting would be unsafe. */
+function redirect({ parameters }: ProviderRequest, response: AuthorizationResponse): NextStep {
   const { error = "", error_description: description = error } = response;
-  if (error === "max_age_violation")
-    throw new ReauthenticationRequiredError("The application requires you to log in again.");
-  const lookup = await apiRequest<{ entity_id: string }>("GET", "auth/token/lookup-self").catch(() => null);
-  if (error === "access_denied" && lookup?.data.entity_id === "") {
-    throw new ReauthenticationRequiredError("The application needs your identity. Log in with a user account.");
-  }
-  const redirectUrl = tryParseUrl(parameters.redirect_uri);
-  if (NON_REDIRECTABLE_ERRORS.includes(error) || !redirectUrl || UNSAFE_PROTOCOLS.includes(redirectUrl.protocol)) {
+  const url = parseRedirectUrl(parameters.redirect_uri);
+  if (NON_REDIRECTABLE_ERRORS.includes(error) || !url) {
     throw new Error(`The application sent an invalid authorization request: ${description || "no redirect URI"}.`);
   }
-  for (const [name, value] of Object.entries(response)) if (value) redirectUrl.searchParams.set(name, String(value));
-  return redirectUrl.href;
+  for (const [name, value] of Object.entries(response)) if (value) url.searchParams.set(name, String(value));
+  localStorage.removeItem(LOGIN_CHALLENGE_KEY);
+  return { kind: "redirect", url: url.href };
+}
+
+/** Have the server verify a request that needs no token. Returns a login challenge or an OAuth error. */
+const check = ({ path, parameters, namespace }: ProviderRequest): Promise<AuthorizationResponse> =>
+  send(`${path}/check`, parameters, { namespace, token: "" });
+
+/** Return the step that reports `error` to the application, unless the request itself is invalid. */
+export async function decline(request: ProviderRequest, error: string): Promise<NextStep> {
+  const response = await check(request);
+  return redirect(request, response.error ? response : { error, state: request.parameters.state });
+}
+
+/** Prepare a login that counts as a new one for this request, and return the step that asks for it. */
+export async function requireLogin(request: ProviderRequest, reason = ""): Promise<NextStep> {
+  if (isSilent(request)) return decline(request, "login_required");
+  // Errors are reported after the login. Redirecting earlier would help phishing (RFC 9700 section 4.11.2).
+  const challenge = (await nullOnClientError(check(request)))?.login_challenge;
+  if (challenge) localStorage.setItem(LOGIN_CHALLENGE_KEY, challenge);
+  return { kind: "log in", reason };
+}
+
+/** Submit an authorization request, and return what has to happen next. `confirmed` is the user's consent. */
+export async function authorize(request: ProviderRequest, confirmed = false): Promise<NextStep> {
+  const { path, parameters, namespace } = request;
+  const requireLogout = async (reason: string): Promise<NextStep> =>
+    isSilent(request) ? requireLogin(request) : { kind: "log out", reason };
+  if (!session.token || session.mustChangePassword) return requireLogin(request);
+  if (session.namespace !== namespace) return requireLogout("This application belongs to another namespace.");
+  if (initialSession.token && initialSession.token !== session.token && !session.hasPastedToken) {
+    await revokeLogin(initialSession); // no later logout could reach it
+  }
+  const lookUpToken = () =>
+    nullOnClientError(apiRequest<{ entity_id: string; display_name: string }>("GET", "auth/token/lookup-self"));
+  // These two values come last, so that the application's URL cannot supply them.
+  const body = { ...parameters, confirmed, login_challenge: localStorage.getItem(LOGIN_CHALLENGE_KEY) ?? "" };
+  let response: AuthorizationResponse;
+  try {
+    response = await send(path, body, { namespace });
+  } catch (error) {
+    if (!hasStatus(error, 403) || (!isSilent(request) && (await lookUpToken()))) throw error;
+    return requireLogin(request); // the stored token has expired or was revoked
+  }
+  if (isSilent(request)) return redirect(request, response);
+  switch (response.error) {
+    case "login_required":
+    case "max_age_violation":
+      return requireLogin(request, "The application requires you to log in again.");
+    case "consent_required":
+    case "account_selection_required":
+      return { kind: "confirm", username: (await lookUpToken())?.data.display_name ?? "" };
+    case "access_denied":
+      if ((await lookUpToken())?.data.entity_id === "")
+        return requireLogout("The application needs your identity. Log in with a user account.");
+  }
+  return redirect(request, response);
 }

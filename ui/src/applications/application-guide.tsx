@@ -1,0 +1,116 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { get } from "../api";
+import { Card } from "../components/card";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { Select } from "../components/select";
+import { Steps } from "../components/steps";
+import { useQuery } from "../components/use-query";
+import { NAME_FIELD, requireAbsent, useChanges } from "../guides/changes";
+import { DoneButton } from "../guides/done-button";
+import { AudienceFields } from "./audience-fields";
+import { type Audience, type Client, clientPath, createApplication, type NewApplication } from "./clients-api";
+import { Instructions } from "./instructions";
+import { ADDRESS_PATTERN, OTHER, type Preset, PRESETS, redirectUris } from "./presets";
+
+const STEPS = [
+  ["Application", "Choose the application, and enter its address."],
+  ["Users", "Choose who may log in to it."],
+  ["Connect", "Copy the settings, and test the login."],
+] as const;
+
+/** Guides the user through registering an application as an OIDC client, and configuring the application. */
+export function ApplicationGuide(): JSX.Element {
+  const [application, setApplication] = useState<NewApplication | null>(null);
+  const [audience, setAudience] = useState<Audience>([]);
+  const [isCreated, setIsCreated] = useState(false);
+  const changes = useChanges();
+  const create = async (chosen: NewApplication): Promise<void> => {
+    if (audience?.length === 0) throw new Error("Select at least one group.");
+    await createApplication(changes, chosen, audience);
+    setIsCreated(true);
+  };
+  return (
+    <>
+      <Steps steps={STEPS} current={isCreated ? 2 : application ? 1 : 0} />
+      {/* The first form stays mounted, so that its input is still there after Back. */}
+      <div hidden={Boolean(application)}>
+        <Card title="Choose the application">
+          <ApplicationForm onDone={setApplication} />
+        </Card>
+      </div>
+      {!application ? null : isCreated ? (
+        <LastStep name={application.name} />
+      ) : (
+        <Card title="Choose the users">
+          <Form
+            action={() => create(application)}
+            submitLabel="Add application"
+            cancelLabel="Back"
+            onCancel={() => setApplication(null)}
+          >
+            <AudienceFields value={audience} onChange={setAudience} />
+          </Form>
+        </Card>
+      )}
+    </>
+  );
+}
+
+/** Return the address as a browser would send it, without a trailing slash. Throws if it is not a plain URL. */
+function parseAddress(text: string, example: string): string {
+  const address = text.trim().replace(/\/+$/, "");
+  if (!ADDRESS_PATTERN.test(address)) throw new Error(`Enter the application's address, such as ${example}.`);
+  return new URL(address).href.replace(/\/$/, ""); // lowercases the host and drops a default port
+}
+
+function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => void }): JSX.Element {
+  const [preset, setPreset] = useState(PRESETS[0] as Preset);
+  const [editedName, setEditedName] = useState<string>();
+  const name = editedName ?? preset.name;
+  const submit = async (fields: FormData): Promise<void> => {
+    const address = parseAddress(String(fields.get("address")), preset.exampleAddress);
+    const uris = preset === OTHER ? [String(fields.get("redirect_uri")).trim()] : redirectUris(preset, address);
+    await requireAbsent(clientPath(name), `The application ${name}`);
+    onDone({ name, preset, address, redirectUris: uris });
+  };
+  return (
+    <Form action={submit} submitLabel="Continue">
+      <Select
+        label="Application"
+        value={preset.name}
+        options={PRESETS.map((option) => [option.name, option.title])}
+        onValueChange={(chosen) => setPreset(PRESETS.find((option) => option.name === chosen) ?? OTHER)}
+      />
+      <Field label="Name" hint="The name is also the client ID." value={name} onValueChange={setEditedName} {...NAME_FIELD} />
+      <Field
+        label="Address"
+        name="address"
+        hint="The URL at which users open the application."
+        placeholder={preset.exampleAddress}
+        required
+      />
+      {preset === OTHER ? (
+        <Field
+          label="Redirect URI"
+          name="redirect_uri"
+          type="url"
+          hint="The application's documentation may call this the callback URL."
+          required
+        />
+      ) : null}
+    </Form>
+  );
+}
+
+function LastStep({ name }: { name: string }): JSX.Element {
+  const query = useQuery(() => get<Client>(clientPath(name)), []);
+  return (
+    <>
+      <QueryResult query={query}>{(client) => <Instructions client={client} />}</QueryResult>
+      <DoneButton />
+    </>
+  );
+}

@@ -1,0 +1,114 @@
+import { AppWindow } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { get, listWithInfo, nullOnClientError } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { Card } from "../components/card";
+import { ConfirmButton } from "../components/confirm-button";
+import { EmptyState } from "../components/empty-state";
+import { ListItem } from "../components/list-item";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { SaveForm } from "../components/save-form";
+import { useQuery } from "../components/use-query";
+import { useChanges } from "../guides/changes";
+import { GUIDES_ROUTE } from "../guides/guide";
+import { navigate, routeHref } from "../router";
+import { AudienceFields } from "./audience-fields";
+import {
+  APPLICATIONS_ROUTE,
+  type Audience,
+  type Client,
+  clientPath,
+  CLIENTS_PATH,
+  deleteApplication,
+  fetchAudience,
+  saveAudience,
+} from "./clients-api";
+import { Instructions } from "./instructions";
+
+/** Lists the applications that log in through this server. */
+export function ApplicationsPage(): JSX.Element {
+  const query = useQuery(() => listWithInfo<Client>(CLIENTS_PATH), []);
+  return (
+    <>
+      <PageTitle text="OIDC applications" description="Users log in to these applications with their Caveau account.">
+        <a class="button main" href={routeHref(GUIDES_ROUTE, "application")}>
+          Add an application
+        </a>
+      </PageTitle>
+      <QueryResult query={query}>
+        {({ keys, key_info: clients }) =>
+          keys.length ? (
+            <ul class="list card">
+              {keys.map((name) => (
+                <ListItem
+                  key={name}
+                  icon={AppWindow}
+                  name={name}
+                  subtitle={clients?.[name]?.redirect_uris.at(-1)}
+                  href={routeHref(APPLICATIONS_ROUTE, name)}
+                />
+              ))}
+            </ul>
+          ) : (
+            <EmptyState
+              icon={AppWindow}
+              title="No applications yet"
+              text="Any application that supports OpenID Connect (OIDC) can use Caveau for single sign-on."
+            />
+          )
+        }
+      </QueryResult>
+    </>
+  );
+}
+
+/** Shows an application's settings and who may log in to it. `path` is the name of its client. */
+export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
+  const path = `${CLIENTS_PATH}/${name}`;
+  const query = useQuery(async () => {
+    const client = await get<Client>(clientPath(name));
+    // Wrapped in an object, because null is also a valid audience.
+    const access = await nullOnClientError(fetchAudience(name, client).then((audience) => ({ audience })));
+    return { client, audience: access?.audience, may: await fetchCapabilities(path) };
+  }, []);
+  return (
+    <>
+      <Breadcrumbs links={[[routeHref(APPLICATIONS_ROUTE), "OIDC applications"]]} />
+      <PageTitle text={name} />
+      <QueryResult query={query}>
+        {({ client, audience, may }) => (
+          <>
+            <Card title="Users">
+              {audience !== undefined && may(path, "update") ? (
+                <AudienceForm name={name} saved={audience} onSaved={query.reload} />
+              ) : (
+                <p>Assignments: {client.assignments.join(", ") || "none"}</p>
+              )}
+            </Card>
+            <Instructions client={client} />
+            {may(path, "delete") ? (
+              <ConfirmButton
+                label="Delete application"
+                question={`Delete ${name}? Users can then no longer log in to it, and its refresh tokens stop working.`}
+                action={() => deleteApplication(name, client).then(() => navigate(APPLICATIONS_ROUTE))}
+              />
+            ) : null}
+          </>
+        )}
+      </QueryResult>
+    </>
+  );
+}
+
+function AudienceForm({ name, saved, onSaved }: { name: string; saved: Audience; onSaved: () => void }): JSX.Element {
+  const [audience, setAudience] = useState(saved);
+  const changes = useChanges();
+  return (
+    <SaveForm action={() => saveAudience(changes, name, saved, audience).then(onSaved)}>
+      <AudienceFields value={audience} onChange={setAudience} />
+    </SaveForm>
+  );
+}
