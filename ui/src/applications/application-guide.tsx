@@ -84,7 +84,13 @@ function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => 
         options={PRESETS.map((option) => [option.name, option.title])}
         onValueChange={(chosen) => setPreset(PRESETS.find((option) => option.name === chosen) ?? OTHER)}
       />
-      <Field label="Name" hint="The name is also the client ID." value={name} onValueChange={setEditedName} {...NAME_FIELD} />
+      <Field
+        label="Name"
+        hint="The name is also the client ID."
+        value={name}
+        onValueChange={setEditedName}
+        {...NAME_FIELD}
+      />
       <Field
         label="Address"
         name="address"

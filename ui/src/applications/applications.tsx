@@ -41,17 +41,19 @@ export function ApplicationsPage(): JSX.Element {
       <QueryResult query={query}>
         {({ keys, key_info: clients }) =>
           keys.length ? (
-            <ul class="list card">
-              {keys.map((name) => (
-                <ListItem
-                  key={name}
-                  icon={AppWindow}
-                  name={name}
-                  subtitle={clients?.[name]?.redirect_uris.at(-1)}
-                  href={routeHref(APPLICATIONS_ROUTE, name)}
-                />
-              ))}
-            </ul>
+            <section class="card">
+              <ul class="list">
+                {keys.map((name) => (
+                  <ListItem
+                    key={name}
+                    icon={AppWindow}
+                    name={name}
+                    subtitle={clients?.[name]?.redirect_uris.at(-1)}
+                    href={routeHref(APPLICATIONS_ROUTE, name)}
+                  />
+                ))}
+              </ul>
+            </section>
           ) : (
             <EmptyState
               icon={AppWindow}

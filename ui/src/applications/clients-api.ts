@@ -95,7 +95,11 @@ const removeAssignment = (name: string): Promise<unknown> => nullOnClientError(r
 
 /** Log in to a confidential client as the current user, as the application would, and return the ID token's claims. */
 export async function testLogin(client: Client): Promise<Record<string, unknown>> {
-  const { client_id, client_secret, redirect_uris: [redirect_uri] } = client;
+  const {
+    client_id,
+    client_secret,
+    redirect_uris: [redirect_uri],
+  } = client;
   try {
     const request = { client_id, redirect_uri, response_type: "code", scope: SCOPES };
     const { code } = await post<{ code: string }>(`${PROVIDER_PATH}/authorize`, request);

@@ -1,6 +1,6 @@
 // All guides, in the order in which they are listed. Register a new guide here.
 
-import { BadgeCheck, Database, Server, SquareTerminal } from "lucide-preact";
+import { AppWindow, BadgeCheck, Database, Server, SquareTerminal } from "lucide-preact";
 import { lazy } from "../components/lazy";
 import type { Guide } from "./guide";
 
@@ -12,6 +12,14 @@ export const GUIDES: Guide[] = [
     icon: BadgeCheck,
     page: "certificates",
     capabilityPath: "sys/mounts/pki",
+  },
+  {
+    name: "application",
+    title: "Add an application",
+    description: "Let users log in to Grafana, Proxmox or any other OIDC application with their Caveau account.",
+    icon: AppWindow,
+    page: lazy(async () => (await import("../applications/application-guide")).ApplicationGuide),
+    capabilityPath: "identity/oidc/client/application",
   },
   {
     name: "machine",

@@ -75,7 +75,9 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               entity={entity}
               mayChange={may(path, "update")}
             />
-            {may(path, "update") ? <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} /> : null}
+            {may(path, "update") ? (
+              <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
+            ) : null}
             {may(path, "delete") ? <OffboardButton entity={entity} /> : null}
           </>
         )}

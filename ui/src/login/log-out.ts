@@ -16,7 +16,12 @@ export async function logOut(reason = ""): Promise<void> {
 /** Revoke a token if it is a service token that came from a login. */
 export async function revokeLogin(login: { token: string; namespace: string }): Promise<void> {
   try {
-    const { data } = await apiRequest<{ type: string; path: string }>("GET", "auth/token/lookup-self", undefined, login);
+    const { data } = await apiRequest<{ type: string; path: string }>(
+      "GET",
+      "auth/token/lookup-self",
+      undefined,
+      login,
+    );
     if (data.type === "service" && !data.path.startsWith("auth/token/"))
       await apiRequest("POST", "auth/token/revoke-self", {}, login);
   } catch {
