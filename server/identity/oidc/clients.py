@@ -41,7 +41,7 @@ class ClientRoutes(KeyRoutes):
         """Create or update a client. Its ID and its generated secret never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
         updates = requested_changes(p)
-        if not p.client_id:
+        if not updates.get("client_id"):
             updates.pop("client_id", None)
         if old is not None:
             for name in ("key", "client_type", "client_id"):
