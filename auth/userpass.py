@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import secrets
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import field, replace
@@ -19,7 +20,7 @@ from ..framework.listing import list_response
 from ..framework.memo import Memo
 from ..framework.params import PageParams
 from ..framework.records import dataclass
-from ..framework.storage import ReadView
+from ..framework.storage import ReadView, View
 from ..framework.stored_record import later_field
 from ..framework.token_params import TokenParams
 from ..framework.wire import LOWER_NAME
@@ -65,10 +66,15 @@ class PolicyParams(Username, TokenParams, old=("policies",)):
 
 @dataclass(frozen=True, slots=True)
 class User(StoredRole):
-    """A stored user: a bcrypt hash and token settings. ``must_change`` is ``must_change_password`` in the API."""
+    """A stored user: a bcrypt hash and token settings. ``must_change`` is ``must_change_password`` in the API.
+
+    ``passkey_binding`` is a random value that the user's passkeys must match (see ``server/identity/passkeys``). If an
+    earlier release drops it, they no longer replace the password.
+    """
 
     hash: str = field(default="", repr=False)
     must_change: bool = later_field(False, ignorable=True)
+    passkey_binding: str = later_field("", ignorable=True)
 
 
 class Userpass(Engine):
@@ -94,7 +100,7 @@ class Userpass(Engine):
         if user is None and self.context.system is not None:
             self.context.system.user_created(req.storage, p.username)
         if user is None or p.password or p.password_hash:
-            user = await _with_password(user or User(), p)
+            user = await _with_reset_password(user or User(), p)
             await self._revoke_refresh_tokens(req, p.username)
         elif "must_change_password" in p.given:
             user = replace(user, must_change=p.must_change_password)
@@ -113,7 +119,7 @@ class Userpass(Engine):
     async def write_password(self, req: Request, p: NewPassword) -> None:
         """Change the password of a user."""
         user = await self._require_user(req.storage, p.username)
-        self._store_user(req, p, await _with_password(user, p))
+        self._store_user(req, p, await _with_reset_password(user, p))
         await self._revoke_refresh_tokens(req, p.username)
 
     async def _revoke_refresh_tokens(self, req: Request, username: str) -> None:
@@ -143,17 +149,26 @@ class Userpass(Engine):
     @update("login/{username}", auth=False, login="username")
     async def login(self, req: Request, p: Password) -> Response:
         """Log in with a username and password."""
-        user = await self._authenticate(req, p)
-        return Response(
-            auth=user.settings.auth(
-                req.remote_address,
-                display_name=p.username,
-                meta={"username": p.username},
-                alias_name=p.username,
-                internal={"username": p.username},
-            ),
-            data=_must_change_data(user) or None,
-        )
+        return _login_response(req, p.username, await self._authenticate(req, p))
+
+    async def login_with_passkey(self, req: Request, username: str) -> Response:
+        """Log in a user whose passkey the server has verified. Raises InvalidCredentials for a disallowed address."""
+        user = await self._require_user(req.storage, username)
+        _check_address(req, user, "invalid passkey")
+        return _login_response(req, username, user)
+
+    async def passkey_binding(self, storage: ReadView, username: str) -> str:
+        """Return the value that the user's passkeys must match, or "" if there is none."""
+        user = await self._get_user(storage, username)
+        return "" if user is None else user.passkey_binding
+
+    async def bind_passkeys(self, storage: View, username: str) -> str:
+        """Return the value that the user's passkeys must match, after creating it if necessary. Raises NotFound."""
+        user = await self._require_user(storage, username)
+        if not user.passkey_binding:
+            user = replace(user, passkey_binding=secrets.token_urlsafe(16))
+            storage.put(f"user/{username}", user.dump())
+        return user.passkey_binding
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the user's current TTLs for a token renewal. Raises InvalidRequest if the user was
@@ -182,11 +197,7 @@ class Userpass(Engine):
         user = await self._get_user(req.storage, p.username)
         if not await _verify_password(p.password, user.hash.encode() if user else _DUMMY_HASH) or user is None:
             raise InvalidCredentials(error_message, known=user is not None)
-        if not user.settings.allows(req.remote_address):
-            # The error must not reveal to a disallowed address that the password is correct.
-            raise InvalidCredentials(
-                error_message, known=True, reason=f"the user may not log in from {req.remote_address}"
-            )
+        _check_address(req, user, error_message)
         return user
 
     async def _require_user(self, storage: ReadView, name: str) -> User:
@@ -200,6 +211,27 @@ class Userpass(Engine):
         req.storage.put(f"user/{p.username}", user.dump())
 
 
+def _check_address(req: Request, user: User, error_message: str) -> None:
+    """Raise InvalidCredentials if the user may not log in from the client's address.
+
+    ``error_message`` must not reveal to a disallowed address that the credentials are correct.
+    """
+    if not user.settings.allows(req.remote_address):
+        raise InvalidCredentials(error_message, known=True, reason=f"the user may not log in from {req.remote_address}")
+
+
+def _login_response(req: Request, username: str, user: User) -> Response:
+    """Build the response to a successful login."""
+    auth = user.settings.auth(
+        req.remote_address,
+        display_name=username,
+        meta={"username": username},
+        alias_name=username,
+        internal={"username": username},
+    )
+    return Response(auth=auth, data=_must_change_data(user) or None)
+
+
 def _must_change_data(user: User) -> dict[str, Any]:
     """Return the ``must_change_password`` response field if it is set, so that other responses match Vault's."""
     return {"must_change_password": True} if user.must_change else {}
@@ -208,6 +240,19 @@ def _must_change_data(user: User) -> dict[str, Any]:
 async def _with_password(user: User, p: NewPassword) -> User:
     """Return the user with the hash of the new password and the requested ``must_change`` flag."""
     return replace(user, hash=await resolve_password_hash(p), must_change=p.must_change_password)
+
+
+async def _with_reset_password(user: User, p: NewPassword) -> User:
+    """Return the user with a password that was set without the current one, which also unbinds the user's passkeys.
+
+    Writing the same password again is not a reset, because configuration tools do that on every run.
+    """
+    changed = await _with_password(user, p)
+    if not user.passkey_binding or changed.hash == user.hash:
+        return changed
+    if p.password and await _verify_password(p.password, user.hash.encode()):
+        return changed
+    return replace(changed, passkey_binding="")
 
 
 @cache

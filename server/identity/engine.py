@@ -10,9 +10,11 @@ from .lost_phone import LostPhoneRoutes
 from .merge import MergeRoutes
 from .mfa.enforcements import EnforcementRoutes
 from .mfa.methods import MethodRoutes
+from .mfa.own_passkeys import OwnPasskeyRoutes
 from .mfa.self_service import SelfServiceRoutes
 from .offboarding import OffboardingRoutes
 from .oidc import OidcRoutes
+from .passkey_login import PasskeyLoginRoutes
 from .sessions import SessionRoutes
 from .users import UserRoutes
 
@@ -28,6 +30,8 @@ class IdentityEngine(
     MethodRoutes,
     OffboardingRoutes,
     OidcRoutes,
+    OwnPasskeyRoutes,
+    PasskeyLoginRoutes,
     SelfServiceRoutes,
     SessionRoutes,
     UserRoutes,

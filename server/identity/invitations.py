@@ -1,4 +1,4 @@
-"""Invitations: single-use tokens with which a userpass user chooses a password.
+"""Invitations: single-use tokens with which a userpass user chooses a password or creates a passkey.
 
 An invitation is bound to one account, which only the server knows: the link contains no username. Until the invitation
 is accepted, the account has a random password that never leaves the server. Accepting the invitation changes that
@@ -9,16 +9,23 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+from collections.abc import Mapping
+from dataclasses import field
 from typing import Annotated, Any, Final
 
 from ...framework import Engine, Field, Params, Request, delete, update
 from ...framework.clock import rfc3339
-from ...framework.errors import InvalidCredentials, InvalidRequest
+from ...framework.errors import InvalidCredentials, InvalidRequest, existing
+from ...framework.wire import MAP
 from ...storage.prefix import PrefixView
 from ..mounts.mounts import Mount
 from ..requests.request import CoreRequest
 from ..tokens.tokens import random_id
-from .records import Invitation
+from .mfa.passkey_factor import close_enrollment
+from .mfa.status import account_name, two_factor_status
+from .passkeys import ceremonies
+from .passkeys.accounts import account_on
+from .records import Invitation, Profile
 from .sessions import EntityId, password_logins
 
 _LIFETIME_SECONDS: Final = 7 * 86_400
@@ -32,6 +39,11 @@ class InvitationParams(Params):
 
 class AcceptParams(InvitationParams):
     password: Annotated[str, Field("The password that the user has chosen.", sensitive=True)] = ""
+    credential: Annotated[Mapping[str, Any], Field(
+        "A new passkey: the result of navigator.credentials.create, as JSON. The password is then optional.",
+        MAP, sensitive=True,
+    )] = field(default_factory=dict)  # fmt: skip
+    passkey_name: Annotated[str, Field("Name under which the passkey is listed.")] = ""
 
 
 class InvitationRoutes(Engine):
@@ -41,19 +53,29 @@ class InvitationRoutes(Engine):
         _, invitation, mount = await _validate_invitation(req, p.token)
         return _format_account(req, invitation, mount)
 
+    @update("invitation/passkey-options", auth=False, writes=False, node="active")
+    async def prepare_invited_passkey(self, req: CoreRequest, p: InvitationParams) -> dict[str, Any]:
+        """Return the options for navigator.credentials.create, with which an invited user creates a passkey."""
+        entity_id, invitation, mount = await _validate_invitation(req, p.token)
+        name = account_name(req.tenant.namespace, await _profile_without_mfa(req, entity_id), mount)
+        return await ceremonies.creation_options(req, _passkey_purpose(invitation), entity_id, name, (), strict=True)
+
     @update("invitation/accept", auth=False)
     async def accept_invitation(self, req: CoreRequest, p: AcceptParams) -> dict[str, Any]:
-        """Set the password of an invited user. This issues no token: the user logs in as usual afterwards."""
+        """Set the password or passkey of an invited user. This issues no token: the user logs in afterwards."""
         entity_id, invitation, mount = await _validate_invitation(req, p.token)
         path, storage = f"users/{invitation.username}/change-password", PrefixView(req.root, mount.prefix)
         # The sessions were revoked when the invitation was created.
-        data = {"password": invitation.password, "new_password": p.password, "keep_sessions": True}
+        password = p.password or (random_id() if p.credential else "")
+        data = {"password": invitation.password, "new_password": password, "keep_sessions": True}
         try:
             await mount.engine.handle(Request("update", path, storage, data, remote_address=req.remote_address))
         except InvalidCredentials:
             raise InvalidRequest(
                 "this invitation cannot be used: the account has changed since, or may not log in from your address"
             ) from None
+        if p.credential:
+            await _add_passkey(req, entity_id, invitation, mount, p)
         req.tenant.identity.invitations.delete(req.root, entity_id)
         return _format_account(req, invitation, mount)
 
@@ -89,6 +111,40 @@ async def _validate_invitation(req: CoreRequest, token: str) -> tuple[str, Invit
             if (alias.mount_accessor, alias.name.lower()) == (invitation.mount_accessor, invitation.username):
                 return entity_id, invitation, mount
     raise InvalidRequest(_INVALID_MESSAGE)
+
+
+async def _profile_without_mfa(req: CoreRequest, entity_id: str) -> Profile:
+    """Return the profile of an invited user who may create a passkey. Raises InvalidRequest otherwise.
+
+    An invitation stands in for the password only. If the user has a second factor, a new passkey would bypass it.
+    """
+    profile = existing(await req.tenant.identity.profile(req.root, entity_id))
+    if (await two_factor_status(req.tenant, req.root, profile)).enabled:
+        raise InvalidRequest("your account has a second factor: choose a password, and add a passkey after you log in")
+    return profile
+
+
+async def _add_passkey(req: CoreRequest, entity_id: str, invitation: Invitation, mount: Mount, p: AcceptParams) -> None:
+    """Store an invited user's passkey. Raises InvalidRequest if it is invalid or cannot replace the password."""
+    profile = await _profile_without_mfa(req, entity_id)
+    binding = await existing(account_on(mount, profile)).bind(req.root)
+    passkey = await ceremonies.register(
+        req,
+        _passkey_purpose(invitation),
+        entity_id,
+        p.credential,
+        p.passkey_name,
+        mount_accessor=mount.entry.accessor,
+        binding=binding,
+    )
+    if not passkey.binding:
+        raise InvalidRequest("this passkey cannot replace a password; use a device that asks for a PIN or biometrics")
+    status = await two_factor_status(req.tenant, req.root, profile)
+    await close_enrollment(req.tenant, req.root, profile, status.enforcements)
+
+
+def _passkey_purpose(invitation: Invitation) -> str:
+    return f"invitation {invitation.token_hash}"
 
 
 def _format_account(req: CoreRequest, invitation: Invitation, mount: Mount) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""``identity/entity/id/ID/lost-phone``: removes a user's authenticator and revokes their sessions."""
+"""``identity/entity/id/ID/lost-phone``: removes a user's authenticator and passkeys, and revokes their sessions."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Any, Final
 from ...framework import Engine, update
 from ..requests.request import CoreRequest
 from ..requests.subrequests import Subrequests
+from .mfa.records import PASSKEY_METHOD_ID
 from .mfa.status import enrollable_at_login
 from .records import Entity
 from .sessions import EntityId, entity_by_id, other_sessions, revoke_as_caller
@@ -17,7 +18,7 @@ _TOTP_PATH: Final = "identity/mfa/method/totp"
 class LostPhoneRoutes(Engine):
     @update("entity/id/{id}/lost-phone")
     async def reset_lost_phone(self, req: CoreRequest, p: EntityId) -> dict[str, Any]:
-        """Delete all TOTP keys of an entity, and revoke its sessions except the caller's.
+        """Delete all TOTP keys and passkeys of an entity, and revoke its sessions except the caller's.
 
         If a login enforcement requires a code even from users without a key, the response contains a new key. The
         caller must also be allowed to use admin-destroy, admin-generate for a new key, and auth/token/revoke-accessor.
@@ -35,6 +36,7 @@ class LostPhoneRoutes(Engine):
             await subrequests.ask(
                 "update", f"{_TOTP_PATH}/admin-destroy", {"method_id": method_id, "entity_id": entity.id}
             )
+        await req.tenant.identity.passkeys.move(req.root, entity.id)
         new_keys = []
         for method_id in await _required_methods(req, entity, set(methods)):
             data = {"method_id": method_id, "entity_id": entity.id}
@@ -52,7 +54,7 @@ async def _required_methods(req: CoreRequest, entity: Entity, totp_methods: set[
         for enforcement in await tenant.namespaces.mfa.required_enforcements(
             req.root, tenant.namespace, mount, profile
         ):
-            methods = enforcement.mfa_method_ids
+            methods = [id_ for id_ in enforcement.mfa_method_ids if id_ != PASSKEY_METHOD_ID]
             can_enroll = can_enroll and not enrollable.keys().isdisjoint(methods)
             if totp_methods.issuperset(methods) and set(required).isdisjoint(methods):
                 required += methods[:1]

@@ -15,6 +15,7 @@
     identity/group-grants/<mount uuid>/<id>        the same for a group
     identity/invitation/<id>                       the pending Invitation of an entity
     identity/refresh-...                           OIDC refresh tokens, see refresh_grants.py
+    identity/passkey...                            passkeys, see passkeys/records.py
     identity/mfa/...                               login MFA, see mfa/store.py
 
 Names are not case-sensitive. Their keys are hashes, so that names can have any length and any characters.
@@ -35,6 +36,8 @@ from ...storage.transaction import on_commit
 from ..mounts.mounts import MountEntry
 from .directory import Directory, GroupStore
 from .mfa.store import MfaStore
+from .passkeys.challenges import Challenges
+from .passkeys.records import PasskeyStore
 from .records import EXTERNAL, Alias, Entity, Invitation, Profile, new_id
 from .refresh_grants import RefreshGrants
 
@@ -70,6 +73,8 @@ class IdentityStore:
     def __init__(self, prefix: str, clock: Clock, on_creation: Callable[[MountEntry], None]) -> None:
         self.mfa = MfaStore(prefix)
         self.refresh_grants = RefreshGrants(prefix)
+        self.passkeys = PasskeyStore(prefix)
+        self.challenges = Challenges(clock)
         prefix = f"{prefix}identity/"
         self.entities = Directory(prefix, "entity", "alias", Entity)
         self.groups = GroupStore(prefix)
@@ -189,6 +194,7 @@ class IdentityStore:
     async def delete(self, view: View, entity: Entity) -> None:
         """Delete an entity with its aliases and its memberships. Its tokens become invalid."""
         await self.mfa.move_secrets(view, entity.id)
+        await self.passkeys.move(view, entity.id)
         for id_ in await self.groups.direct_group_ids(view, entity.id):
             await self.groups.remove_member(view, id_, entity.id)
         self.invitations.delete(view, entity.id)
@@ -198,11 +204,12 @@ class IdentityStore:
     async def merge(self, view: View, target: Entity, source: Entity, aliases: Iterable[Alias]) -> Entity:
         """Merge ``source`` into ``target``, moving only ``aliases``, and return the updated target.
 
-        The target also receives the source's groups and tokens, and its TOTP keys for the methods for which the target
-        has none.
+        The target also receives the source's groups, tokens and passkeys, and its TOTP keys for the methods for which
+        the target has none.
         """
         groups = await self.groups.direct_group_ids(view, source.id)
         await self.mfa.move_secrets(view, source.id, target.id)
+        await self.passkeys.move(view, source.id, target.id)
         await self.delete(view, source)
         moved = (replace(alias, merged_from=(*alias.merged_from, source.id)) for alias in aliases)
         merged = (*target.merged, source.id, *source.merged)

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Annotated, Any, Final
 
 from ...framework import Engine, Field, Params, Response, update
-from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
+from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
 from ...framework.kv_backend import noop_handler
 from ..mounts.mounts import Mount
 from ..requests.request import CoreRequest
@@ -16,6 +16,7 @@ from ..requests.subrequests import Subrequests, transactional
 from ..tokens.tokens import random_id
 from .invitations import invite
 from .mfa import self_service
+from .mfa.status import two_factor_status
 from .records import display_policies
 from .sessions import EntityId, entity_by_id, other_sessions, password_logins, revoke_as_caller
 
@@ -88,6 +89,7 @@ class UserRoutes(Engine):
     async def reset_password(self, req: CoreRequest, p: ResetParams) -> Response:
         """Replace the password of an entity's userpass user, unlock the user, and revoke the entity's sessions.
 
+        The entity's passkeys are removed, unless they are a second factor. They then no longer replace the password.
         The caller must also be allowed to update the user, and to use auth/token/revoke-accessor.
         """
         entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
@@ -101,6 +103,9 @@ class UserRoutes(Engine):
             policies = [*display_policies(entity), policy]
             await subrequests.ask("update", f"identity/entity/id/{entity.id}", {"policies": policies})
         result = await _set_password(req, entity.id, mount, username, p.password)
+        profile = existing(await req.tenant.identity.profile(req.root, entity.id))
+        if not (await two_factor_status(req.tenant, req.root, profile)).enabled:  # a reset must not turn off 2FA
+            await req.tenant.identity.passkeys.move(req.root, entity.id)
         sessions = await other_sessions(req, entity)
         await revoke_as_caller(req, sessions)
         response = Response(result | {"revoked_sessions": len(sessions)})

@@ -71,6 +71,7 @@ class Outcome:
     span: RequestSpan | None = None  # if tracing is enabled
     response_headers: Mapping[str, str] | None = None  # for the response or error
     login: bool = False  # whether the request is for an unauthenticated path of an auth method
+    passkey_verified: bool = False  # whether it is a login for which a passkey has replaced the password
     invalid_token: bool = False  # whether its token does not exist or is no longer valid
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
     result: tuple[Any] | None = None  # cached result of ``Request.once``

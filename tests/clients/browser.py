@@ -120,6 +120,17 @@ class Browser:
             self._send_cdp_command("Emulation.setUserAgentOverride", {"userAgent": user_agent})
             self._send_cdp_command("Emulation.clearDeviceMetricsOverride", {})
 
+    @contextlib.contextmanager
+    def virtual_authenticator(self) -> Iterator[None]:
+        """Attach an authenticator that stores passkeys, and that confirms every prompt as a verified user."""
+        options = {"protocol": "ctap2", "transport": "internal", "hasResidentKey": True, "hasUserVerification": True,
+                   "isUserVerified": True}  # fmt: skip
+        id_ = _webdriver_request("POST", f"{self._session}/webauthn/authenticator", options)
+        try:
+            yield
+        finally:
+            _webdriver_request("DELETE", f"{self._session}/webauthn/authenticator/{id_}")
+
     def allow_copying(self) -> None:
         """Grant clipboard access, which non-headless browsers grant after a click."""
         allowed = {"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]}
@@ -180,7 +191,7 @@ def browser(**preferences: str) -> Iterator[Browser]:
         home, port, debugger = Path(name), free_port(), free_port()
         arguments = [
             "--no-sandbox", "--in-process-gpu", "--disable-background-networking", "--force-prefers-reduced-motion",
-            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
             f"--remote-debugging-port={debugger}", f"--user-data-dir={home / 'profile'}",
             *(f"--{name.replace('_', '-')}={value}" for name, value in preferences.items()),
             "about:blank",

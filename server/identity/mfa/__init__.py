@@ -7,4 +7,5 @@ call the external providers through ``remote.py``.
 
 ``self_service.py`` has the routes with which users manage their own two-factor authentication (2FA). ``status.py``
 derives a user's 2FA status from the enforcements, and ``recovery_codes.py`` generates and recognizes recovery codes.
+``own_passkeys.py`` has the routes for a user's passkeys, and ``passkey_factor.py`` verifies them during a login.
 """

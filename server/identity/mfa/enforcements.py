@@ -11,7 +11,7 @@ from ...mounts.layout import Namespace
 from ...requests.request import CoreRequest
 from ..entities import list_response
 from ..records import new_id
-from .records import PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement
+from .records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement
 
 
 class EnforcementName(Params):
@@ -42,9 +42,11 @@ class EnforcementRoutes(Engine):
         if not updates.get("mfa_method_ids"):
             raise InvalidRequest("missing method ids")
         for id_ in updates["mfa_method_ids"]:
-            if await mfa.find_method(req.root, tenant.namespace, id_) is None:
+            if id_ != PASSKEY_METHOD_ID and await mfa.find_method(req.root, tenant.namespace, id_) is None:
                 raise InvalidRequest("one of the provided method ids doesn't exist")
         new = replace(old.changed(p), **updates)
+        if new.with_key_only and new.mfa_method_ids == (PASSKEY_METHOD_ID,):
+            raise InvalidRequest("with_key_only needs a TOTP method; with only passkey, it would apply to nobody")
         await _check_targets(req, updates, new)
         if not any(getattr(new, name) for name in TARGET_FIELDS):
             raise InvalidRequest(f"One of {', '.join(TARGET_FIELDS)} must be specified")

@@ -66,6 +66,8 @@ class FactorState:
         self.count_attempt(key, settings.max_validation_attempts, secret.totp.period)
         if (recovery_hash := recovery_codes.find(code, secret.recovery_hashes)) is not None:
             proof = Proof(secret, recovery_hash=recovery_hash)
+        elif secret.passkey_only:
+            raise MfaFailed("your second factor is a passkey: log in to the web UI, or enter an unused recovery code")
         elif (counter := secret.totp.match(code, self.clock.time())) is None:
             raise MfaFailed(_INVALID_CREDENTIALS_MESSAGE)
         elif counter <= secret.used:

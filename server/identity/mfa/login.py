@@ -24,10 +24,11 @@ from ...mounts.mounts import Mount
 from ...requests.quota_enforcement import enforce_lease_quota
 from ...requests.request import CoreRequest
 from ...requests.wrapping import has_content, wrap
+from ..passkeys.records import Passkey
 from ..records import Profile, new_id
-from . import recovery_codes
+from . import passkey_factor, recovery_codes
 from .factors import Credentials, CredentialVerifier, FactorState, Proof
-from .records import Enforcement, Method, Secret
+from .records import PASSKEY_METHOD_ID, Enforcement, Method, Secret
 from .remote import MfaFailed
 from .status import enrollable_at_login
 
@@ -46,7 +47,8 @@ class PendingLogin:
 
     ``path`` is the request path, and ``relative_path`` the part after the mount. ``role`` is the login role, if a quota
     needs it. ``expires`` is in seconds since the epoch. ``enrolling`` holds the TOTP keys that were generated for this
-    login, by method ID. They are stored when the login completes.
+    login, by method ID. They are stored when the login completes. ``passkey_verified`` is true if the first factor
+    was a passkey.
     """
 
     id: str
@@ -59,6 +61,7 @@ class PendingLogin:
     role: str
     expires: float
     warnings: Sequence[str]
+    passkey_verified: bool
     enrolling: dict[str, Secret] = field(default_factory=dict, repr=False)
 
     @property
@@ -100,6 +103,14 @@ class LoginMfa:
         If the request has an ``X-Vault-MFA`` header, the login is completed after the commit. Otherwise ``response``
         gets the MFA requirement. Raises InvalidRequest if the header is malformed.
         """
+        # A passwordless login has already proved two factors: the passkey, and the PIN or biometrics that unlock it.
+        passkey_verified = req.incoming.outcome.passkey_verified
+        if passkey_verified and profile is not None:
+            await passkey_factor.close_enrollment(req.tenant, req.root, profile, required)
+            required = [enforcement for enforcement in required if not enforcement.accepts_passkeys]
+            if not required:
+                await issue_login_token(req, response, auth, profile, role, req.incoming.path)
+                return
         pending = PendingLogin(
             new_id(),
             req.tenant.namespace,
@@ -111,6 +122,7 @@ class LoginMfa:
             role,
             self._clock.time() + PENDING_LOGIN_TTL_SECONDS,
             response.warnings,
+            passkey_verified,
         )
         if credentials := _parse_mfa_headers(req.incoming.headers):
             response.auth, response.bare = None, True  # there is nothing to wrap until there is a token
@@ -126,20 +138,42 @@ class LoginMfa:
 
             req.after_commit.append(finish)
             return
+        response.auth = _auth_block(await self._describe_requirement(req, pending.id, profile, required))
+        response.warnings = [*response.warnings, _WARNING]
+        req.on_commit(lambda: self._add_pending(pending))
+
+    async def _describe_requirement(
+        self, req: CoreRequest, request_id: str, profile: Profile | None, required: Sequence[Enforcement]
+    ) -> dict[str, Any]:
+        """Build the ``mfa_requirement`` of a login response.
+
+        Vault's CLI prompts for a code only if a constraint has a single method. Passkeys are therefore offered in a
+        field of their own, and a constraint lists them only if it has no other method.
+        """
         constraints: dict[str, Any] = {}
+        passkeys, passkey_constraints = await passkey_factor.usable_passkeys(req.tenant, req.root, profile), []
         enrollable = await enrollable_at_login(req.tenant, req.root, req.mount, profile)
         for enforcement in required:
             name = enforcement.name
             while name in constraints:  # a parent namespace can have an enforcement of the same name
                 name += "'"
-            methods = [await self._describe_method(req, id_) for id_ in enforcement.mfa_method_ids]
+            ids = [id_ for id_ in enforcement.mfa_method_ids if id_ != PASSKEY_METHOD_ID]
+            methods = [await self._describe_method(req, id_) for id_ in ids]
+            if passkeys and enforcement.accepts_passkeys:
+                passkey_constraints.append(name)
             for method in methods:
                 if method["id"] in enrollable:
                     method["self_enrollment_enabled"] = True
-            constraints[name] = {"any": methods}
-        response.auth = _auth_block({"mfa_request_id": pending.id, "mfa_constraints": constraints})
-        response.warnings = [*response.warnings, _WARNING]
-        req.on_commit(lambda: self._add_pending(pending))
+                elif profile is not None and name in passkey_constraints and method["type"] == "totp":
+                    secret = await req.tenant.identity.mfa.secrets(method["id"]).get(req.root, profile.id)
+                    if secret is None or secret.passkey_only:
+                        method["recovery_codes_only"] = True
+            constraints[name] = {"any": methods or [{"type": "passkey", "id": PASSKEY_METHOD_ID}]}
+        requirement: dict[str, Any] = {"mfa_request_id": request_id, "mfa_constraints": constraints}
+        if passkey_constraints:
+            options = await passkey_factor.login_options(req, request_id, passkeys)
+            requirement["passkey"] = {"constraints": passkey_constraints, "options": options}
+        return requirement
 
     async def _describe_method(self, req: CoreRequest, id_: str) -> dict[str, Any]:
         """Describe an MFA method for the ``mfa_constraints`` of a login response."""
@@ -233,7 +267,7 @@ class LoginMfa:
         mount = tenant.router.get(pending.mount.point)
         if mount is None or mount.entry.uuid != pending.mount.entry.uuid:
             raise PermissionDenied
-        proofs = await self._verify_enforcements(req, pending, credentials)
+        proofs, passkey = await self._verify_enforcements(req, pending, credentials)
 
         async def complete(txn: Transaction) -> Response:
             # The user may have taken a minute to confirm the login. Disabling or moving a mount revokes its tokens.
@@ -242,6 +276,11 @@ class LoginMfa:
             profile = await tenant.enabled_profile(pending.entity_id, txn) if pending.entity_id else None
             if profile is not None:
                 await self.factors.mark_used(txn, tenant.identity.mfa, profile.id, proofs)
+                if passkey is not None:
+                    if not await tenant.identity.passkeys.record_use(txn, profile.id, passkey, self._clock.time()):
+                        raise MfaFailed("the passkey has been removed")
+                    matching = tenant.namespaces.mfa.matching_enforcements(tenant.namespace, mount, profile)
+                    await passkey_factor.close_enrollment(tenant, txn, profile, matching)
             login_req = replace(req, path=pending.relative_path, root=txn, mount=mount)
             if tenant.current.quotas.limits_leases:
                 await enforce_lease_quota(login_req)
@@ -260,8 +299,8 @@ class LoginMfa:
 
     async def _verify_enforcements(
         self, req: CoreRequest, pending: PendingLogin, credentials: Credentials
-    ) -> dict[str, Proof]:
-        """Verify the credentials against all required enforcements, and return the codes to mark as used.
+    ) -> tuple[dict[str, Proof], Passkey | None]:
+        """Verify the credentials against all required enforcements, and return the codes and passkey to mark as used.
 
         Raises MfaFailed if an enforcement is not satisfied.
         """
@@ -273,9 +312,14 @@ class LoginMfa:
         if pending.enrolling:  # an administrator may have changed the enforcements since the key was generated
             enrollable = await enrollable_at_login(tenant, tenant.store, pending.mount, profile)
             verifier.enrolling = {id_: secret for id_, secret in pending.enrolling.items() if id_ in enrollable}
+        passkey = await passkey_factor.verify(tenant, pending.id, profile, credentials)
         for enforcement in await self._enforcer.required_enforcements(
             tenant.store, tenant.namespace, pending.mount, profile
         ):
+            if enforcement.accepts_passkeys and (passkey is not None or pending.passkey_verified):
+                continue
+            if enforcement.mfa_method_ids == (PASSKEY_METHOD_ID,):
+                raise MfaFailed(passkey_factor.PASSKEY_NEEDED)
             failures, missing = [], []
             for id_ in enforcement.mfa_method_ids:
                 match = await self._enforcer.find_method(tenant.store, tenant.namespace, id_)
@@ -287,7 +331,7 @@ class LoginMfa:
                     failures.append(str(error))
             else:
                 raise MfaFailed(_failure_message(enforcement, failures, missing))
-        return verifier.proofs
+        return verifier.proofs, passkey
 
 
 def _failure_message(enforcement: Enforcement, failures: Sequence[str], missing: Sequence[str]) -> str:

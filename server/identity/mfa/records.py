@@ -159,6 +159,13 @@ PERSONAL_AUTH_TYPES = ("github", "kerberos", "ldap", "okta", "radius", "userpass
 """The auth methods to which self-service 2FA applies by default. The others are for machines, which cannot enter a
 code, or leave the second factor to an identity provider (OIDC)."""
 
+OPT_IN_ENFORCEMENT, MANDATORY_ENFORCEMENT = "own-choice", "two-factor-required"
+"""The names of the enforcements of self-service 2FA."""
+
+PASSKEY_METHOD_ID = "passkey"
+"""The method ID that stands for a user's passkeys. No method is stored under it, so a release without passkeys can
+still use the other methods of an enforcement, and denies a login that has none."""
+
 
 @dataclass(frozen=True, slots=True)
 class Enforcement(StoredSettings):
@@ -169,7 +176,7 @@ class Enforcement(StoredSettings):
     id: str
     name: str
     mfa_method_ids: Annotated[
-        tuple[str, ...], Field("IDs of the MFA methods. Any one of them satisfies the enforcement.")
+        tuple[str, ...], Field("IDs of the MFA methods, or passkey. Any one of them satisfies the enforcement.")
     ] = ()
     auth_method_accessors: Annotated[tuple[str, ...], Field("Accessors of the auth mounts that require MFA.")] = ()
     auth_method_types: Annotated[tuple[str, ...], Field("Types of the auth methods that require MFA.")] = ()
@@ -183,6 +190,14 @@ class Enforcement(StoredSettings):
         bool, Field("Whether users without a key for one of the TOTP methods can set one up during their login.")
     ] = later_field(False, ignorable=True)  # a node that ignores it denies these logins
 
+    @property
+    def accepts_passkeys(self) -> bool:
+        """Whether a passkey satisfies the enforcement: it lists passkeys, or it belongs to self-service 2FA, in which
+        users choose their own second factor."""
+        if self.name in (OPT_IN_ENFORCEMENT, MANDATORY_ENFORCEMENT) and (self.with_key_only or self.self_enrollment):
+            return True
+        return PASSKEY_METHOD_ID in self.mfa_method_ids
+
 
 @dataclass(frozen=True, slots=True)
 class Secret(StoredRecord):
@@ -190,11 +205,16 @@ class Secret(StoredRecord):
 
     ``recovery_hashes`` holds the hashes of the unused recovery codes. They are part of this record so that every
     release deletes them together with the key.
+
+    With ``passkey_only``, the user's second factor is a passkey, and the key was never shown to anyone. It exists so
+    that every release requires a second factor from this user. A release without passkeys then accepts only the
+    recovery codes.
     """
 
     totp: Totp = field(repr=False)
     used: int = -1
     recovery_hashes: tuple[str, ...] = later_field((), ignorable=True)
+    passkey_only: bool = later_field(False, ignorable=True)
 
     @classmethod
     def load(cls, raw: bytes) -> Self:

@@ -7,23 +7,33 @@ auth mounts on which everyone needs one. The web UI of earlier releases created 
 
 from __future__ import annotations
 
-from dataclasses import replace
+from collections.abc import Mapping
+from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ....framework import Engine, Field, NoParams, Params, Response, list_, read, update
 from ....framework.errors import InvalidRequest, existing
+from ....framework.wire import MAP
 from ...mounts.mounts import Mount
 from ...requests.request import CoreRequest
 from ...requests.subrequests import Subrequests
 from ..entities import list_response
+from ..passkeys import ceremonies
 from ..records import Profile, new_id
 from . import recovery_codes
 from .methods import confirmed_secret
-from .records import PERSONAL_AUTH_TYPES, Enforcement, Method, Secret, TotpSettings
+from .records import (
+    MANDATORY_ENFORCEMENT,
+    OPT_IN_ENFORCEMENT,
+    PERSONAL_AUTH_TYPES,
+    Enforcement,
+    Method,
+    Secret,
+    TotpSettings,
+)
 from .remote import MfaFailed
 from .status import Authenticator, TwoFactorStatus, two_factor_status
 
-_OPT_IN_ENFORCEMENT, _MANDATORY_ENFORCEMENT = "own-choice", "two-factor-required"
 _METHOD_NAME = "authenticator"
 _DEFAULT_SETTINGS = TotpSettings(issuer="Caveau", max_validation_attempts=5)
 _GENERATE_PATH = "identity/mfa/method/totp/generate"
@@ -36,6 +46,9 @@ class CurrentCode(Params):
         str,
         Field("A code from the current authenticator, or a recovery code. Required if 2FA is enabled.", sensitive=True),
     ] = ""
+    current_passkey: Annotated[Mapping[str, Any], Field(
+        "Instead of current_code, a passkey's response to identity/mfa/self/passkeys/challenge.", MAP, sensitive=True
+    )] = field(default_factory=dict)  # fmt: skip
 
 
 class EnableParams(CurrentCode):
@@ -65,7 +78,7 @@ class SelfServiceRoutes(Engine):
     @read("mfa/self/status", any_token=True, node="active")
     async def read_own_two_factor(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Read whether two-factor authentication is on for the caller, and whether the caller can change that."""
-        profile = await _caller_profile(req)
+        profile = await caller_profile(req)
         status = await two_factor_status(req.tenant, req.root, profile)
         authenticator = await _caller_authenticator(req, status)
         reason = await _unavailable_reason(req, profile, status, authenticator)
@@ -74,8 +87,8 @@ class SelfServiceRoutes(Engine):
     @update("mfa/self/generate", any_token=True, writes=False, node="active")
     async def generate_own_two_factor(self, req: CoreRequest, p: NoParams) -> Response:
         """Generate a TOTP key for the caller. It has no effect until it is sent to identity/mfa/self/enable."""
-        profile, _, authenticator = await _require_manageable(req)
-        return (await authenticator.generate(req.tenant.namespace, profile, _login_mount(req)))[1]
+        profile, _, authenticator = await require_manageable(req)
+        return (await authenticator.generate(req.tenant.namespace, profile, login_mount(req)))[1]
 
     @update("mfa/self/enable", any_token=True)
     async def enable_own_two_factor(self, req: CoreRequest, p: EnableParams) -> dict[str, Any]:
@@ -83,30 +96,32 @@ class SelfServiceRoutes(Engine):
 
         Replacing it requires current_code, and invalidates the previous key and recovery codes.
         """
-        profile, _, authenticator = await _require_manageable(req)
+        profile, status, authenticator = await require_manageable(req)
         # The new code is checked first, so that a mistake in it does not count as an attempt to guess the current one.
         secret = confirmed_secret(authenticator.settings, p.key, p.code, self.clock.time())
         if authenticator.secret is None:
+            if status.passkeys and status.enabled:  # the app would become an alternative to a required passkey
+                await verify_current_passkey(req, profile, p)
             method_id = await provision(req)
         else:
-            _verify_current_code(req, profile, authenticator, p.current_code)
+            await verify_current_factor(req, profile, authenticator, p)
             method_id = authenticator.method_id
-        return _save_with_recovery_codes(req, profile, method_id, secret)
+        return save_with_recovery_codes(req, profile, method_id, secret)
 
     @update("mfa/self/recovery-codes", any_token=True)
     async def renew_own_recovery_codes(self, req: CoreRequest, p: CurrentCode) -> dict[str, Any]:
         """Replace the caller's recovery codes with new ones, which are returned only once."""
-        profile, _, authenticator = await _require_manageable(req)
-        secret = _verify_current_code(req, profile, authenticator, p.current_code)
-        return _save_with_recovery_codes(req, profile, authenticator.method_id, secret)
+        profile, _, authenticator = await require_manageable(req)
+        secret = await verify_current_factor(req, profile, authenticator, p)
+        return save_with_recovery_codes(req, profile, authenticator.method_id, secret)
 
     @update("mfa/self/disable", any_token=True)
     async def disable_own_two_factor(self, req: CoreRequest, p: CurrentCode) -> None:
         """Turn off two-factor authentication for the caller, unless an enforcement requires it."""
-        profile, status, authenticator = await _require_manageable(req)
+        profile, status, authenticator = await require_manageable(req)
         if status.mandatory_enforcements(authenticator.method_id):
             raise InvalidRequest("an administrator requires two-factor authentication for your logins")
-        _verify_current_code(req, profile, authenticator, p.current_code)
+        await verify_current_factor(req, profile, authenticator, p)
         req.tenant.identity.mfa.secrets(authenticator.method_id).delete(req.root, profile.id)
 
     @update("mfa/login-enrollment", auth=False, writes=False, node="active")
@@ -141,11 +156,11 @@ class SelfServiceRoutes(Engine):
         mounted = {entry.accessor for entry in entries if entry.type.removeprefix("ns_") != "token"}
         if p.mount_accessor not in mounted:
             raise InvalidRequest("mount_accessor must be the accessor of an auth mount that supports login")
-        old = await req.tenant.identity.mfa.enforcements.get(req.root, _MANDATORY_ENFORCEMENT)
+        old = await req.tenant.identity.mfa.enforcements.get(req.root, MANDATORY_ENFORCEMENT)
         accessors = mounted.intersection(old.auth_method_accessors if old else ()) - {p.mount_accessor}
         if p.required:
             accessors.add(p.mount_accessor)
-        subrequests, path = Subrequests(req), f"identity/mfa/login-enforcement/{_MANDATORY_ENFORCEMENT}"
+        subrequests, path = Subrequests(req), f"identity/mfa/login-enforcement/{MANDATORY_ENFORCEMENT}"
         if accessors or (old and (old.auth_method_types or old.identity_group_ids or old.identity_entity_ids)):
             data: dict[str, Any] = {"auth_method_accessors": sorted(accessors)}
             if old is None:
@@ -163,7 +178,7 @@ async def _entity_status(req: CoreRequest, entity_id: str) -> dict[str, Any]:
     return {"name": profile.entity.name} | (await two_factor_status(req.tenant, req.root, profile)).wire()
 
 
-async def _caller_profile(req: CoreRequest) -> Profile:
+async def caller_profile(req: CoreRequest) -> Profile:
     """Return the profile of the caller's entity. Raises InvalidRequest if the token has no entity in this namespace."""
     entity_id = req.caller.entity_id
     profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
@@ -172,17 +187,17 @@ async def _caller_profile(req: CoreRequest) -> Profile:
     return profile
 
 
-def _login_mount(req: CoreRequest) -> Mount | None:
+def login_mount(req: CoreRequest) -> Mount | None:
     """Return the auth mount that issued the caller's token, or None if the token was created by another token."""
     match = req.tenant.router.match(req.caller.path)
     return None if match is None or match[0].entry.type.removeprefix("ns_") == "token" else match[0]
 
 
-async def _require_manageable(req: CoreRequest) -> tuple[Profile, TwoFactorStatus, Authenticator]:
+async def require_manageable(req: CoreRequest) -> tuple[Profile, TwoFactorStatus, Authenticator]:
     """Return the caller's profile, 2FA status and authenticator. Raises InvalidRequest if the caller may not manage
     their own 2FA.
     """
-    profile = await _caller_profile(req)
+    profile = await caller_profile(req)
     status = await two_factor_status(req.tenant, req.root, profile)
     authenticator = await _caller_authenticator(req, status)
     if reason := await _unavailable_reason(req, profile, status, authenticator):
@@ -199,8 +214,8 @@ async def _self_service_method(req: CoreRequest) -> Authenticator:
     """Return the self-service TOTP method, without a key. Its method ID is empty if the method has not been created
     yet.
     """
-    optional = await req.tenant.identity.mfa.enforcements.get(req.root, _OPT_IN_ENFORCEMENT)
-    required = await req.tenant.identity.mfa.enforcements.get(req.root, _MANDATORY_ENFORCEMENT)
+    optional = await req.tenant.identity.mfa.enforcements.get(req.root, OPT_IN_ENFORCEMENT)
+    required = await req.tenant.identity.mfa.enforcements.get(req.root, MANDATORY_ENFORCEMENT)
     for id_ in (
         id_ for enforcement in (optional, required) if enforcement is not None for id_ in enforcement.mfa_method_ids
     ):
@@ -218,7 +233,7 @@ async def _unavailable_reason(
     if assigned and not Subrequests(req).may("update", _GENERATE_PATH, {"method_id": authenticator.method_id}):
         return "an administrator manages the second factor for your logins"
     # A token that was given to an application must not lock out its creator, with a new key or with wrong codes.
-    if (mount := _login_mount(req)) is None:
+    if (mount := login_mount(req)) is None:
         return "only a token issued at login can change two-factor authentication, not its child tokens"
     if authenticator.secret is not None:
         return ""  # every change needs a current code
@@ -243,10 +258,10 @@ async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement
 
     An administrator's changes to it are preserved.
     """
-    stored = await req.tenant.identity.mfa.enforcements.get(req.root, _OPT_IN_ENFORCEMENT)
+    stored = await req.tenant.identity.mfa.enforcements.get(req.root, OPT_IN_ENFORCEMENT)
     if stored is None:
         return Enforcement(
-            new_id(), _OPT_IN_ENFORCEMENT, (method_id,), auth_method_types=PERSONAL_AUTH_TYPES, with_key_only=True
+            new_id(), OPT_IN_ENFORCEMENT, (method_id,), auth_method_types=PERSONAL_AUTH_TYPES, with_key_only=True
         )
     if stored.with_key_only and not stored.auth_method_types:  # the UI of earlier releases only named userpass mounts
         return replace(stored, auth_method_types=PERSONAL_AUTH_TYPES)
@@ -267,21 +282,42 @@ async def provision(req: CoreRequest) -> str:
         name = f"{_METHOD_NAME}-{method_id[:8]}" if taken else _METHOD_NAME
         store.methods.put(req.root, method_id, Method(method_id, name, _DEFAULT_SETTINGS))
     enforcement = await _optional_enforcement(req, method_id)
-    store.enforcements.put(req.root, _OPT_IN_ENFORCEMENT, enforcement)
+    store.enforcements.put(req.root, OPT_IN_ENFORCEMENT, enforcement)
     req.on_commit(lambda: tenant.namespaces.mfa.enforce(tenant.namespace, enforcement))
     return method_id
 
 
-def _verify_current_code(req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> Secret:
-    """Verify a TOTP or recovery code, and return the secret with the code marked as used. Raises InvalidRequest on
-    failure.
+def proof_purpose(req: CoreRequest) -> str:
+    """Return the purpose of the challenges that ``current_passkey`` answers. They are valid for one token."""
+    return f"proof {req.caller.key}"
+
+
+async def verify_current_passkey(req: CoreRequest, profile: Profile, p: CurrentCode) -> ceremonies.Verified:
+    """Verify ``current_passkey``, and consume its challenge. Raises InvalidRequest on failure."""
+    if not p.current_passkey:
+        raise InvalidRequest("current_passkey is required")
+    assertion = await ceremonies.parse_assertion(p.current_passkey)
+    return await ceremonies.authenticate(req, profile.id, assertion, proof_purpose(req))
+
+
+async def verify_current_factor(
+    req: CoreRequest, profile: Profile, authenticator: Authenticator, p: CurrentCode
+) -> Secret:
+    """Verify a passkey, a TOTP code or a recovery code, and return the secret with the code marked as used. Raises
+    InvalidRequest on failure.
 
     The attempt limit for logins alone would allow a stolen token 14,400 guesses a day, and let it block the user's
     logins for as long as it is valid. A second, stricter limit therefore applies here.
     """
     if authenticator.secret is None:
         raise InvalidRequest("two-factor authentication is not enabled")
-    if not code:
+    if p.current_passkey:
+        rules = (await two_factor_status(req.tenant, req.root, profile)).enforcements
+        if not all(rule.accepts_passkeys for rule in rules if authenticator.method_id in rule.mfa_method_ids):
+            raise InvalidRequest("current_code is required, because a passkey cannot replace this authenticator")
+        await verify_current_passkey(req, profile, p)
+        return authenticator.secret
+    if not (code := p.current_code):
         raise InvalidRequest("current_code is required: a code from your authenticator, or a recovery code")
     factors = req.tenant.namespaces.mfa.logins.factors
     attempts_key = "current_code", profile.id
@@ -296,7 +332,7 @@ def _verify_current_code(req: CoreRequest, profile: Profile, authenticator: Auth
     return proof.applied_to(authenticator.secret)
 
 
-def _save_with_recovery_codes(req: CoreRequest, profile: Profile, method_id: str, secret: Secret) -> dict[str, Any]:
+def save_with_recovery_codes(req: CoreRequest, profile: Profile, method_id: str, secret: Secret) -> dict[str, Any]:
     """Store ``secret`` with new recovery codes, and return the response data that contains them."""
     codes, hashes = recovery_codes.generate()
     req.tenant.identity.mfa.secrets(method_id).put(req.root, profile.id, replace(secret, recovery_hashes=hashes))

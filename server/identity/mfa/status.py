@@ -12,7 +12,7 @@ from ....framework.totp import Totp, show_key
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
 from ..records import Profile
-from .records import Enforcement, Secret, TotpSettings
+from .records import PASSKEY_METHOD_ID, Enforcement, Secret, TotpSettings
 
 if TYPE_CHECKING:
     from ...namespaces.tenant import Tenant
@@ -33,7 +33,7 @@ class Authenticator:
         """Generate a key without storing it, and return it with a response that has its URL and QR code. ``mount`` is
         the user's auth mount.
         """
-        totp, account = self.settings.new_key(), _account_name(namespace, profile, mount)
+        totp, account = self.settings.new_key(), account_name(namespace, profile, mount)
         response = await show_key(totp.url(self.settings.issuer, account), self.settings.qr_size)
         response.data.update(key=totp.key, account_name=account)
         return totp, response
@@ -44,17 +44,37 @@ class TwoFactorStatus:
     """A user's 2FA status.
 
     ``enforcements`` apply to at least one of the user's logins, and ``authenticators`` are their TOTP methods, by ID.
-    ``external`` is true if one of the enforcements requires Duo, Okta or PingID.
+    ``external`` is true if one of the enforcements requires Duo, Okta or PingID. ``passkeys`` is the number of the
+    user's passkeys.
     """
 
     enforcements: tuple[Enforcement, ...]
     authenticators: dict[str, Authenticator]
     external: bool
+    passkeys: int
 
     @property
     def enrolled(self) -> list[Authenticator]:
         """The authenticators for which the user has a key."""
         return [auth for auth in self.authenticators.values() if auth.secret is not None]
+
+    @property
+    def has_app(self) -> bool:
+        """Whether the user has an authenticator app."""
+        return any(auth.secret is not None and not auth.secret.passkey_only for auth in self.enrolled)
+
+    @property
+    def enabled(self) -> bool:
+        """Whether the user has a second factor that a login requires."""
+        required = any(rule.accepts_passkeys and not rule.with_key_only for rule in self.enforcements)
+        return bool(self.enrolled) or self.external or (required and self.passkeys > 0)
+
+    @property
+    def needs_passkey(self) -> bool:
+        """Whether one of the user's logins has no other second factor than a passkey, apart from recovery codes."""
+        if any(rule.mfa_method_ids == (PASSKEY_METHOD_ID,) for rule in self.enforcements):
+            return True
+        return self.enabled and not (self.has_app or self.external)
 
     def mandatory_enforcements(self, method_id: str) -> list[Enforcement]:
         """Return the enforcements that use this method and apply even if the user has no key."""
@@ -65,9 +85,10 @@ class TwoFactorStatus:
         return any(not enforcement.self_enrollment for enforcement in self.mandatory_enforcements(method_id))
 
     def wire(self) -> dict[str, Any]:
-        """Return the status as response data."""
+        """Return the status as response data. The fields about passkeys are included only for users who have one."""
         return {
-            "enabled": bool(self.enrolled) or self.external,
+            **({"has_app": self.has_app, "passkeys": self.passkeys} if self.passkeys else {}),
+            "enabled": self.enabled,
             "required": any(not rule.with_key_only for rule in self.enforcements),
             "recovery_codes_remaining": sum(len(auth.secret.recovery_hashes) for auth in self.enrolled if auth.secret),
         }
@@ -92,7 +113,8 @@ async def two_factor_status(tenant: Tenant, view: ReadView, profile: Profile) ->
                 authenticators[id_] = Authenticator(id_, settings, secret)
             elif not enforcement.with_key_only:
                 external = True
-    return TwoFactorStatus(tuple(enforcements.values()), authenticators, external)
+    passkeys = await tenant.identity.passkeys.of(view, profile.id)
+    return TwoFactorStatus(tuple(enforcements.values()), authenticators, external, len(passkeys))
 
 
 async def enrollable_at_login(
@@ -107,12 +129,12 @@ async def enrollable_at_login(
     if profile is None or not ids:
         return {}
     status = await two_factor_status(tenant, view, profile)
-    if status.enrolled or status.external:
+    if status.enabled:
         return {}
     return {id_: auth for id_, auth in status.authenticators.items() if id_ in ids and not status.is_assigned(id_)}
 
 
-def _account_name(namespace: Namespace, profile: Profile, mount: Mount | None) -> str:
+def account_name(namespace: Namespace, profile: Profile, mount: Mount | None) -> str:
     """Return the account name that an authenticator app displays: the entity name, or the login name if the entity name
     was generated.
     """

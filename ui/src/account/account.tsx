@@ -5,15 +5,17 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { OWN_SESSIONS_PATH, SessionsCard } from "../identity/sessions";
+import { OwnPasskeysCard } from "../passkeys/own-passkeys";
 import { session } from "../session";
 import { ChangePasswordCard } from "./change-password";
 import { CurrentTokenCard } from "./current-token";
 import { fetchCurrentUser } from "./current-user";
 import { MfaSettingsCard } from "./mfa-settings";
 
-/** Renders the user's own account settings: password, MFA, sessions and token. */
+/** Renders the user's own account settings: password, passkeys, MFA, sessions and token. */
 export function AccountPage(): JSX.Element {
   const [reloadCount, setReloadCount] = useState(0);
+  const reload = (): void => setReloadCount((count) => count + 1);
   const currentUser = useQuery(fetchCurrentUser, []);
   return (
     <>
@@ -21,7 +23,7 @@ export function AccountPage(): JSX.Element {
       <QueryResult query={currentUser}>
         {({ login, isExternal }) =>
           login ? (
-            <ChangePasswordCard login={login} onChanged={() => setReloadCount(reloadCount + 1)} />
+            <ChangePasswordCard login={login} onChanged={reload} />
           ) : isExternal ? (
             <Card title="Password">
               <p>
@@ -32,7 +34,8 @@ export function AccountPage(): JSX.Element {
           ) : null
         }
       </QueryResult>
-      <MfaSettingsCard />
+      <OwnPasskeysCard reloadCount={reloadCount} onChanged={reload} />
+      <MfaSettingsCard reloadCount={reloadCount} onChanged={reload} />
       <SessionsCard path={OWN_SESSIONS_PATH} reloadCount={reloadCount} />
       <CurrentTokenCard />
     </>

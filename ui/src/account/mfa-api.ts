@@ -8,6 +8,9 @@ export interface MfaStatus {
   enabled: boolean;
   required: boolean;
   recovery_codes_remaining: number;
+  /** The number of passkeys, and whether there is also an authenticator app. Missing for users without passkeys. */
+  passkeys?: number;
+  has_app?: boolean;
 }
 
 export interface OwnMfaStatus extends MfaStatus {

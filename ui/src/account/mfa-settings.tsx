@@ -1,7 +1,7 @@
 import { Smartphone } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { post } from "../api";
+import { type Data, post } from "../api";
 import { Card } from "../components/card";
 import { DialogButton } from "../components/dialog-button";
 import { Field } from "../components/field";
@@ -11,6 +11,7 @@ import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { MfaBadge } from "../identity/mfa";
 import { type TotpKey, TotpKeyDisplay, totpSecretOf } from "../identity/totp-key";
+import { confirmWithPasskey } from "../passkeys/api";
 import { useUnsavedChangesWarning } from "../router";
 import { fetchOwnMfaStatus, MFA_SELF_PATH, type OwnMfaStatus } from "./mfa-api";
 import { RecoveryCodes } from "./recovery-codes";
@@ -20,25 +21,26 @@ interface NewCodes {
 }
 
 /** Shows whether the user's logins need a code, and lets the user change that. */
-export function MfaSettingsCard(): JSX.Element | null {
-  const { value: status, reload } = useQuery(fetchOwnMfaStatus, []);
+export function MfaSettingsCard({ reloadCount, onChanged }: { reloadCount: number; onChanged: () => void }): JSX.Element | null {
+  const { value: status } = useQuery(fetchOwnMfaStatus, [reloadCount]);
   if (!status) return null;
+  const dialog = { hasPasskey: Boolean(status.passkeys), onChanged };
   return (
     <Card title="Two-factor authentication" actions={<MfaBadge status={status} />}>
       <p>{describeMfaStatus(status)}</p>
       {status.available ? (
         <div class="buttons">
-          <DialogButton label={status.enabled ? "Replace authenticator" : "Set up authenticator"} icon={Smartphone}>
-            {(close) => <SetUpAuthenticator replaces={status.enabled} onChanged={reload} onClose={close} />}
+          <DialogButton label={(status.has_app ?? status.enabled) ? "Replace authenticator" : "Set up authenticator"} icon={Smartphone}>
+            {(close) => <SetUpAuthenticator replaces={status.enabled} {...dialog} onClose={close} />}
           </DialogButton>
           {status.enabled ? (
             <DialogButton label="New recovery codes">
-              {(close) => <RegenerateRecoveryCodes onChanged={reload} onClose={close} />}
+              {(close) => <RegenerateRecoveryCodes {...dialog} onClose={close} />}
             </DialogButton>
           ) : null}
           {status.enabled && !status.required ? (
             <DialogButton label="Turn off" heading="Turn off two-factor authentication">
-              {(close) => <DisableMfaForm onChanged={reload} onClose={close} />}
+              {(close) => <DisableMfaForm {...dialog} onClose={close} />}
             </DialogButton>
           ) : null}
         </div>
@@ -52,25 +54,39 @@ function describeMfaStatus({
   available,
   unavailable_reason: reason,
   recovery_codes_remaining: remaining,
+  has_app: hasApp,
+  passkeys,
 }: OwnMfaStatus): string {
   if (!available) return `You cannot change this here: ${reason}.`;
   if (!enabled)
     return "Require a code from an authenticator app at every login, so that your password alone is not enough.";
   const codes = remaining === 1 ? "1 unused recovery code" : `${remaining || "no"} unused recovery codes`;
-  return `Logging in requires a code from your authenticator app. You have ${codes}.`;
+  const factors = [...(passkeys ? ["a passkey"] : []), ...(hasApp === false ? [] : ["a code from your authenticator app"])];
+  return `Logging in requires ${factors.join(" or ")}. You have ${codes}.`;
 }
 
 interface DialogProps {
+  hasPasskey: boolean;
   onChanged: () => void;
   onClose: () => void;
 }
 
-function CurrentCodeField(props: { value: string; onValueChange: (code: string) => void }): JSX.Element {
-  return <Field label="Code from your current app, or a recovery code" required {...props} />;
+interface CurrentCodeProps {
+  hasPasskey: boolean;
+  value: string;
+  onValueChange: (code: string) => void;
 }
 
+function CurrentCodeField({ hasPasskey, ...props }: CurrentCodeProps): JSX.Element {
+  const hint = hasPasskey ? "Leave this field empty to confirm with a passkey." : undefined;
+  return <Field label="Code from your current app, or a recovery code" required={!hasPasskey} hint={hint} {...props} />;
+}
+
+/** Return the request parameter that proves the current second factor: the code, or a passkey if there is none. */
+const currentFactor = async (code: string): Promise<Data> => (code ? { current_code: code } : confirmWithPasskey());
+
 /** Generates a TOTP key, has the user confirm it with a code, and then shows the new recovery codes. */
-function SetUpAuthenticator({ replaces, onChanged, onClose }: DialogProps & { replaces: boolean }): JSX.Element {
+function SetUpAuthenticator({ replaces, hasPasskey, onChanged, onClose }: DialogProps & { replaces: boolean }): JSX.Element {
   const key = useQuery(() => post<TotpKey>(`${MFA_SELF_PATH}/generate`), []);
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
@@ -81,14 +97,14 @@ function SetUpAuthenticator({ replaces, onChanged, onClose }: DialogProps & { re
   };
   return (
     <QueryResult query={key}>
-      {(totpKey) => <ConfirmKey totpKey={totpKey} replaces={replaces} onEnabled={handleEnabled} />}
+      {(totpKey) => <ConfirmKey totpKey={totpKey} replaces={replaces} hasPasskey={hasPasskey} onEnabled={handleEnabled} />}
     </QueryResult>
   );
 }
 
 /** Shows a new TOTP key and enables it once the user enters a valid code. Replacing a key also needs a current code. */
-function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; onEnabled: (codes: NewCodes) => void }): JSX.Element {
-  const { totpKey, replaces, onEnabled } = props;
+function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; hasPasskey: boolean; onEnabled: (codes: NewCodes) => void }): JSX.Element {
+  const { totpKey, replaces, hasPasskey, onEnabled } = props;
   const [code, setCode] = useState("");
   const [currentCode, setCurrentCode] = useState("");
   useUnsavedChangesWarning(
@@ -97,7 +113,7 @@ function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; onEnabled: (co
   );
   const enable = async (): Promise<void> =>
     onEnabled(
-      await post<NewCodes>(`${MFA_SELF_PATH}/enable`, { key: totpSecretOf(totpKey), code, current_code: currentCode }),
+      await post<NewCodes>(`${MFA_SELF_PATH}/enable`, { key: totpSecretOf(totpKey), code, ...(replaces ? await currentFactor(currentCode) : {}) }),
     );
   return (
     <Form action={enable} submitLabel="Verify code">
@@ -114,33 +130,33 @@ function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; onEnabled: (co
         value={code}
         onValueChange={setCode}
       />
-      {replaces ? <CurrentCodeField value={currentCode} onValueChange={setCurrentCode} /> : null}
+      {replaces ? <CurrentCodeField hasPasskey={hasPasskey} value={currentCode} onValueChange={setCurrentCode} /> : null}
     </Form>
   );
 }
 
 /** Replaces the user's recovery codes, given a current code, and shows the new ones. */
-function RegenerateRecoveryCodes({ onChanged, onClose }: DialogProps): JSX.Element {
+function RegenerateRecoveryCodes({ hasPasskey, onChanged, onClose }: DialogProps): JSX.Element {
   const [currentCode, setCurrentCode] = useState("");
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
   const renew = async (): Promise<void> => {
-    setCodes((await post<NewCodes>(`${MFA_SELF_PATH}/recovery-codes`, { current_code: currentCode })).recovery_codes);
+    setCodes((await post<NewCodes>(`${MFA_SELF_PATH}/recovery-codes`, await currentFactor(currentCode))).recovery_codes);
     onChanged();
   };
   return (
     <Form action={renew} submitLabel="Generate codes" onCancel={onClose}>
       <p>Your previous recovery codes will stop working.</p>
-      <CurrentCodeField value={currentCode} onValueChange={setCurrentCode} />
+      <CurrentCodeField hasPasskey={hasPasskey} value={currentCode} onValueChange={setCurrentCode} />
     </Form>
   );
 }
 
 /** Disables the user's MFA, given a current code. */
-function DisableMfaForm({ onChanged, onClose }: DialogProps): JSX.Element {
+function DisableMfaForm({ hasPasskey, onChanged, onClose }: DialogProps): JSX.Element {
   const [currentCode, setCurrentCode] = useState("");
   const disable = async (): Promise<void> => {
-    await post(`${MFA_SELF_PATH}/disable`, { current_code: currentCode });
+    await post(`${MFA_SELF_PATH}/disable`, await currentFactor(currentCode));
     showToast("Two-factor authentication is off.");
     onClose();
     onChanged();
@@ -148,7 +164,7 @@ function DisableMfaForm({ onChanged, onClose }: DialogProps): JSX.Element {
   return (
     <Form action={disable} submitLabel="Turn off 2FA" danger onCancel={onClose}>
       <p>Anyone who knows your password will be able to log in as you.</p>
-      <CurrentCodeField value={currentCode} onValueChange={setCurrentCode} />
+      <CurrentCodeField hasPasskey={hasPasskey} value={currentCode} onValueChange={setCurrentCode} />
     </Form>
   );
 }

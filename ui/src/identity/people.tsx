@@ -12,6 +12,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
+import { PasskeySettingsCard } from "../passkeys/settings";
 import { routeHref } from "../router";
 import { MfaBadge, RequireMfaCard } from "./mfa";
 import { describeAlias, type Entity, entityDisplayName, type Group } from "./model";
@@ -114,6 +115,7 @@ export function PeoplePage(): JSX.Element {
                 <p class="quiet">No groups yet. Use a group to give several users the same permissions.</p>
               )}
             </section>
+            <PasskeySettingsCard />
             <RequireMfaCard onChanged={query.reload} />
           </>
         )}

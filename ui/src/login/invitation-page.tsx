@@ -11,6 +11,8 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { changePasswordPath, type UserpassAccount } from "../identity/userpass";
+import { logInWithPasskey } from "../passkeys/api";
+import { InvitationPasskey } from "../passkeys/invitation-passkey";
 import { navigate } from "../router";
 import { session } from "../session";
 import { fetchLinkState, parseOneTimeLink, unwrapLink } from "../share/one-time-link";
@@ -20,16 +22,23 @@ import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 import { rememberMethod } from "./methods";
 import { MfaForm } from "./mfa-form";
 
-/** Lets an invited user choose a password, and logs them in. `path` is `TOKEN/NAMESPACE`. */
+/** Lets an invited user choose a password or create a passkey, and logs them in. `path` is `TOKEN/NAMESPACE`. */
 export function InvitationPage({ path }: { path: string }): JSX.Element {
   const invitation = parseInvitation(path);
   const account = useQuery(() => lookUpInvitation(invitation), []);
   const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
   const finish = async (): Promise<void> => navigate("start");
+  const [hasPasskey, setHasPasskey] = useState(false);
+  const continueLogin = async (mfa: PendingMfaLogin | null): Promise<void> => (mfa ? setPendingMfa(mfa) : finish());
   return (
     <RequireLoggedOut>
       {pendingMfa ? (
         <MfaStep pendingMfa={pendingMfa} onDone={finish} />
+      ) : hasPasskey ? (
+        <>
+          <PageTitle text="Your passkey is ready" />
+          <Form action={() => logInWithPasskey(invitation.namespace).then(continueLogin)} submitLabel="Log in with a passkey" />
+        </>
       ) : (
         <QueryResult query={account}>
           {(invited) =>
@@ -44,10 +53,11 @@ export function InvitationPage({ path }: { path: string }): JSX.Element {
                     password,
                     invited.namespace,
                   );
-                  if (mfa) setPendingMfa(mfa);
-                  else await finish();
+                  await continueLogin(mfa);
                 }}
-              />
+              >
+                <InvitationPasskey invitation={invitation} onCreated={() => setHasPasskey(true)} />
+              </ChoosePassword>
             ) : (
               <InvalidInvitation />
             )
@@ -161,9 +171,11 @@ interface ChoosePasswordProps {
   name: string;
   namespace: string;
   onSubmit: (password: string) => Promise<void>;
+  /** An alternative to the password. */
+  children?: ComponentChildren;
 }
 
-function ChoosePassword({ name, namespace, onSubmit }: ChoosePasswordProps): JSX.Element {
+function ChoosePassword({ name, namespace, onSubmit, children }: ChoosePasswordProps): JSX.Element {
   const [password, setPassword] = useState("");
   return (
     <>
@@ -174,6 +186,7 @@ function ChoosePassword({ name, namespace, onSubmit }: ChoosePasswordProps): JSX
         {namespace ? <Field label="Namespace" readOnly value={namespace} onValueChange={() => {}} /> : null}
         <NewPasswordField label="Password" autofocus value={password} onValueChange={setPassword} />
       </Form>
+      {children}
     </>
   );
 }

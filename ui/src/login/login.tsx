@@ -5,6 +5,7 @@ import { ErrorMessage } from "../components/error-message";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
+import { PasskeyLoginButton } from "../passkeys/login-button";
 import { session } from "../session";
 import { takeAutoRedirectMethod } from "./auto-redirect";
 import { CredentialsForm } from "./credentials";
@@ -69,6 +70,7 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
           )}
         </QueryResult>
       )}
+      {pendingMfa || externalLogin ? null : <PasskeyLoginButton namespace={namespace} onNextStep={setStep} />}
     </main>
   );
 }

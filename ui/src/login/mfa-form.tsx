@@ -1,13 +1,14 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { RecoveryCodes } from "../account/recovery-codes";
-import { apiRequest, type ApiResponse, hasStatus } from "../api";
+import { apiRequest, type ApiResponse, type Data, hasStatus } from "../api";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { type TotpKey, TotpKeyDisplay } from "../identity/totp-key";
+import { PasskeySecondFactor } from "../passkeys/second-factor";
 import { handleLoginResponse, type MfaFactor, type PendingMfaLogin } from "./login-response";
 
 const factorLabel = (factor: MfaFactor): string => factor.name || factor.type;
@@ -43,29 +44,48 @@ async function enroll({ constraints, requestId, namespace }: PendingMfaLogin): P
   return (await apiRequest<Enrollment>("POST", "identity/mfa/login-enrollment", body, { token: "", namespace })).data;
 }
 
-/** Renders the MFA step of a login, including first-time TOTP enrollment and recovery codes. */
+/** Send the factors of a pending login, and return the response with its token. */
+const sendFactors = ({ requestId, namespace }: PendingMfaLogin, payload: Data): Promise<ApiResponse> =>
+  apiRequest("POST", "sys/mfa/validate", { mfa_request_id: requestId, mfa_payload: payload }, { token: "", namespace });
+
+/** Renders the MFA step of a login: a passkey if the user has one, and any other factors. */
 export function MfaForm({ pendingMfa, onCancel, onDone }: Props): JSX.Element {
+  const finish = async (response: ApiResponse): Promise<void> => {
+    handleLoginResponse(response, pendingMfa.namespace, pendingMfa);
+    await onDone?.();
+  };
+  const validate = async (payload: Data): Promise<void> => finish(await sendFactors(pendingMfa, payload));
+  return (
+    <PasskeySecondFactor pendingMfa={pendingMfa} onCancel={onCancel} validate={validate}>
+      {(remaining, payload) => (
+        <FactorsForm pendingMfa={remaining} passkeyPayload={payload} onCancel={onCancel} finish={finish} />
+      )}
+    </PasskeySecondFactor>
+  );
+}
+
+interface FactorsProps extends Omit<Props, "onDone"> {
+  passkeyPayload: Data;
+  finish: (response: ApiResponse) => Promise<void>;
+}
+
+/** Asks for codes and push confirmations, including first-time TOTP enrollment and recovery codes. */
+function FactorsForm({ pendingMfa, passkeyPayload, onCancel, finish }: FactorsProps): JSX.Element {
   const enrollment = useQuery(() => enroll(pendingMfa), [pendingMfa.requestId]);
   /** A completed login, whose session begins when the user has saved the new recovery codes. */
   const [completed, setCompleted] = useState<ApiResponse | null>(null);
-  const [recovering, setRecovering] = useState(false);
+  const [recovering, setRecovering] = useState(pendingMfa.constraints.flat().some((factor) => factor.recovery_codes_only));
   const [selectedIds, setSelectedIds] = useState(() => pendingMfa.constraints.map(([first]) => first?.id ?? ""));
   const [codes, setCodes] = useState<Record<string, string>>({});
   const factors = pendingMfa.constraints.map((alternatives, index) =>
     alternatives.find(({ id }) => id === selectedIds[index]),
   );
-  const finish = async (response: ApiResponse): Promise<void> => {
-    handleLoginResponse(response, pendingMfa.namespace, pendingMfa);
-    await onDone?.();
-  };
   const enrolls = factors.some((factor) => factor?.self_enrollment_enabled);
   const validate = async (): Promise<void> => {
     const payload = factors.flatMap((factor) =>
       factor ? [[factor.id, factor.uses_passcode ? [codes[factor.id]?.trim()] : []]] : [],
     );
-    const body = { mfa_request_id: pendingMfa.requestId, mfa_payload: Object.fromEntries(payload) };
-    const { namespace } = pendingMfa;
-    const response = await apiRequest("POST", "sys/mfa/validate", body, { token: "", namespace }).catch((error) => {
+    const response = await sendFactors(pendingMfa, { ...passkeyPayload, ...Object.fromEntries(payload) }).catch((error) => {
       throw toMfaError(
         error as Error,
         factors.some((factor) => factor?.uses_passcode),

@@ -1,0 +1,163 @@
+"""``identity/passkey``: the configuration of passkeys, and the passwordless login."""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Mapping
+from dataclasses import field
+from typing import Annotated, Any, Final
+from urllib.parse import urlsplit
+
+from ...framework import Engine, Field, NoParams, Params, Request, Response, delete, read, update
+from ...framework.errors import InvalidRequest, existing
+from ...framework.wire import MAP
+from ..requests.request import CoreRequest, LogicalRequest, Outcome, ParentRequest
+from .passkeys import ceremonies
+from .passkeys.accounts import Account, bound_account
+from .passkeys.ceremonies import PasskeyRejected
+from .passkeys.records import CONFIG_NAME, RelyingParty
+
+_log = logging.getLogger("caveau.server.identity")
+_LOGIN_PURPOSE: Final = "login"
+_MAX_ORIGINS: Final = 20
+_HOST_NAME: Final = re.compile(r"(?=.{1,253}$)([a-z0-9_-]+\.)*[a-z][a-z0-9-]*")  # the last label is never a number
+_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
+
+
+class ConfigParams(Params):
+    origins: Annotated[
+        tuple[str, ...], Field("Addresses at which users open the web UI, such as https://vault.example.com.")
+    ] = ()
+    rp_id: Annotated[str, Field(
+        "Relying party ID: the host name of every origin, or a parent domain. Changing it invalidates all passkeys. "
+        "Defaults to the current value, or else to the host name of the first origin."
+    )] = ""  # fmt: skip
+
+
+class LoginParams(Params):
+    credential: Annotated[
+        Mapping[str, Any], Field("The result of navigator.credentials.get, as JSON.", MAP, sensitive=True)
+    ] = field(default_factory=dict)
+
+
+class PasskeyLoginRoutes(Engine):
+    @read("passkey/config")
+    async def read_passkey_config(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """Read the passkey configuration of this namespace."""
+        party = existing(await req.tenant.identity.passkeys.config.get(req.root, CONFIG_NAME))
+        return {"origins": party.origins, "rp_id": party.rp_id}
+
+    @update("passkey/config")
+    async def write_passkey_config(self, req: CoreRequest, p: ConfigParams) -> Response | None:
+        """Turn on passkeys in this namespace, and in its descendants that have no configuration of their own."""
+        old = await ceremonies.find_relying_party(req.tenant, req.root)
+        origins = old.origins if old is not None and "origins" not in p.given else p.origins
+        if not 0 < len(origins) <= _MAX_ORIGINS:
+            raise InvalidRequest(f"origins must have 1 to {_MAX_ORIGINS} addresses, such as https://vault.example.com")
+        hosts = dict(map(_parse_origin, origins))
+        rp_id = _ascii_host(p.rp_id.strip()) if p.rp_id else old.rp_id if old else next(iter(hosts.values()))
+        for origin, host in hosts.items():
+            if host != rp_id and not ("." in rp_id and host.endswith(f".{rp_id}")):
+                raise InvalidRequest(
+                    f"{origin} is not in the domain {rp_id}; set rp_id to a domain that contains every origin"
+                )
+        req.tenant.identity.passkeys.config.put(req.root, CONFIG_NAME, RelyingParty(rp_id, tuple(hosts)))
+        if old is not None and old.rp_id != rp_id:
+            return Response(warnings=[f"The passkeys that were created for {old.rp_id} no longer work."])
+        return None
+
+    @delete("passkey/config", loses="nothing")
+    async def delete_passkey_config(self, req: CoreRequest, p: NoParams) -> None:
+        """Delete the passkey configuration of this namespace. Users' passkeys are kept."""
+        req.tenant.identity.passkeys.config.delete(req.root, CONFIG_NAME)
+
+    @read("passkey/status", auth=False)
+    async def read_passkey_status(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """Read whether passkeys are turned on, and at which origins they work."""
+        party = await ceremonies.find_relying_party(req.tenant, req.root)
+        return {"enabled": party is not None, "origins": party.origins if party else ()}
+
+    @update("passkey/challenge", auth=False, writes=False, node="active")
+    async def create_passkey_challenge(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """Start a passwordless login. Returns the options for navigator.credentials.get, and stores nothing."""
+        return await ceremonies.request_options(req, _LOGIN_PURPOSE)
+
+    @update("passkey/login", auth=False)
+    async def login_with_passkey(self, req: CoreRequest, p: LoginParams) -> Response:
+        """Log in to a userpass account with a passkey instead of the password.
+
+        The token and all restrictions are those of a login with the password.
+        """
+        try:
+            account = await _authenticate(req, p.credential)
+        except PasskeyRejected as error:
+            _log.info("a passkey login was denied: %s", error)
+            raise InvalidRequest("invalid passkey") from None
+        return await _log_in(req, account)
+
+
+async def _authenticate(req: CoreRequest, credential: Mapping[str, Any]) -> Account:
+    """Return the account to which a signed login challenge gives access. Raises PasskeyRejected."""
+    assertion = await ceremonies.parse_assertion(credential)
+    profile = await req.tenant.identity.profile(req.root, assertion.entity_id) if assertion.entity_id else None
+    if profile is None:
+        raise PasskeyRejected("the passkey's entity does not exist in this namespace")
+    verified = await ceremonies.authenticate(req, profile.id, assertion, _LOGIN_PURPOSE)
+    if not verified.user_verified:
+        raise PasskeyRejected("the authenticator did not verify the user")
+    account = await bound_account(req.tenant, req.root, profile, verified.passkey)
+    if account is None:
+        raise PasskeyRejected("the passkey is only a second factor, or its account was deleted or reset")
+    return account
+
+
+async def _log_in(req: CoreRequest, account: Account) -> Response:
+    """Send the account's ordinary login request through the pipeline, with a handler that needs no password.
+
+    The pipeline applies the mount's quotas, user lockout, the entity's state and login MFA, and audits the login under
+    the account's path. The token gets that path too, so it is renewed and revoked like the account's other tokens.
+    """
+
+    async def handler(login_req: Request, p: Any) -> Response:
+        return await account.engine.login_with_passkey(login_req, account.username)
+
+    parent = req.incoming
+    login = LogicalRequest(
+        f"{parent.id}-1",
+        "update",
+        f"{account.mount.point}login/{account.username}",
+        headers={"User-Agent": parent.headers.get("User-Agent", "")},  # further factors go to sys/mfa/validate
+        remote_address=parent.remote_address,
+        peer=parent.peer,
+        namespace=parent.namespace,
+        parent=ParentRequest(req.root, req.after_commit, handler),
+        outcome=Outcome(passkey_verified=True),
+    )
+    return await req.tenant.hooks.handle_subrequest(login)
+
+
+def _parse_origin(address: str) -> tuple[str, str]:
+    """Return the origin of a URL as browsers write it, and its host name. Raises InvalidRequest if browsers do not
+    allow passkeys there.
+    """
+    try:
+        url = urlsplit(address.strip())
+        port = url.port
+    except ValueError:
+        raise InvalidRequest(f"the origin {address[:100]!r} is not a valid URL") from None
+    if url.scheme not in _DEFAULT_PORTS or not url.hostname:
+        raise InvalidRequest(f"the origin {address[:100]!r} must be a URL, such as https://vault.example.com")
+    host = _ascii_host(url.hostname)
+    if url.scheme == "http" and host.rpartition(".")[2] != "localhost":
+        raise InvalidRequest(f"browsers allow passkeys only over HTTPS, or on localhost; use https://{host}")
+    return f"{url.scheme}://{host}" + ("" if port in (None, _DEFAULT_PORTS[url.scheme]) else f":{port}"), host
+
+
+def _ascii_host(name: str) -> str:
+    """Return a host name in lowercase. Raises InvalidRequest if it is an IP address or malformed."""
+    if not _HOST_NAME.fullmatch(name.lower()):
+        raise InvalidRequest(
+            f"passkeys need a host name in ASCII, and do not work with an IP address; {name[:100]!r} is not one"
+        )
+    return name.lower()

@@ -1,0 +1,283 @@
+"""The two WebAuthn ceremonies, registration and authentication, in the JSON format of WebAuthn Level 3.
+
+py_webauthn parses and verifies everything that a browser sends. It is imported on first use, and runs in a thread. The
+relying party ID and the origins come only from the stored configuration, never from a request.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Final, TypeVar
+
+import orjson
+
+from ....framework.errors import InvalidRequest
+from ....framework.records import dataclass
+from ....framework.storage import ReadView
+from ...requests.request import CoreRequest
+from .challenges import CHALLENGE_TTL_SECONDS
+from .records import CONFIG_NAME, Passkey, PasskeyStore, RelyingParty
+
+if TYPE_CHECKING:
+    from webauthn.helpers.structs import AuthenticationCredential
+
+    from ...namespaces.tenant import Tenant
+
+T = TypeVar("T")
+
+NOT_CONFIGURED: Final = "passkeys are not turned on for this server"
+MAX_PASSKEYS: Final = 20  # for each entity
+_MAX_NAME_LENGTH: Final = 64
+_MAX_CREDENTIAL_BYTES: Final = 16 * 1024  # of its JSON
+_MAX_CREDENTIAL_ID_BYTES: Final = 1023  # WebAuthn, section 7.1
+_ALGORITHMS: Final = (-8, -7, -257)  # COSE's EdDSA, ES256 and RS256
+
+
+class PasskeyRejected(InvalidRequest):
+    """A browser's response is malformed or was not accepted. Only a caller who is known may see the reason."""
+
+
+@dataclass(frozen=True, slots=True)
+class Assertion:
+    """A parsed, but not yet verified, response of ``navigator.credentials.get``."""
+
+    credential: AuthenticationCredential
+    challenge: bytes
+
+    @property
+    def entity_id(self) -> str:
+        """The user handle, which is the ID of the entity for which the passkey was created. Empty if it is not one."""
+        handle = self.credential.response.user_handle or b""
+        return handle.decode() if len(handle) <= 64 and handle.replace(b"-", b"").isalnum() else ""
+
+
+@dataclass(frozen=True, slots=True)
+class Verified:
+    """A passkey whose response is correct. ``user_verified``: the authenticator checked a PIN or biometrics."""
+
+    passkey: Passkey
+    user_verified: bool
+
+
+async def find_relying_party(tenant: Tenant, view: ReadView) -> RelyingParty | None:
+    """Return the configuration of the namespace or of its nearest ancestor that has one, or None."""
+    for namespace, _ in tenant.namespaces.mfa.ancestor_stores(tenant.namespace):
+        if (party := await PasskeyStore(namespace.prefix).config.get(view, CONFIG_NAME)) is not None:
+            return party
+    return None
+
+
+async def relying_party(req: CoreRequest) -> RelyingParty:
+    """Return the configuration that applies to a request. Raises PasskeyRejected if there is none."""
+    party = await find_relying_party(req.tenant, req.root)
+    if party is None:
+        raise PasskeyRejected(NOT_CONFIGURED)
+    return party
+
+
+# Authentication
+
+
+async def request_options(req: CoreRequest, purpose: str, allowed: Iterable[Passkey] | None = None) -> dict[str, Any]:
+    """Return the options for ``navigator.credentials.get``. Without ``allowed``, the user chooses the account."""
+    return {
+        "allowCredentials": _descriptors(allowed or ()),
+        "challenge": _encode(req.tenant.identity.challenges.issue(purpose)),
+        "rpId": (await relying_party(req)).rp_id,
+        "timeout": CHALLENGE_TTL_SECONDS * 1000,
+        "userVerification": "required" if allowed is None else "preferred",
+    }
+
+
+async def parse_assertion(credential: Mapping[str, Any]) -> Assertion:
+    """Parse a response of ``navigator.credentials.get``. Raises PasskeyRejected."""
+
+    def parse() -> Assertion:
+        from webauthn.helpers import parse_authentication_credential_json
+
+        parsed = parse_authentication_credential_json(_bounded(credential))
+        return Assertion(parsed, _challenge_of(parsed.response.client_data_json))
+
+    return await _run_library(parse)
+
+
+async def verify_assertion(
+    tenant: Tenant, view: ReadView, entity_id: str, assertion: Assertion, purpose: str
+) -> Verified:
+    """Verify that one of an entity's passkeys has signed a challenge for ``purpose``. Raises PasskeyRejected.
+
+    This changes nothing. The caller must ensure that the challenge is used once, and record the use of the passkey.
+    """
+    party = await find_relying_party(tenant, view)
+    if party is None:
+        raise PasskeyRejected(NOT_CONFIGURED)
+    if not tenant.identity.challenges.is_valid(assertion.challenge, purpose):
+        raise _stale_challenge()
+    passkeys = await tenant.identity.passkeys.of(view, entity_id)
+    passkey = next((passkey for passkey in passkeys if passkey.id == assertion.credential.id), None)
+    if passkey is None or passkey.rp_id != party.rp_id:
+        raise PasskeyRejected("this passkey is not registered for the user")
+
+    def verify() -> Verified:
+        from webauthn import base64url_to_bytes, verify_authentication_response
+
+        result = verify_authentication_response(
+            credential=assertion.credential,
+            expected_challenge=assertion.challenge,
+            expected_rp_id=party.rp_id,
+            expected_origin=list(party.origins),
+            credential_public_key=base64url_to_bytes(passkey.public_key),
+            credential_current_sign_count=passkey.sign_count,
+        )
+        return Verified(replace(passkey, sign_count=result.new_sign_count), result.user_verified)
+
+    return await _run_library(verify)
+
+
+async def authenticate(req: CoreRequest, entity_id: str, assertion: Assertion, purpose: str) -> Verified:
+    """Verify an assertion, consume its challenge, and record the use of the passkey. Raises PasskeyRejected."""
+    tenant = req.tenant
+    verified = await verify_assertion(tenant, req.root, entity_id, assertion, purpose)
+    if not tenant.identity.challenges.use(assertion.challenge, purpose, req.id):
+        raise _stale_challenge()
+    await tenant.identity.passkeys.record_use(req.root, entity_id, verified.passkey, tenant.clock.time())
+    return verified
+
+
+# Registration
+
+
+async def creation_options(
+    req: CoreRequest, purpose: str, entity_id: str, account_name: str, excluded: Iterable[Passkey], *, strict: bool
+) -> dict[str, Any]:
+    """Return the options for ``navigator.credentials.create``. Raises InvalidRequest if no passkey can be added.
+
+    With ``strict``, the browser accepts only an authenticator that can replace a password.
+    """
+    party, requirement = await relying_party(req), "required" if strict else "preferred"
+    _check_limit(await req.tenant.identity.passkeys.of(req.root, entity_id))
+    return {
+        "attestation": "none",
+        "authenticatorSelection": {
+            "requireResidentKey": strict,
+            "residentKey": requirement,
+            "userVerification": requirement,
+        },
+        "challenge": _encode(req.tenant.identity.challenges.issue(purpose)),
+        "excludeCredentials": _descriptors(excluded),
+        "extensions": {"credProps": True},
+        "pubKeyCredParams": [{"alg": algorithm, "type": "public-key"} for algorithm in _ALGORITHMS],
+        "rp": {"id": party.rp_id, "name": "Caveau"},
+        "timeout": CHALLENGE_TTL_SECONDS * 1000,
+        "user": {"displayName": account_name, "id": _encode(entity_id.encode()), "name": account_name},
+    }
+
+
+async def register(
+    req: CoreRequest,
+    purpose: str,
+    entity_id: str,
+    credential: Mapping[str, Any],
+    name: str,
+    *,
+    mount_accessor: str,
+    binding: str,
+) -> Passkey:
+    """Verify a response of ``navigator.credentials.create``, and store the passkey. Raises InvalidRequest.
+
+    The passkey is bound to the userpass account only if it is discoverable and its authenticator verifies the user.
+    """
+    tenant, party, name = req.tenant, await relying_party(req), name.strip() or "Passkey"
+    if len(name) > _MAX_NAME_LENGTH or not name.isprintable():
+        raise InvalidRequest(f"the name of a passkey must have at most {_MAX_NAME_LENGTH} printable characters")
+
+    def verify() -> tuple[Passkey, bytes]:
+        from webauthn import verify_registration_response
+        from webauthn.helpers import parse_registration_credential_json
+        from webauthn.helpers.cose import COSEAlgorithmIdentifier
+
+        parsed = parse_registration_credential_json(_bounded(credential))
+        challenge = _challenge_of(parsed.response.client_data_json)
+        if not tenant.identity.challenges.is_valid(challenge, purpose):
+            raise _stale_challenge()
+        result = verify_registration_response(
+            credential=parsed,
+            expected_challenge=challenge,
+            expected_rp_id=party.rp_id,
+            expected_origin=list(party.origins),
+            supported_pub_key_algs=[COSEAlgorithmIdentifier(algorithm) for algorithm in _ALGORITHMS],
+        )
+        if not 0 < len(result.credential_id) <= _MAX_CREDENTIAL_ID_BYTES:
+            raise PasskeyRejected("the credential ID has an invalid length")
+        passkey = Passkey(
+            _encode(result.credential_id),
+            party.rp_id,
+            _encode(result.credential_public_key),
+            result.sign_count,
+            tuple(sorted({transport.value for transport in parsed.response.transports or ()})),
+            name,
+            tenant.clock.time(),
+            mount_accessor=mount_accessor,
+        )
+        # Browsers that do not report the property usually create discoverable credentials.
+        discoverable = credential.get("clientExtensionResults", {}).get("credProps", {}).get("rk", True)
+        if binding and result.user_verified and discoverable:
+            passkey = replace(passkey, binding=binding)
+        return passkey, challenge
+
+    passkey, challenge = await _run_library(verify)
+    if not tenant.identity.challenges.use(challenge, purpose, req.id):
+        raise _stale_challenge()
+    passkeys = await tenant.identity.passkeys.of(req.root, entity_id)
+    _check_limit(passkeys)
+    if any(other.id == passkey.id for other in passkeys):
+        raise InvalidRequest("this passkey is already registered")
+    tenant.identity.passkeys.save(req.root, entity_id, (*passkeys, passkey))
+    return passkey
+
+
+def _check_limit(passkeys: tuple[Passkey, ...]) -> None:
+    if len(passkeys) >= MAX_PASSKEYS:
+        raise InvalidRequest(f"a user can have at most {MAX_PASSKEYS} passkeys; remove one first")
+
+
+async def _run_library(work: Callable[[], T]) -> T:
+    """Run ``work`` in a thread. Raises PasskeyRejected if it fails."""
+    try:
+        return await asyncio.to_thread(work)
+    except (PasskeyRejected, ImportError):
+        raise
+    except Exception as error:  # for malformed input, the library also raises the errors of its CBOR and key parsers
+        raise PasskeyRejected(f"the passkey was not accepted: {str(error)[:200]!r}") from None
+
+
+def _bounded(credential: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a credential as a dictionary. Raises PasskeyRejected if it is too large."""
+    if len(orjson.dumps(dict(credential))) > _MAX_CREDENTIAL_BYTES:
+        raise PasskeyRejected(f"the credential is larger than {_MAX_CREDENTIAL_BYTES} bytes")
+    return dict(credential)
+
+
+def _challenge_of(client_data_json: bytes) -> bytes:
+    """Return the challenge in a browser's client data. Raises PasskeyRejected if another site embedded the page."""
+    from webauthn.helpers import parse_client_data_json
+
+    client_data = parse_client_data_json(client_data_json)
+    if client_data.cross_origin:
+        raise PasskeyRejected("passkeys cannot be used in a frame of another site")
+    return client_data.challenge
+
+
+def _stale_challenge() -> PasskeyRejected:
+    return PasskeyRejected("the passkey challenge has expired or was already used; try again")
+
+
+def _descriptors(passkeys: Iterable[Passkey]) -> list[dict[str, Any]]:
+    return [{"id": passkey.id, "transports": passkey.transports, "type": "public-key"} for passkey in passkeys]
+
+
+def _encode(value: bytes) -> str:
+    return base64.urlsafe_b64encode(value).rstrip(b"=").decode()

@@ -1,0 +1,111 @@
+"""Passkeys in the web UI, with Chromium's virtual authenticator."""
+
+from __future__ import annotations
+
+import hvac
+import pytest
+from caveau.tests.clients.conftest import log_in, log_out
+from caveau.tests.clients.passkeys import (
+    add_user_with_passkey,
+    clear_session,
+    log_in_with_passkey,
+    on_localhost,
+    turn_on_passkeys,
+)
+from caveau.tests.peers import caveau_server
+
+pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+
+
+@pytest.fixture
+def server():
+    with caveau_server() as running:
+        yield running
+
+
+@pytest.fixture
+def client(server):
+    client = hvac.Client(url=server.address, token=server.token)
+    yield client
+    client.adapter.close()
+
+
+@pytest.fixture
+def page(chromium):
+    with chromium.virtual_authenticator():
+        yield chromium
+
+
+def open_login_page(page, address):
+    clear_session(page, address)
+    page.open(f"{address}/ui/")
+
+
+def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, accessible, client):
+    address = turn_on_passkeys(client)
+    entity_id = add_user_with_passkey(page, client, "ada")
+    open_login_page(page, address)
+    page.wait_for_text("Log in with a passkey")
+    accessible()
+    log_in_with_passkey(page)
+    page.click("userpass-ada")
+    page.wait_for_text("last used")
+    page.wait_for_text("this device")
+    accessible()
+
+    client.write(f"identity/entity/id/{entity_id}/lost-phone")
+    open_login_page(page, address)
+    log_in_with_passkey(page)
+    page.wait_for_text("This passkey was not accepted")
+
+
+def test_an_administrator_turns_passkeys_on_and_a_user_makes_one_the_second_factor(page, accessible, server, client):
+    client.sys.enable_auth_method("userpass", config={"listing_visibility": "unauth"})
+    client.auth.userpass.create_or_update_user("ada", "p")
+    address = on_localhost(server.address)
+    log_in(page, server)
+    page.click("Users")
+    page.wait_for_text("Passkeys do not work at an IP address")
+    page.click("Set up passkeys")
+    page.fill("Addresses of the web UI", address)
+    accessible()
+    page.click("Turn on passkeys")
+    page.wait_for_text(f"Users can log in with a passkey at {address}")
+    log_out(page, server)
+    page.wait_for_text(f"To use them, open {address}")
+
+    def enter_password():
+        open_login_page(page, address)
+        page.fill("Username", "ada")
+        page.fill("Password", "p")
+        page.click("Log in")
+
+    enter_password()
+    page.click("userpass-ada")
+    page.click("Add passkey")
+    page.fill("Your password", "p")
+    page.click("Continue")
+    page.fill("Passkey name", "Laptop")
+    page.click("Create passkey")
+    page.click("Use as second factor")
+    page.click("Turn on 2FA")
+    page.wait_for_text("They are shown only now")
+    recovery_code = page.run("return document.querySelector('form pre').textContent").split()[0]
+    page.click("I have saved the codes")
+    page.wait_for_text("Logging in requires a passkey.")
+
+    enter_password()
+    page.click("Use a code instead")
+    page.fill("Recovery code for authenticator", recovery_code)
+    page.click("Log in")
+    page.wait_for_text("userpass-ada")
+
+    enter_password()
+    page.click("Use your passkey")
+    page.click("userpass-ada")
+    page.click("Turn off")
+    page.click("Turn off 2FA")
+    page.wait_for_text("2FA off")
+    page.click("Remove")
+    page.click("Remove passkey")
+    page.wait_for_text("The passkey has been removed")
