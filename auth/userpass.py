@@ -111,9 +111,11 @@ class Userpass(Engine):
 
     @delete("users/{username}", loses="details")
     async def delete_user(self, req: Request, p: Username) -> None:
-        """Delete a user. Existing tokens remain valid, but cannot be renewed."""
+        """Delete a user and the user's passkeys. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"user/{p.username}")
         await self._revoke_refresh_tokens(req, p.username)
+        if self.context.system is not None:
+            await self.context.system.user_deleted(req.storage, p.username)
 
     @update("users/{username}/password")
     async def write_password(self, req: Request, p: NewPassword) -> None:

@@ -23,6 +23,11 @@ def validate(run: Invocation, secret: Secret) -> Secret | None:
     """
     requirement = secret["auth"]["mfa_requirement"]
     constraints = list((requirement.get("mfa_constraints") or {}).values())
+    if any(_needs_passkey(method) for constraint in constraints for method in constraint.get("any") or []):
+        terminal.warn(terminal.wrap(
+            "Your second factor is a passkey, which works only in a browser. Log in to the web UI, select Copy token "
+            "on your account page, and pass the token to: caveau login"
+        ))  # fmt: skip
     methods = constraints[0].get("any") or [] if len(constraints) == 1 else []
     if len(methods) != 1 or run.flags.get_bool("non-interactive") or not _is_terminal():
         terminal.warn(terminal.wrap(
@@ -30,6 +35,8 @@ def validate(run: Invocation, secret: Secret) -> Secret | None:
         ))  # fmt: skip
         return None
     method = methods[0]
+    if method.get("type") == "passkey":
+        return None
     client, request_id = run.client.with_settings(token=""), requirement.get("mfa_request_id")
     enrollment = None
     if method.get("self_enrollment_enabled"):
@@ -40,6 +47,8 @@ def validate(run: Invocation, secret: Secret) -> Secret | None:
     passcode: list[str] = []
     if method.get("uses_passcode"):
         question = f"Passcode for the {method.get('type')} method {method.get('name') or method.get('id')}: "
+        if method.get("recovery_codes_only"):
+            question = "Or enter a recovery code: "
         passcode = [run.prompt(question, lambda reason: f"cannot prompt for a passcode: {reason}", 2).strip()]
     else:
         terminal.warn(f"Confirm the login on your {method.get('type')} device.")
@@ -66,6 +75,11 @@ def recovery_codes_text(codes: Iterable[str]) -> str:
         "Keep these recovery codes in a safe place, separate from your phone. They are shown only once.\n"
         f"Each can be used once instead of a code from the app:\n\n{lines}"
     )
+
+
+def _needs_passkey(method: Mapping[str, Any]) -> bool:
+    """Return whether an MFA method of a login response stands for a passkey, which the CLI cannot use."""
+    return method.get("type") == "passkey" or bool(method.get("recovery_codes_only"))
 
 
 def _is_terminal() -> bool:

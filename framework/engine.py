@@ -133,6 +133,9 @@ class System(Protocol):
     def user_created(self, storage: View, name: str) -> None:
         """Clear the failed logins recorded for a new user's name, once the transaction of ``storage`` is committed."""
 
+    async def user_deleted(self, storage: View, name: str) -> None:
+        """Remove the passkeys that the user with this alias name has added, in the transaction of ``storage``."""
+
     async def revoke_other_sessions(self, req: Request, name: str) -> None:
         """Revoke the sessions of the user with this alias name, except the caller's, in the transaction of ``req``.
         Call this only if the caller has proved that it knows the user's password."""

@@ -185,7 +185,9 @@ async def _check_proof(req: CoreRequest, caller: _Caller, p: ProofParams) -> Non
     if verified is not None:
         return
     if status.enrolled:
-        authenticator = status.enrolled[0]
+        # A code for another method would not do, because the caller may have generated that key with the same token.
+        replaced = {id_ for rule in status.enforcements if rule.accepts_passkeys for id_ in rule.mfa_method_ids}
+        authenticator = next((auth for auth in status.enrolled if auth.method_id in replaced), status.enrolled[0])
         secret = await self_service.verify_current_factor(req, profile, authenticator, p)
         req.tenant.identity.mfa.secrets(authenticator.method_id).put(req.root, profile.id, secret)
     # An administrator's enforcement may list passkeys alone, or next to a factor that cannot be checked here, such as
@@ -194,7 +196,7 @@ async def _check_proof(req: CoreRequest, caller: _Caller, p: ProofParams) -> Non
     at_login = req.tenant.namespaces.mfa.matching_enforcements(req.tenant.namespace, caller.mount, profile)
     if not listing <= {rule.id for rule in at_login}:
         raise InvalidRequest("log in with the auth method for which an administrator requires a passkey")
-    needs_recent_login = listing or (caller.account is None and not status.enrolled)
+    needs_recent_login = listing or (not status.enrolled and (caller.account is None or status.enabled))
     if needs_recent_login and req.caller.creation_time + _RECENT_LOGIN_SECONDS < req.tenant.clock.time():
         raise InvalidRequest("log in again, and then change your passkeys within five minutes")
 

@@ -89,6 +89,11 @@ class PasskeyStore:
             if target_id:
                 self.save(view, target_id, (*await self.of(view, target_id), *passkeys))
 
+    async def remove_from_mount(self, view: View, entity_id: str, mount_accessor: str) -> None:
+        """Delete the passkeys that an entity has added after logging in through an auth mount."""
+        if passkeys := await self.of(view, entity_id):
+            self.save(view, entity_id, tuple(other for other in passkeys if other.mount_accessor != mount_accessor))
+
     async def record_use(self, view: View, entity_id: str, used: Passkey, now: float) -> bool:
         """Store the signature counter of ``used`` and the time. Return False if the passkey has been removed."""
         passkeys = list(await self.of(view, entity_id))

@@ -1,6 +1,8 @@
 import type { JSX } from "preact";
 import { get, post } from "../api";
+import { Button } from "../components/button";
 import { Card } from "../components/card";
+import { copyToClipboard } from "../components/clipboard";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
@@ -16,7 +18,7 @@ export function CurrentTokenCard(): JSX.Element {
     query.reload();
   };
   return (
-    <Card title="Current session">
+    <Card title="Current session" actions={<Button label="Copy token" onClick={() => void copyToClipboard(session.token, "token")} />}>
       <QueryResult query={query}>
         {(token) => (
           <>

@@ -1,0 +1,122 @@
+"""Adding and removing passkeys, on the account page and through an invitation."""
+
+from __future__ import annotations
+
+import pytest
+from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.identity.passkeys import ceremonies
+from caveau.tests.server.identity.accounts import PASSWORD, log_in
+from caveau.tests.server.identity.passkeys.authenticator import Authenticator
+from caveau.tests.server.identity.passkeys.conftest import OWN
+
+
+async def test_a_token_alone_changes_nothing(server):
+    device = await server.add_passkey()
+    for route, data in (("options", {}), ("remove", {"id": device.id})):
+        with pytest.raises(InvalidRequest, match="password is required"):
+            await server.post(f"{OWN}/{route}", server.session, **data)
+    options = await server.post(f"{OWN}/challenge", server.session)
+    credential = Authenticator().create(options | {"rp": {"id": options["rpId"]}, "user": {"id": ""}})
+    with pytest.raises(InvalidRequest, match="challenge has expired"):
+        await server.post(f"{OWN}/add", server.session, credential=credential)
+    await server.post(f"{OWN}/remove", server.session, id=device.id, password=PASSWORD)
+    assert await server.passkeys() == []
+
+
+async def test_wrong_passwords_lead_to_a_lockout(server):
+    for _ in range(5):
+        with pytest.raises(InvalidRequest, match="password is wrong"):
+            await server.add_passkey(password="guess")
+    with pytest.raises(PermissionDenied):
+        await server.add_passkey()
+
+
+async def test_child_tokens_batch_tokens_and_denied_tokens_cannot_add_passkeys(server):
+    await server.policy("ann", 'path "auth/token/create" { capabilities = ["update"] }')
+    with pytest.raises(InvalidRequest, match="child tokens"):
+        await server.add_passkey(token=await server.token(by=server.session))
+    await server.call("update", "auth/userpass/users/ann", {"token_type": "batch"})
+    with pytest.raises(InvalidRequest, match="batch token"):
+        await server.add_passkey(token=await log_in(server, "ann"))
+    await server.policy("ann", 'path "identity/mfa/self/*" { capabilities = ["deny"] }')
+    with pytest.raises(PermissionDenied):
+        await server.add_passkey()
+
+
+async def test_a_proof_is_good_for_one_passkey_and_one_token(server):
+    proof = await server.proof(await server.add_passkey())
+    other_session = await log_in(server, "ann")
+    with pytest.raises(InvalidRequest, match="challenge has expired"):
+        await server.add_passkey(token=other_session, **proof)
+    options = await server.post(f"{OWN}/options", server.session, **proof)
+    with pytest.raises(InvalidRequest, match="challenge has expired"):
+        await server.post(f"{OWN}/add", other_session, credential=Authenticator().create(options))
+    await server.post(f"{OWN}/add", server.session, credential=Authenticator().create(options))
+    with pytest.raises(InvalidRequest, match="already used"):
+        await server.post(f"{OWN}/add", server.session, credential=Authenticator().create(options))
+    with pytest.raises(InvalidRequest, match="already used"):
+        await server.add_passkey(**proof)
+
+
+async def test_with_2fa_the_password_is_not_enough(server):
+    codes = await server.enable_app()
+    with pytest.raises(InvalidRequest, match="current_code is required"):
+        await server.add_passkey()
+    await server.add_passkey(password=PASSWORD, current_code=codes[0])
+    with pytest.raises(InvalidRequest, match="current_code was not accepted"):
+        await server.add_passkey(password=PASSWORD, current_code=codes[0])
+
+
+async def test_an_old_token_and_passkey_give_no_access_after_a_reset(server):
+    device = await server.add_passkey()
+    options = await server.post(f"{OWN}/options", server.session, password=PASSWORD)
+    await server.call("update", "auth/userpass/users/ann/password", {"password": "reset"})
+    with pytest.raises(InvalidRequest, match="password is required"):
+        await server.add_passkey(**await server.proof(device))
+    with pytest.raises(InvalidRequest, match="challenge has expired"):
+        await server.post(f"{OWN}/add", server.session, credential=Authenticator().create(options))
+
+
+async def test_where_passkeys_are_enforced_a_password_counts_only_right_after_a_login(server):
+    device = await server.add_passkey()
+    await server.enforce("strict", "passkey")
+    server.clock.advance(301)
+    with pytest.raises(InvalidRequest, match="log in again"):
+        await server.add_passkey()
+    await server.add_passkey(**await server.proof(device))
+
+
+async def test_passkeys_and_their_names_are_bounded(server, monkeypatch):
+    monkeypatch.setattr(ceremonies, "MAX_PASSKEYS", 1)
+    first, second = [await server.post(f"{OWN}/options", server.session, password=PASSWORD) for _ in range(2)]
+    with pytest.raises(InvalidRequest, match="at most 64"):
+        await server.post(f"{OWN}/add", server.session, name="x" * 65, credential=Authenticator().create(first))
+    with pytest.raises(InvalidRequest, match="origin"):
+        await server.post(
+            f"{OWN}/add", server.session, credential=Authenticator().create(first, origin="https://a.example")
+        )
+    await server.post(f"{OWN}/add", server.session, credential=Authenticator().create(first))
+    with pytest.raises(InvalidRequest, match="at most 1 passkeys"):
+        await server.post(f"{OWN}/add", server.session, credential=Authenticator().create(second))
+
+
+async def test_an_invitation_enrolls_one_passkey_that_can_replace_the_password(server):
+    invitation = await server.post("identity/user", server.root, name="mia")
+    with pytest.raises(InvalidRequest, match="cannot replace a password"):
+        await server.accept(invitation, Authenticator(verifies=False))
+    device = await server.accept(invitation)
+    assert (await server.passkey_login(device))["metadata"] == {"username": "mia"}
+    with pytest.raises(InvalidRequest, match="invitation is not valid"):
+        await server.accept(invitation)
+
+
+async def test_a_password_reset_and_its_invitation_do_not_bypass_the_second_factor(server):
+    device = await server.add_passkey()
+    await server.require_passkey(device)
+    invitation = await server.post(f"identity/entity/id/{server.ann}/reset-password", server.root)
+    with pytest.raises(InvalidRequest, match="has a second factor"):
+        await server.accept(invitation)
+    with pytest.raises(InvalidRequest, match="invalid passkey"):
+        await server.passkey_login(device)
+    await server.post("identity/invitation/accept", token=invitation["invitation"]["token"], password="new")
+    assert await server.validate_with(await server.password_login("new"), device)
