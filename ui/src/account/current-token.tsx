@@ -18,7 +18,10 @@ export function CurrentTokenCard(): JSX.Element {
     query.reload();
   };
   return (
-    <Card title="Current session" actions={<Button label="Copy token" onClick={() => void copyToClipboard(session.token, "token")} />}>
+    <Card
+      title="Current session"
+      actions={<Button label="Copy token" onClick={() => void copyToClipboard(session.token, "token")} />}
+    >
       <QueryResult query={query}>
         {(token) => (
           <>

@@ -21,7 +21,13 @@ interface NewCodes {
 }
 
 /** Shows whether the user's logins need a code, and lets the user change that. */
-export function MfaSettingsCard({ reloadCount, onChanged }: { reloadCount: number; onChanged: () => void }): JSX.Element | null {
+export function MfaSettingsCard({
+  reloadCount,
+  onChanged,
+}: {
+  reloadCount: number;
+  onChanged: () => void;
+}): JSX.Element | null {
   const { value: status } = useQuery(fetchOwnMfaStatus, [reloadCount]);
   if (!status) return null;
   const dialog = { hasPasskey: Boolean(status.passkeys), onChanged };
@@ -30,7 +36,10 @@ export function MfaSettingsCard({ reloadCount, onChanged }: { reloadCount: numbe
       <p>{describeMfaStatus(status)}</p>
       {status.available ? (
         <div class="buttons">
-          <DialogButton label={(status.has_app ?? status.enabled) ? "Replace authenticator" : "Set up authenticator"} icon={Smartphone}>
+          <DialogButton
+            label={(status.has_app ?? status.enabled) ? "Replace authenticator" : "Set up authenticator"}
+            icon={Smartphone}
+          >
             {(close) => <SetUpAuthenticator replaces={status.enabled} {...dialog} onClose={close} />}
           </DialogButton>
           {status.enabled ? (
@@ -61,7 +70,10 @@ function describeMfaStatus({
   if (!enabled)
     return "Require a code from an authenticator app at every login, so that your password alone is not enough.";
   const codes = remaining === 1 ? "1 unused recovery code" : `${remaining || "no"} unused recovery codes`;
-  const factors = [...(passkeys ? ["a passkey"] : []), ...(hasApp === false ? [] : ["a code from your authenticator app"])];
+  const factors = [
+    ...(passkeys ? ["a passkey"] : []),
+    ...(hasApp === false ? [] : ["a code from your authenticator app"]),
+  ];
   return `Logging in requires ${factors.join(" or ")}. You have ${codes}.`;
 }
 
@@ -86,7 +98,12 @@ function CurrentCodeField({ hasPasskey, ...props }: CurrentCodeProps): JSX.Eleme
 const currentFactor = async (code: string): Promise<Data> => (code ? { current_code: code } : confirmWithPasskey());
 
 /** Generates a TOTP key, has the user confirm it with a code, and then shows the new recovery codes. */
-function SetUpAuthenticator({ replaces, hasPasskey, onChanged, onClose }: DialogProps & { replaces: boolean }): JSX.Element {
+function SetUpAuthenticator({
+  replaces,
+  hasPasskey,
+  onChanged,
+  onClose,
+}: DialogProps & { replaces: boolean }): JSX.Element {
   const key = useQuery(() => post<TotpKey>(`${MFA_SELF_PATH}/generate`), []);
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
@@ -97,13 +114,20 @@ function SetUpAuthenticator({ replaces, hasPasskey, onChanged, onClose }: Dialog
   };
   return (
     <QueryResult query={key}>
-      {(totpKey) => <ConfirmKey totpKey={totpKey} replaces={replaces} hasPasskey={hasPasskey} onEnabled={handleEnabled} />}
+      {(totpKey) => (
+        <ConfirmKey totpKey={totpKey} replaces={replaces} hasPasskey={hasPasskey} onEnabled={handleEnabled} />
+      )}
     </QueryResult>
   );
 }
 
 /** Shows a new TOTP key and enables it once the user enters a valid code. Replacing a key also needs a current code. */
-function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; hasPasskey: boolean; onEnabled: (codes: NewCodes) => void }): JSX.Element {
+function ConfirmKey(props: {
+  totpKey: TotpKey;
+  replaces: boolean;
+  hasPasskey: boolean;
+  onEnabled: (codes: NewCodes) => void;
+}): JSX.Element {
   const { totpKey, replaces, hasPasskey, onEnabled } = props;
   const [code, setCode] = useState("");
   const [currentCode, setCurrentCode] = useState("");
@@ -113,7 +137,11 @@ function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; hasPasskey: bo
   );
   const enable = async (): Promise<void> =>
     onEnabled(
-      await post<NewCodes>(`${MFA_SELF_PATH}/enable`, { key: totpSecretOf(totpKey), code, ...(replaces ? await currentFactor(currentCode) : {}) }),
+      await post<NewCodes>(`${MFA_SELF_PATH}/enable`, {
+        key: totpSecretOf(totpKey),
+        code,
+        ...(replaces ? await currentFactor(currentCode) : {}),
+      }),
     );
   return (
     <Form action={enable} submitLabel="Verify code">
@@ -130,7 +158,9 @@ function ConfirmKey(props: { totpKey: TotpKey; replaces: boolean; hasPasskey: bo
         value={code}
         onValueChange={setCode}
       />
-      {replaces ? <CurrentCodeField hasPasskey={hasPasskey} value={currentCode} onValueChange={setCurrentCode} /> : null}
+      {replaces ? (
+        <CurrentCodeField hasPasskey={hasPasskey} value={currentCode} onValueChange={setCurrentCode} />
+      ) : null}
     </Form>
   );
 }
@@ -141,7 +171,9 @@ function RegenerateRecoveryCodes({ hasPasskey, onChanged, onClose }: DialogProps
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
   const renew = async (): Promise<void> => {
-    setCodes((await post<NewCodes>(`${MFA_SELF_PATH}/recovery-codes`, await currentFactor(currentCode))).recovery_codes);
+    setCodes(
+      (await post<NewCodes>(`${MFA_SELF_PATH}/recovery-codes`, await currentFactor(currentCode))).recovery_codes,
+    );
     onChanged();
   };
   return (

@@ -44,7 +44,8 @@ function LostPhoneForm({ entity, onSessionsRevoked, onClose }: Props & { onClose
   return (
     <Form action={reset} submitLabel="Remove and log out" onCancel={onClose}>
       <p>
-        This removes the authenticator and all passkeys of {name}, and logs them out on all devices. If their password is saved on the phone, or if they have no password, reset the password too.
+        This removes the authenticator and all passkeys of {name}, and logs them out on all devices. If their password
+        is saved on the phone, or if they have no password, reset the password too.
       </p>
     </Form>
   );

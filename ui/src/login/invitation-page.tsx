@@ -37,7 +37,10 @@ export function InvitationPage({ path }: { path: string }): JSX.Element {
       ) : hasPasskey ? (
         <>
           <PageTitle text="Your passkey is ready" />
-          <Form action={() => logInWithPasskey(invitation.namespace).then(continueLogin)} submitLabel="Log in with a passkey" />
+          <Form
+            action={() => logInWithPasskey(invitation.namespace).then(continueLogin)}
+            submitLabel="Log in with a passkey"
+          />
         </>
       ) : (
         <QueryResult query={account}>

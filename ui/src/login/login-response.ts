@@ -27,7 +27,11 @@ export interface PendingMfaLogin {
 
 interface Auth {
   client_token?: string;
-  mfa_requirement?: { mfa_request_id: string; mfa_constraints: Record<string, { any: MfaFactor[] }>; passkey?: { options: RequestOptions; constraints: string[] } };
+  mfa_requirement?: {
+    mfa_request_id: string;
+    mfa_constraints: Record<string, { any: MfaFactor[] }>;
+    passkey?: { options: RequestOptions; constraints: string[] };
+  };
 }
 
 /**

@@ -74,7 +74,9 @@ function FactorsForm({ pendingMfa, passkeyPayload, onCancel, finish }: FactorsPr
   const enrollment = useQuery(() => enroll(pendingMfa), [pendingMfa.requestId]);
   /** A completed login, whose session begins when the user has saved the new recovery codes. */
   const [completed, setCompleted] = useState<ApiResponse | null>(null);
-  const [recovering, setRecovering] = useState(pendingMfa.constraints.flat().some((factor) => factor.recovery_codes_only));
+  const [recovering, setRecovering] = useState(
+    pendingMfa.constraints.flat().some((factor) => factor.recovery_codes_only),
+  );
   const [selectedIds, setSelectedIds] = useState(() => pendingMfa.constraints.map(([first]) => first?.id ?? ""));
   const [codes, setCodes] = useState<Record<string, string>>({});
   const factors = pendingMfa.constraints.map((alternatives, index) =>
@@ -85,12 +87,14 @@ function FactorsForm({ pendingMfa, passkeyPayload, onCancel, finish }: FactorsPr
     const payload = factors.flatMap((factor) =>
       factor ? [[factor.id, factor.uses_passcode ? [codes[factor.id]?.trim()] : []]] : [],
     );
-    const response = await sendFactors(pendingMfa, { ...passkeyPayload, ...Object.fromEntries(payload) }).catch((error) => {
-      throw toMfaError(
-        error as Error,
-        factors.some((factor) => factor?.uses_passcode),
-      );
-    });
+    const response = await sendFactors(pendingMfa, { ...passkeyPayload, ...Object.fromEntries(payload) }).catch(
+      (error) => {
+        throw toMfaError(
+          error as Error,
+          factors.some((factor) => factor?.uses_passcode),
+        );
+      },
+    );
     if (enrolls) setCompleted(response);
     else await finish(response);
   };

@@ -33,7 +33,9 @@ export function ProofForm({ own, action, passkeyRequired, children, ...form }: P
       {own.code_required && !withPasskey ? (
         <Field label="Code from your app, or a recovery code" name="current_code" required />
       ) : null}
-      {withPasskey ? <p>Your browser will ask you to confirm this change with a passkey that you already have.</p> : null}
+      {withPasskey ? (
+        <p>Your browser will ask you to confirm this change with a passkey that you already have.</p>
+      ) : null}
     </Form>
   );
 }

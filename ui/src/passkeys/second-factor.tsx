@@ -43,14 +43,14 @@ export function PasskeySecondFactor({ pendingMfa, onCancel, validate, children }
   };
   const skip = { label: "Use a code instead", action: async () => setNext({ remaining: pendingMfa, payload: {} }) };
   return (
-      <Form
-        action={sign}
-        submitLabel="Use your passkey"
-        hideSubmit={Boolean(reason)}
-        onCancel={onCancel}
-        extraActions={needsPasskey ? [] : [skip]}
-      >
-        <p>{reason || "Confirm this login with your passkey."}</p>
-      </Form>
+    <Form
+      action={sign}
+      submitLabel="Use your passkey"
+      hideSubmit={Boolean(reason)}
+      onCancel={onCancel}
+      extraActions={needsPasskey ? [] : [skip]}
+    >
+      <p>{reason || "Confirm this login with your passkey."}</p>
+    </Form>
   );
 }

@@ -65,8 +65,15 @@ export function PasskeySettingsCard(): JSX.Element | null {
         {config ? (
           <DialogButton label="Turn off passkeys">
             {(close) => (
-              <Form action={() => remove(CONFIG_PATH).then(close).then(reload)} submitLabel="Turn off" danger onCancel={close}>
-                <p>Users who have only a passkey cannot log in until you turn passkeys on again or reset their login.</p>
+              <Form
+                action={() => remove(CONFIG_PATH).then(close).then(reload)}
+                submitLabel="Turn off"
+                danger
+                onCancel={close}
+              >
+                <p>
+                  Users who have only a passkey cannot log in until you turn passkeys on again or reset their login.
+                </p>
               </Form>
             )}
           </DialogButton>
