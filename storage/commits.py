@@ -84,8 +84,7 @@ class Commits(DurableView):
                     before = self.cache.get(key)
                 pending[key] = PendingKey(before, value, pending_commit)
                 for scan in scans:
-                    if key.startswith(scan.prefix):
-                        scan.stale = scan.stale or before is MISSING
+                    if before is not MISSING and key.startswith(scan.prefix):
                         scan.present.setdefault(key, before is not None)
             if created_or_deleted is not None and (before is MISSING or (before is None) != (value is None)):
                 created_or_deleted.append(key)

@@ -182,28 +182,25 @@ class DurableView:
         """
         if not prefix.isascii() or not after.isascii():
             validate_key(prefix + after)
+        extra = 0
         while True:
             if self._turn.is_exhausted():
                 await asyncio.sleep(0)
             pending = {k: e for k, e in self._pending.items() if k.startswith(prefix)}
-            unknown = next((e for e in pending.values() if e.old is MISSING), None) if txn is None else None
-            if unknown is not None:
-                await unknown.pending_commit.finished()
-                continue
-            scan = PendingListing(prefix, {k: e.old is not None for k, e in pending.items()})
+            scan = PendingListing(prefix, {k: e.old is not None for k, e in pending.items() if e.old is not MISSING})
             txn_writes = {} if txn is None else {k: v for k, v in txn._writes.items() if k.startswith(prefix)}
-            # Each changed key can remove at most one name. With that many extra names, enough remain.
-            extra = len(scan.present) + len(txn_writes)
+            # Each changed key can remove at most one name. With that many extra names, enough remain. The margin grows
+            # with each retry, so that a steady stream of commits cannot starve the listing.
+            extra = max(len(pending) + len(txn_writes), 2 * extra)
             self._scans.add(scan)
             started = perf_counter()
             try:
                 names = await self._physical.list(prefix, after, limit + extra if limit else 0)
-            except DamagedFile as error:
-                await self._report_damage(error)
-                raise
+                self._lists.observe(perf_counter() - started)
+                if txn is None:
+                    await self._wait_for_blind_writes(prefix)
             finally:
                 self._scans.discard(scan)
-                self._lists.observe(perf_counter() - started)
             if not scan.stale and (not limit or len(scan.present) + len(txn_writes) <= extra):
                 break
         present = scan.present
@@ -215,6 +212,17 @@ class DurableView:
             for key, value in txn_writes.items():
                 present[key] = value is not None
         return await merge_changes(names, present, prefix, after, limit, partial(self._list, txn=txn))
+
+    async def _wait_for_blind_writes(self, prefix: str) -> None:
+        """Wait for the commits in flight that write keys under ``prefix`` without having read them.
+
+        A scan that has just finished may or may not include such a write, and the previous state of its key is unknown.
+        Once the commit is durable, it records the new state in the ``PendingListing``. Commits that start during the
+        wait cannot have affected the scan, so the wait is bounded even if such writes never stop.
+        """
+        blind = [e.pending_commit for k, e in self._pending.items() if e.old is MISSING and k.startswith(prefix)]
+        if blind:
+            await max(blind, key=lambda commit: commit.sequence).finished()
 
     def _invalidate_read(self, key: str) -> None:
         """Mark a read of ``key`` that is in flight as stale, so that its result is discarded."""

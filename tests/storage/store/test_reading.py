@@ -254,3 +254,17 @@ async def test_a_key_that_changes_during_read_ahead_is_not_cached_with_its_old_v
     await reading
     assert await store.get("a") == b"3"
     assert await store.get("b") is None
+
+
+@pytest.mark.parametrize("early", [False, True])
+async def test_a_listing_completes_although_unread_keys_keep_being_deleted(early: bool) -> None:
+    held = HeldStore(early=early, slow=True)
+    store = Store(held, ReversingCipher())
+    await InmemStore.commit(held, {"f/a": b"", "f/b": b"", "f/c": b""})
+    first = await start_task(write(store, blindly=True, f__a=None))
+    names = await start_task(store.list("f/"))
+    second = await start_task(write(store, blindly=True, f__b=None))
+    await held.complete()
+    assert names.result() == ["b", "c"]
+    await held.complete()
+    await asyncio.gather(first, second)
