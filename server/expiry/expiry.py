@@ -16,15 +16,11 @@ from typing import NamedTuple
 from ...framework import tasks
 from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import Sealed, StoreError, Unavailable
-from ...framework.records import dataclass
 from ...framework.storage import View
 from ...framework.tasks import wait_at_most
 from ...storage.store import Store, Transaction
-from .expiry_index import ExpiryIndex, entry_key, expiry_prefix
-
-ExpiryHandler = Callable[[Transaction, str], Awaitable[None]]
-"""Expires the object with this id in the given transaction. Does nothing if it no longer exists or has been extended
-(``is_due``)."""
+from .backlog import Backlog
+from .expiry_index import DueEntry, ExpiryHandler, ExpiryIndex, entry_key, expiry_prefix
 
 _log = logging.getLogger("caveau.server.expiry")
 _PAGE_SIZE = 128  # entries per read
@@ -38,16 +34,6 @@ _MIN_PAUSE_SECONDS = 0.004  # shorter pauses are skipped
 _SLOW_SECONDS = 1.0  # a full lane is skipped once its oldest task has run for this long
 _MAX_SKIPPED_ENTRIES = 4096  # per pass
 _NO_TASKS: Mapping[str, float] = {}
-
-
-@dataclass(frozen=True, slots=True)
-class DueEntry:
-    """A due entry of the expiry index. ``when`` is in seconds since the epoch, with millisecond precision."""
-
-    key: str
-    kind: str
-    id: str
-    when: float
 
 
 Job = Callable[[DueEntry], Awaitable[None]]
@@ -85,6 +71,7 @@ class Expiry:
         # by lane name: the event loop time at which each running task started
         self._lanes: dict[str, dict[str, float]] = {}
         self._cursor = ""  # the next pass resumes after this entry, so that blocked entries cannot starve later ones
+        self._backlog = Backlog(store, self._root)
         self._failure: Exception | None = None
         self._dispatch_lock = asyncio.Lock()  # prevents two callers from starting the same entries
         self._worker_freed = asyncio.Event()
@@ -94,6 +81,7 @@ class Expiry:
         kind: str,
         *,
         end: ExpiryHandler | None = None,
+        prepare: ExpiryHandler | None = None,
         job: Job | None = None,
         record_key: Callable[[str], str] | None = None,
         lane: Callable[[DueEntry], Lane] | None = None,
@@ -101,10 +89,12 @@ class Expiry:
         """Register the handlers for one kind of entry, which needs ``end``, ``job`` or both.
 
         ``record_key`` returns an object's storage key, so that it can be prefetched. ``lane`` selects the lane of an
-        entry; by default, each kind has one lane.
+        entry; by default, each kind has one lane. With ``prepare``, many overdue objects expire as a ``Backlog``.
         """
         if end is not None:
             self.txn_handlers[kind] = end
+            if prepare is not None:
+                self._backlog.register(kind, prepare, end)
         if job is not None:
             self.jobs[kind] = job
         if record_key is not None:
@@ -155,7 +145,14 @@ class Expiry:
         loop = asyncio.get_running_loop()
         started = loop.time()
         while skipped < _MAX_SKIPPED_ENTRIES:
+            if self._backlog:
+                attempted = await self._backlog.work(max_entries)
+                if max_entries:
+                    return dispatched + attempted
+                first = after = ""  # the backlog has left its entries at the beginning of the index
             names = await self._store.list(self._root, after, limit=_PAGE_SIZE)
+            if len(names) == _PAGE_SIZE and await self._backlog.load(after, names[-1], now - _OVERDUE_SECONDS):
+                continue
             due = [name for name in names if name < cutoff]
             for lane, batch in self._group_into_batches(due):
                 if not await self._wait_for_worker(lane):
@@ -189,12 +186,12 @@ class Expiry:
             key = self._root + name
             if key in self._tasks:
                 continue
-            timestamp, kind, id_ = name.split(".", 2)
-            due = DueEntry(key, kind, id_, int(timestamp, 16) / 1000)
+            due = DueEntry.parse(self._root, name)
             lane = self.lane(due)
             batch = batches.setdefault(lane, [])
             batch.append(due)
-            if len(batch) == _BATCH_SIZE or not lane.shared:
+            is_full = len(batch) >= (_PAGE_SIZE if self._backlog.has_covered(name) else _BATCH_SIZE)
+            if is_full or not lane.shared:
                 yield lane, batches.pop(lane)
         yield from batches.items()
 

@@ -9,16 +9,37 @@ store.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 
+from ...framework.records import dataclass
 from ...framework.storage import View
-from ...storage.store import Store
+from ...storage.store import Store, Transaction
 from ...storage.transaction import on_commit
 from ..mounts.layout import ROOT
 
+ExpiryHandler = Callable[[Transaction, str], Awaitable[None]]
+"""Expires the object with this id in the given transaction. Does nothing if it no longer exists or has been extended
+(``is_due``)."""
+
 _NEVER_MS = 1 << 48  # milliseconds since the epoch, later than any entry
 _PAGE_SIZE = 1000
+
+
+@dataclass(frozen=True, slots=True)
+class DueEntry:
+    """A due entry of the expiry index. ``when`` is in seconds since the epoch, with millisecond precision."""
+
+    key: str
+    kind: str
+    id: str
+    when: float
+
+    @classmethod
+    def parse(cls, root: str, name: str) -> DueEntry:
+        """Parse the entry that is listed as ``name`` under the key prefix ``root``."""
+        timestamp, kind, id_ = name.split(".", 2)
+        return cls(root + name, kind, id_, int(timestamp, 16) / 1000)
 
 
 def is_due(when: float, now: float) -> bool:

@@ -24,8 +24,8 @@ from ...framework.tasks import NamedLocks
 from ...storage.store import MAX_ATTEMPTS as RERUNS
 from ...storage.store import Store, Transaction
 from ...storage.transaction import on_commit
-from ..expiry.expiry import DueEntry, Expiry, Lane
-from ..expiry.expiry_index import ExpiryIndex, is_due
+from ..expiry.expiry import Expiry, Lane
+from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
 from ..mounts.layout import Namespace, token_namespace_prefix
 from ..mounts.mounts import Router

@@ -22,7 +22,7 @@ from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
-from ..expiry.expiry import DueEntry
+from ..expiry.expiry_index import DueEntry
 from ..mounts.mounts import MountEntry
 
 _log = logging.getLogger("caveau.server.deletions")

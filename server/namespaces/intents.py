@@ -30,7 +30,7 @@ from ...framework.stored_record import StoredRecord
 from ...framework.tasks import NamedLocks
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
-from ..expiry.expiry import DueEntry
+from ..expiry.expiry_index import DueEntry
 from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS, MAX_ERROR_LENGTH, failure_message, retry_delay
 from ..mounts.mounts import Mount, MountEntry
 from ..tokens.tokens import random_id

@@ -67,7 +67,12 @@ class Tenant:
         from ..identity import oidc  # already loaded, see Core.serve
 
         self.expiry = Expiry(self.store, prefix, namespaces.expiry_index)
-        self.expiry.register(EXPIRY_KIND, end=self.tokens.expire, record_key=self.tokens.storage_key)
+        self.expiry.register(
+            EXPIRY_KIND,
+            end=self.tokens.expire,
+            prepare=self.tokens.prepare_to_expire,
+            record_key=self.tokens.storage_key,
+        )
         self.expiry.register(POLICY_KIND, end=self.policies.expire)
         self.expiry.register(scheduled_work.KIND, job=partial(scheduled_work.run_due_job, self))
         self.expiry.register(deletions.KIND, job=namespaces.deletions.expire)

@@ -178,7 +178,7 @@ class TokenTrees:
         for entry in to_orphan:
             tokens.put(view, entry._replace(parent=""))
         for entry in to_delete:
-            tokens.remove(view, entry)
+            await tokens.remove(view, entry)
         if key in self.frontier and key not in remaining:
             view.delete(FRONTIER_PREFIX + key)
         for pending_key in remaining:

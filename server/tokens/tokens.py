@@ -52,6 +52,7 @@ _BIASED = bytes(range(248, 256))  # 256 values do not map evenly to 62 letters, 
 _ID_LENGTH = 24
 # maximum number of descendants deleted with an expired token, since a transaction can contain several of these
 _MAX_DESCENDANTS_ON_EXPIRY = 8
+_BACKDATING_DIVISOR = 1000  # maps the current time to January 1970
 _BATCH_KEY = "sys/token/batch"  # associated data for encrypting batch tokens
 _MIN_NAMESPACE_DOT_INDEX = len(SERVICE_PREFIX)  # minimum length of the text before the dot and the namespace's id
 
@@ -253,7 +254,7 @@ class TokenStore:
         """Return the storage prefix under which the children of a token are recorded."""
         return f"{_storage_key('parent', key)}/"
 
-    def remove(self, view: View, entry: TokenEntry) -> None:
+    async def remove(self, view: View, entry: TokenEntry) -> None:
         """Delete one token's entry and index entries, but not its children, cubbyhole or leases."""
         view.delete(_storage_key("id", entry.key))
         self.by_entity.remove(view, entry)
@@ -265,13 +266,41 @@ class TokenStore:
             self._expiry_index.remove(
                 view, token_namespace_prefix(entry.key), entry.expire_time, EXPIRY_KIND, entry.key
             )
-        if id_ := lease_id(entry):
-            self._leases[token_namespace_prefix(entry.key)].remove(view, id_, entry.login_role)
+        await self._remove_lease(view, entry)
+
+    async def _remove_lease(self, view: View, entry: TokenEntry) -> bool:
+        """Delete a token's lease from the index. Return False if it has none, or if that is already deleted."""
+        if not await self._has_lease(view, entry):
+            return False
+        self._leases[token_namespace_prefix(entry.key)].remove(view, lease_id(entry), entry.login_role)
+        return True
+
+    async def _has_lease(self, view: ReadView, entry: TokenEntry) -> bool:
+        id_ = lease_id(entry)
+        return bool(id_) and await view.get(self._leases[token_namespace_prefix(entry.key)].key(id_)) is not None
+
+    def _is_due(self, entry: TokenEntry) -> bool:
+        return bool(entry.expire_time) and is_due(entry.expire_time, self._clock.time())
+
+    async def prepare_to_expire(self, view: View, key: str) -> None:
+        """Delete the storage keys of an expired token that sort by time: its lease and its entry in the expiry index.
+
+        A token without a lease would escape revocation by prefix, so it must not survive, even if the server restarts
+        with an earlier clock. It therefore gets a new index entry that is always due, and ``expire`` revokes it
+        unconditionally. The new entries are dated 1970 and keep their order, so that they are written sequentially.
+        """
+        entry = await self.by_key(view, key)
+        if entry is not None and self._is_due(entry) and await self._remove_lease(view, entry):
+            prefix = token_namespace_prefix(key)
+            self._expiry_index.remove(view, prefix, entry.expire_time, EXPIRY_KIND, key)
+            self._expiry_index.add(view, prefix, entry.expire_time / _BACKDATING_DIVISOR, EXPIRY_KIND, key)
 
     async def expire(self, view: View, key: str) -> None:
         """Revoke an expired token. Does nothing if it was renewed in the meantime."""
         entry = await self.by_key(view, key)
-        if entry is not None and entry.expire_time and is_due(entry.expire_time, self._clock.time()):
+        if entry is None:
+            return
+        if self._is_due(entry) or (lease_id(entry) and not await self._has_lease(view, entry)):
             await self.trees.revoke(view, key, limit=_MAX_DESCENDANTS_ON_EXPIRY)
 
     async def tidy(self, store: Store, namespace: Namespace) -> tuple[int, int]:

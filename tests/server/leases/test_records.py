@@ -9,7 +9,8 @@ from time import perf_counter
 import pytest
 from caveau.framework import Lease, Response
 from caveau.framework.errors import Conflict, InvalidRequest, Sealed, StoreError, Unavailable
-from caveau.server.expiry.expiry import DueEntry, Lane
+from caveau.server.expiry.expiry import Lane
+from caveau.server.expiry.expiry_index import DueEntry
 from caveau.server.expiry.lease_index import escape
 from caveau.server.leases import revocations
 from caveau.server.leases.lease import DAY_SECONDS, MAX_REVOKE_ATTEMPTS, LeaseEntry
