@@ -167,6 +167,11 @@ class NoActiveNode(Unavailable):
         super().__init__(f"the cluster has no active node at the moment{reason and f': {reason}'}; try again")
 
 
+class AlreadyInitialized(InvalidRequest):
+    def __init__(self, message: str = "Vault is already initialized") -> None:
+        super().__init__(message)
+
+
 class NeedsLeader(Exception):
     """An internal signal to forward the request, because only the active node can handle it."""
 

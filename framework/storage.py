@@ -95,6 +95,18 @@ class Replicated(Protocol):
 
 
 @runtime_checkable
+class SharedDatabase(Protocol):
+    """A physical store whose only copy all servers of a cluster read, over the network."""
+
+    @property
+    def is_connected(self) -> bool:
+        """Whether the store has responded recently, so that a read is unlikely to wait."""
+
+    async def wait_for_standbys(self) -> None:
+        """Wait, for a limited time, until all standbys have noticed the commits so far. Raises StoreError."""
+
+
+@runtime_checkable
 class Snapshots(Protocol):
     """A physical store that can be copied while in use, and replaced as a whole."""
 
@@ -116,24 +128,13 @@ class Snapshots(Protocol):
 
 
 LEADER_ADDRESS = "core/leader-address"
-"""Key of the address that ``ExclusiveStore.announce`` stores. It is not encrypted, because waiting servers have no
-keys. Stores of another kind have it too if they were migrated from such a store."""
+"""Key of the active server's API address in PostgreSQL, for the standbys of releases without leases. It is not
+encrypted. Stores of another kind have it too if they were migrated from such a store."""
 
 
 @runtime_checkable
 class ExclusiveStore(Protocol):
-    """A physical store that several servers share, but that only one of them can use at a time. A server that waits for
-    its turn in ``open`` can already call ``get``."""
-
-    @property
-    def waits(self) -> bool:
-        """Whether ``open`` waits while another server is using the store."""
-
-    async def announce(self, address: str) -> None:
-        """Announce the address at which clients can reach this server, which is using the store. Raises StoreError."""
-
-    async def leader_address(self) -> str:
-        """Return the address announced by the store's current or last user, or an empty string. Raises StoreError."""
+    """A physical store that several servers can reach, but that only one of them can use at a time."""
 
     async def deposed(self) -> Exception:
         """Wait until another server has taken the store, or may have, and return the reason.

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
     from .audit.record import Record
     from .clients.counter import ClientCounter
     from .cluster.cluster import Cluster
+    from .cluster.node import ClusterNode
     from .config import ServerConfig
     from .http.listeners import Listener
     from .mounts.layout import Namespace
@@ -111,6 +112,7 @@ class Core:
         *,
         leaving: SealGroup | None = None,
         clock: Clock | None = None,
+        ha: ClusterNode | None = None,
         raft: Cluster | None = None,
         role: Callable[[Core], Role] = Role,
         audit: Callable[[ServerConfig, Clock, Metrics, Callable[[Record], None] | None], Broker] = Broker,
@@ -120,16 +122,18 @@ class Core:
     ) -> None:
         """Assemble a sealed server.
 
-        ``leaving`` holds the old seals during a migration to ``seal``. ``raft`` is this node's cluster, if ``physical``
-        is Raft storage. The ``role`` and ``audit`` factories are overridden in worker processes.
+        ``leaving`` holds the old seals during a migration to ``seal``. ``ha`` connects this server to its cluster, if
+        it has one. With Raft storage, pass ``raft`` instead, which also manages the membership. The ``role`` and
+        ``audit`` factories are overridden in worker processes.
         """
+        self.ha = ha = ha or raft
         hooks = Hooks(
             on_unseal=self._post_unseal,
             on_seal=self._pre_seal,
             create_root_token=lambda: self.unsealed().create_root_token(),
             revoke_root_token=self.revoke_root_token,
             cluster=lambda: self.cluster,
-            on_initialize=None if raft is None else raft.bootstrap,
+            on_initialize=None if ha is None else ha.bootstrap,
         )
         self.seal = SealCore(
             physical,
@@ -170,8 +174,8 @@ class Core:
         self.tracing = tracing
         self.on_role = on_role
         """Called with the namespaces when this server becomes active or a standby; with None before it is sealed."""
-        if raft is not None:
-            raft.attach(self.seal, self.metrics, self._audit_peer_unseal)
+        if ha is not None:
+            ha.attach(self.seal, self.metrics, self._audit_peer_unseal)
         self.snapshots = ServerSnapshots(self, self.seal, lambda: self.role.is_leader)
         self.schedules = Schedules(self.snapshots, self.seal, self.metrics)
         self._requests = self.metrics.timing("core.handle_request")
@@ -193,8 +197,8 @@ class Core:
                 setup_failures=self.metrics.timing("core.leadership_setup_failed"),
                 standby_reads=not config.disable_standby_reads,
             )
-            if raft is not None:
-                self.role.start_forwarding(raft)
+            if ha is not None:
+                self.role.start_forwarding(ha)
         else:
             self.role = role(self)
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, ExclusiveStore) else "")
@@ -227,11 +231,11 @@ class Core:
             self.namespaces.events.publish_anomaly(finding.kind, finding.to_dict())
 
     async def start(self) -> None:
-        """Start Raft and try to auto-unseal. If the server remains sealed, start unsealing from peers if that is
-        configured.
+        """Start the cluster node and try to auto-unseal. If the server remains sealed, start unsealing from peers if
+        that is configured.
         """
-        if self.raft is not None:
-            await self.raft.start()
+        if self.ha is not None:
+            await self.ha.start()
         try:
             await self.seal.auto_unseal()
         finally:
@@ -258,7 +262,7 @@ class Core:
         ops = self.sealed_api.operations.get(path.rstrip("/") if op in ("list", "scan") else path)
         if ops is not None and op not in ops and op != "help":
             raise UnsupportedOperation("", ops)
-        if self.tenant is None and (ops is None or op == "help") and not self.role.is_standby:
+        if self.tenant is None and (ops is None or op == "help"):
             raise Unavailable(self.role.failure) if self.role.failure else Sealed
 
     async def handle(self, incoming: LogicalRequest) -> Response:
@@ -339,8 +343,8 @@ class Core:
     async def _post_unseal(self, barrier: Barrier) -> None:
         """Start serving after the barrier has been unsealed."""
         began = perf_counter()
-        if self.raft is not None:
-            await self.raft.post_unseal(barrier)
+        if self.ha is not None:
+            await self.ha.post_unseal(barrier)
         await self.resume()
         self.metrics.observe("core.post_unseal", perf_counter() - began)
         _log.info("unsealed; cluster %s", self.cluster["cluster_name"])
@@ -462,8 +466,8 @@ class Core:
         await self.suspend()
         if was_open:
             _log.info("sealed")
-        if self.raft is not None:
-            await self.raft.pre_seal()
+        if self.ha is not None:
+            await self.ha.pre_seal()
 
     async def suspend(self) -> None:
         """Stop serving requests, as if sealed, and release all loaded state. The caller must hold the seal lock."""

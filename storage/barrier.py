@@ -33,7 +33,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ..framework.errors import Sealed, StorageDamaged, StoreError
-from ..framework.storage import Batch, Physical
+from ..framework.storage import Batch, Physical, SharedDatabase
 from .health import health_of
 from .keyring import Keyring, RotationConfig
 from .verified_commit import commit_and_verify
@@ -244,6 +244,10 @@ class Barrier:
 
     async def rekey(self, root_key: bytes, raw: Batch = _EMPTY, entries: Mapping[str, bytes] = _EMPTY) -> None:
         """Replace the root key. ``raw`` must contain the new one, wrapped by the seal."""
+        if isinstance(self.physical, SharedDatabase):
+            # A standby needs the active term to decrypt the new root key. If that term was only just added, the standby
+            # must read it from the keyring while the old root key still opens that.
+            await self.physical.wait_for_standbys()
         await self._update_keyring(lambda keyring: replace(keyring, root_key=root_key), raw, entries)
 
     async def configure_rotation(self, rotation: RotationConfig) -> None:

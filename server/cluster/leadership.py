@@ -470,8 +470,10 @@ class Leadership(Role):
         """
         if self._forwarder is None:
             raise Unavailable("this node is not active and cannot reach the active node; try again")
-        if incoming.headers.get(_NO_FORWARDING_HEADER) or (self._cluster is not None and self._cluster.must_redirect):
-            if not (address := await self.leader_address()):
+        cluster = self._cluster
+        if incoming.headers.get(_NO_FORWARDING_HEADER) or (cluster is not None and cluster.must_redirect):
+            address = await self.leader_address()
+            if not address or (cluster is not None and cluster.must_redirect and address == cluster.config.api_addr):
                 raise Unavailable("this node is not active and does not know the API address of the active node")
             return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
         leader = self._engine.leader

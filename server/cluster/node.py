@@ -167,7 +167,7 @@ class ClusterNode(Listener):
             id=self.node,
             hostname=socket.gethostname(),
             api_addr=self.config.api_addr,
-            cluster_addr=f"https://{self.address}",
+            cluster_addr=f"https://{self.address}" if self.address else "",
             version=VAULT_VERSION,
             active_since=self.active_since,
         )

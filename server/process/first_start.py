@@ -18,7 +18,7 @@ from typing import Any
 import orjson
 
 from ...framework import Response, View
-from ...framework.errors import CaveauError, InvalidRequest, StoreError
+from ...framework.errors import AlreadyInitialized, CaveauError, InvalidRequest, StoreError
 from ..config.init_requests import APPLY, OPERATIONS, InitRequest, find_references
 from ..core import Core
 from ..requests.envelope import envelope
@@ -41,6 +41,8 @@ async def first_start(core: Core) -> None:
     if requests and not await core.seal.initialized():
         try:
             await initialize(core.seal, entries={_PROGRESS_KEY: b"{}"}, with_token=False)
+        except AlreadyInitialized:
+            return  # by another server that shares the store, which also runs the requests
         except StoreError as error:
             raise StoreError(f"failed to initialize the server: {error}") from error
         _log.info("initialized automatically, as configured")

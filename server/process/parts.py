@@ -23,8 +23,8 @@ _VAULT_DATA_FILES = {"file": "core", "raft": "vault.db"}
 def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
     """Create the configured storage backend, without opening it. Raises ConfigError if the configuration is invalid.
 
-    If ``waits`` is false, ``ha_enabled`` is ignored, so that opening does not wait for another server to release the
-    store.
+    If ``waits`` is false, ``ha_enabled`` is ignored, so that the store is opened exclusively and not as a member of a
+    cluster.
     """
     assert store is not None
     options = {name: value for name, value in store.options.items() if waits or name != "ha_enabled"}

@@ -12,18 +12,16 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...framework import tasks
+from ...framework.clock import SystemClock
 from ...framework.errors import CaveauError
 from ...framework.metrics import INTERVAL
-from ...framework.storage import ExclusiveStore, Physical
-from ..cluster.ha_lock import HaLock
-from ..cluster.role import Role
+from ...framework.storage import ExclusiveStore, Physical, SharedDatabase
 from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
 from ..runtime import memory
@@ -41,6 +39,7 @@ if TYPE_CHECKING:
     from ...storage.seals.group import SealGroup, ServerSeal
     from ..certificates.renewer import CertificateRenewer
     from ..cluster.cluster import Cluster
+    from ..cluster.node import ClusterNode
     from ..core import Core
     from ..http.connection import Handler
     from ..http.listeners import Listener
@@ -53,7 +52,6 @@ _log = logging.getLogger("caveau.server.process")
 DRAIN_SECONDS = 10.0
 """How long in-flight requests get to finish at shutdown."""
 _UNSEAL_RETRY_SECONDS = 2.0, 60.0  # initial and maximum backoff
-_STANDBY_DELAY_SECONDS = 3.0  # how long to wait for the HA lock before serving as a standby
 _GC_TUNING_DELAY_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
 _COMPATIBILITY_BANNER = (  # Testcontainers and similar tools wait for these lines, and time out without them
     "For tools that wait for the startup message of Vault or OpenBao:\n"
@@ -117,12 +115,12 @@ class _Process:
         self.physical: Physical
         self.seal: ServerSeal
         self.disabled_seals: SealGroup | None = None
-        self.raft: Cluster | None = None
+        self.ha: ClusterNode | None = None
+        self.raft: Cluster | None = None  # the same object, with Raft storage
         self.tracing: Tracing | None = None
         self.usage_period = usage.parse_period(config.telemetry.usage_gauge_period)  # seconds
         self.tasks = tasks.Group()
         self.deposed: Exception | None = None
-        self.serving = False
         self.control: DevControl | None = None
         self.parent: asyncio.ReadTransport | None = None  # standard input
         self.registration: Registration | None = None
@@ -148,16 +146,22 @@ class _Process:
         if not self.config.api_addr and self.url.startswith("http"):
             self.config = replace(self.config, api_addr=self.url)
         if self.config.storage and self.config.storage.type == "raft":
-            from ...framework.clock import SystemClock
             from ..cluster.cluster import Cluster
             from ..cluster.store import ClusterStore
 
             assert isinstance(self.physical, ClusterStore)
-            self.raft = Cluster(self.physical, self.config, SystemClock())
+            self.ha = self.raft = Cluster(self.physical, self.config, SystemClock())
             self.raft.engine.has_concurrent_requests = lambda: any(
                 listener.has_multiple_clients for listener in self.listeners
             )
-            self.raft.bind()
+        elif isinstance(self.physical, SharedDatabase):
+            from ...storage.postgresql.shared_store import SharedStore
+            from ..cluster.postgresql_node import PostgresqlNode
+
+            assert isinstance(self.physical, SharedStore)
+            self.ha = PostgresqlNode(self.physical.engine, self.config, SystemClock())
+        if self.ha is not None:
+            self.ha.bind()
 
     @property
     def url(self) -> str:
@@ -172,21 +176,15 @@ class _Process:
         self.install_signal_handlers(signals)
         if self.shutdown_requested.is_set():
             return
-        core = None
-        if isinstance(self.physical, ExclusiveStore) and self.physical.waits:
-            core = self.new_core(partial(HaLock, store=self.physical))
-        if not await self.open(core):
-            if core is not None:
-                await self.stop(core)
+        if not await self.open():
             await self.close_seals()
             return
         try:
-            core = core or self.new_core()
+            core = self.new_core()
             await self.attach_storage(core)
             self.start_background_tasks(core)
             try:
-                if not self.serving:
-                    self.print_banner()
+                self.print_banner()
                 await self.start(core)
                 await self.shutdown_requested.wait()
             finally:
@@ -194,8 +192,8 @@ class _Process:
         finally:
             await self.physical.close()
             await self.close_seals()
-            if self.raft is not None:
-                await self.raft.close()
+            if self.ha is not None:
+                await self.ha.close()
         if self.deposed is not None:
             raise self.deposed
 
@@ -203,14 +201,12 @@ class _Process:
         """Attach the core to the opened storage. Raises StoreError if the storage has an unfinished migration."""
         from . import migration
 
-        if self.raft is not None:
+        if self.ha is not None:
             from ..cluster.request_forwarder import FORWARDED_LISTENER
             from ..edge.edge import Edge
 
-            self.raft.handle_forwarded = Edge(core, FORWARDED_LISTENER, between_nodes=True).handle
+            self.ha.handle_forwarded = Edge(core, FORWARDED_LISTENER, between_nodes=True).handle
         await migration.check(self.physical)  # after creating the core, which is needed to close a cluster
-        if isinstance(core.role, HaLock):
-            await core.role.become_active()
 
     def start_background_tasks(self, core: Core) -> None:
         """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
@@ -228,7 +224,7 @@ class _Process:
             core.watched_directories.append(watcher.status)
             self.tasks.spawn(watcher.run())
 
-    def new_core(self, role: Callable[[Core], Role] = Role) -> Core:
+    def new_core(self) -> Core:
         """Create the core. Call this before the listeners serve, so that worker processes can take their
         connections.
         """
@@ -245,8 +241,8 @@ class _Process:
             self.seal,
             leaving=self.disabled_seals,
             clock=clock,
+            ha=self.ha,
             raft=self.raft,
-            role=role,
             listeners=self.listeners,
             tracing=self.tracing,
             on_role=(lambda namespaces: None) if self.workers is None else self.workers.change_role,
@@ -262,7 +258,7 @@ class _Process:
             await self.disabled_seals.close()
 
     def print_banner(self) -> None:
-        cluster_addr = f"https://{self.raft.address}" if self.raft else self.config.cluster_addr
+        cluster_addr = f"https://{self.ha.address}" if self.ha and self.ha.address else self.config.cluster_addr
         print_line(banner(self.config, self.listeners, cluster_addr))
 
     async def stop(self, core: Core) -> None:
@@ -288,23 +284,13 @@ class _Process:
         if self.tracing is not None:
             await asyncio.to_thread(self.tracing.close)
 
-    async def open(self, core: Core | None) -> bool:
-        """Open storage, waiting for its HA lock if necessary. Returns False if shutdown was requested first.
-
-        If ``core`` is given, it serves requests as a standby while another server holds the lock.
-        """
+    async def open(self) -> bool:
+        """Open storage, which may wait for a database. Returns False if shutdown was requested first."""
         opening, shutdown = (
             asyncio.create_task(self.physical.open()),
             asyncio.create_task(self.shutdown_requested.wait()),
         )
-        pending = {opening, shutdown}
-        if core is not None:
-            await asyncio.wait(pending, timeout=_STANDBY_DELAY_SECONDS, return_when=asyncio.FIRST_COMPLETED)
-            if not (opening.done() or shutdown.done()):
-                self.print_banner()
-                await self.serve_requests(core)
-                notify_systemd("READY=1")
-        await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait({opening, shutdown}, return_when=asyncio.FIRST_COMPLETED)
         shutdown.cancel()
         opening.cancel()  # no effect if it is done
         await asyncio.wait({opening})
@@ -315,7 +301,6 @@ class _Process:
 
     async def serve_requests(self, core: Core) -> None:
         """Start the listeners, and the tasks for certificate renewal, reloads and service registration."""
-        self.serving = True
         if self.dev and self.dev.control:
             await self.enable_dev_control(core)
         for listener in self.listeners:
@@ -370,7 +355,7 @@ class _Process:
     async def start(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server if it is configured to, start serving, and report readiness."""
         keys: DevKeys | None = None
-        if not self.serving and (self.dev or not core.seal.uses_shamir):
+        if self.dev or not core.seal.uses_shamir:
             # needed immediately, and importing it in a thread is slower
             from .. import unsealed  # noqa: F401
         try:
@@ -387,8 +372,7 @@ class _Process:
             _log.warning('storage "inmem" loses all data when the server stops; use it only for development')
         if not self.dev and (warning := unauthenticated_access_warning(self.config)):
             _log.warning("%s", warning)
-        if not self.serving:
-            await self.serve_requests(core)
+        await self.serve_requests(core)
         if self.control is not None and keys is not None:
             self.control.ready(keys)
         asyncio.get_running_loop().call_later(_GC_TUNING_DELAY_SECONDS, lambda: memory.tune_gc(core.namespaces))

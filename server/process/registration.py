@@ -65,7 +65,7 @@ class Registration:
         Until the active service points to the new leader, requests still arrive here and are forwarded.
         """
         core = self._core
-        if core.raft is None or core.sealed or core.role.is_standby or core.role.is_sole_writer:
+        if core.ha is None or core.sealed or core.role.is_standby or core.role.is_sole_writer:
             return
         with suppress(CaveauError):
             await core.role.step_down()

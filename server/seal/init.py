@@ -7,7 +7,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...framework.errors import InvalidRequest
+from ...framework.errors import AlreadyInitialized, InvalidRequest
 from ...framework.listing import list_recursive
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
@@ -83,7 +83,7 @@ async def initialize(
 
     async with core.lock:
         if await core.initialized():
-            raise InvalidRequest("Vault is already initialized")
+            raise AlreadyInitialized
         if core.hooks.on_initialize is not None:
             await core.hooks.on_initialize()
         was_empty = not await core.physical.list("", limit=1)

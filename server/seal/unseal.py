@@ -14,7 +14,7 @@ from ...framework import tasks
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, Sealed, StoreError, Unavailable
 from ...framework.records import dataclass
-from ...framework.storage import Physical
+from ...framework.storage import Physical, SharedDatabase
 from ...storage.barrier import Barrier
 from ...storage.seals.group import SealGroup, ServerSeal
 from ...storage.seals.shamir import ShamirSeal
@@ -91,6 +91,8 @@ class SealCore:
         self._cancel_callbacks: list[Callable[[], None]] = []
         self._auto_unseal_task: asyncio.Task[None] | None = None
         self.pending_join: PendingJoin | None = None  # only while the store is empty
+        self._shared_database = physical if isinstance(physical, SharedDatabase) else None
+        self._last_stored_status: tuple[ShareConfig | None, bool] | None = None
 
     @property
     def sealed(self) -> bool:
@@ -104,7 +106,7 @@ class SealCore:
         """Return the response for ``sys/seal-status``: the seal type and state, the share threshold, and the unseal
         progress.
         """
-        config = await self.share_config()
+        config, migration = await self._stored_status()
         response: dict[str, Any] = {
             "type": self.mechanism.type,
             "initialized": config is not None,
@@ -114,9 +116,7 @@ class SealCore:
             "progress": self._collector.progress,
             "nonce": self._nonce,
             **self._build,
-            "migration": config is not None
-            and self.pending_join is None
-            and await self.root_key.is_migration_pending(),
+            "migration": migration,
         }
         if not self.sealed:
             response |= self.hooks.cluster()
@@ -125,6 +125,21 @@ class SealCore:
             response["recovery_seal_type"] = ShamirSeal.type
         response["storage_type"] = self.storage_type
         return response
+
+    async def _stored_status(self) -> tuple[ShareConfig | None, bool]:
+        """Return the share configuration, and whether a seal migration is pending.
+
+        While a shared database is unreachable, return the last known values, so that status requests keep working.
+        """
+        if self._last_stored_status is None or not self._is_disconnected:
+            config = await self.share_config()
+            migration = config is not None and self.pending_join is None and await self.root_key.is_migration_pending()
+            self._last_stored_status = config, migration
+        return self._last_stored_status
+
+    @property
+    def _is_disconnected(self) -> bool:
+        return self._shared_database is not None and not self._shared_database.is_connected
 
     async def unseal(self, key: str = "", reset: bool = False, migrate: bool = False) -> dict[str, Any]:
         """Handle ``sys/unseal``: add a key share or, with ``reset``, discard the submitted ones. Return the status.
@@ -197,6 +212,8 @@ class SealCore:
 
     async def initialized(self) -> bool:
         """Return whether the store has a keyring, or will receive one from a cluster that this node is joining."""
+        if self._shared_database is not None and not self.sealed:
+            return True  # health checks must not wait for the database
         return self.pending_join is not None or await self.barrier.initialized()
 
     async def seal(self) -> None:

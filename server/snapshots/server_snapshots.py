@@ -64,7 +64,7 @@ class ServerSnapshots:
         store = self._seal.physical
         if not isinstance(store, Snapshots):
             raise UnsupportedPath(
-                f'storage "{self._seal.storage_type}" does not support snapshots: use "raft" or "sqlite"'
+                f'storage "{self._seal.storage_type}" does not support snapshots: use "raft", "sqlite" or "postgresql"'
             )
         return store
 

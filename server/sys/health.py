@@ -12,13 +12,12 @@ from ...framework import Field, NoParams, Params, Response, read
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed
 from ...framework.wire import parse_bool
-from ..cluster.ha_lock import HaLock
 from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..audit import Broker
-    from ..cluster.cluster import Cluster
+    from ..cluster.node import ClusterNode
     from ..cluster.role import Role
     from ..seal.unseal import SealCore
 
@@ -31,7 +30,7 @@ class HealthParams(Params):
     sealedcode: Annotated[str, Field("Status code for a sealed node.")] = ""
     uninitcode: Annotated[str, Field("Status code for an uninitialized node.")] = ""
     drsecondarycode: Annotated[str, Field("Status code for a disaster recovery secondary. Not used.")] = ""
-    haunhealthycode: Annotated[str, Field("Status code for a node that is inactive because of a disk failure.")] = ""
+    haunhealthycode: Annotated[str, Field("Status code for a node that is inactive because its storage fails.")] = ""
     removedcode: Annotated[str, Field("Status code for a node that was removed from its cluster.")] = ""
     performancestandbycode: Annotated[str, Field("Status code for a standby that serves reads.")] = ""
 
@@ -47,13 +46,21 @@ _DEFAULT_STATUS_CODES = {
     "removedcode": 530,
 }
 _ZERO_TIME = "0001-01-01T00:00:00Z"
-_NO_CLUSTER = {"leader_cluster_address": "", "performance_standby": False, "performance_standby_last_remote_wal": 0}
+_NO_CLUSTER = {
+    "ha_enabled": False,
+    "is_self": False,
+    "active_time": _ZERO_TIME,
+    "leader_address": "",
+    "leader_cluster_address": "",
+    "performance_standby": False,
+    "performance_standby_last_remote_wal": 0,
+}
 
 
 class Dependencies(CommonDependencies, Protocol):
     seal: SealCore
     role: Role
-    raft: Cluster | None
+    ha: ClusterNode | None
     audit: Broker
 
     @property
@@ -109,7 +116,7 @@ class HealthRoutes(SystemRoutes):
             return "removedcode"
         if not initialized:
             return "uninitcode"
-        if server.sealed and not role.is_standby:
+        if server.sealed:
             return "sealedcode"
         if role.failure:
             return "haunhealthycode"
@@ -120,13 +127,13 @@ class HealthRoutes(SystemRoutes):
     @read("leader", auth=False, sealed=True, in_namespaces=True, node="this")
     async def leader(self, req: CoreRequest, p: NoParams) -> Response:
         """Show which node is active."""
-        raft = self.server.raft
-        if raft is None:
-            return Response(data=await self._leader_without_raft(), bare=True)
+        ha = self.server.ha
+        if ha is None:
+            return Response(data=dict(_NO_CLUSTER), bare=True)
         if self.server.sealed:
             raise Sealed
-        status, is_self, role = raft.engine.status, raft.engine.is_leader, self.server.role
-        leader = None if status.leader is None else await raft.fetch_node_info(status.leader, again=False)
+        status, is_self, role = ha.engine.status, ha.engine.is_leader, self.server.role
+        leader = None if status.leader is None else await ha.fetch_node_info(status.leader, again=False)
         body = {
             "ha_enabled": True,
             "is_self": is_self,
@@ -134,39 +141,19 @@ class HealthRoutes(SystemRoutes):
             "leader_cluster_address": leader.cluster_addr if leader else "",
             "performance_standby": role.is_standby and role.standby_reads,
             "performance_standby_last_remote_wal": 0,
-            "raft_committed_index": status.commit_index,
-            "raft_applied_index": status.last_applied,
         }
+        if self.server.seal.storage_type != "postgresql":
+            body |= {"raft_committed_index": status.commit_index, "raft_applied_index": status.last_applied}
         if is_self:
-            body["active_time"] = rfc3339(raft.active_since)
+            body["active_time"] = rfc3339(ha.active_since)
         return Response(data=body, bare=True)
-
-    async def _leader_without_raft(self) -> dict[str, Any]:
-        """Return the ``sys/leader`` response of a server without Raft, which is either standalone or uses an HA lock in
-        shared storage.
-        """
-        role = self.server.role
-        if not isinstance(role, HaLock):
-            return {
-                "ha_enabled": False,
-                "is_self": False,
-                "active_time": _ZERO_TIME,
-                "leader_address": "",
-                **_NO_CLUSTER,
-            }
-        return {
-            "ha_enabled": True,
-            "is_self": not role.is_standby,
-            "leader_address": await role.leader_address(),
-            **_NO_CLUSTER,
-        } | ({} if role.is_standby else {"active_time": rfc3339(role.active_since)})
 
     @read("ha-status", in_namespaces=True)
     async def ha_status(self, req: CoreRequest, p: NoParams) -> Response:
         """List the nodes of the cluster."""
-        config, raft = self.server.config, self.server.raft
-        if raft is not None:
-            return Response(data={"nodes": await self._ha_nodes(raft)}, flat=True)
+        config, ha = self.server.config, self.server.ha
+        if ha is not None:
+            return Response(data={"nodes": await self._ha_nodes(ha)}, flat=True)
         node = {
             "active_node": True,
             "api_address": config.api_addr,
@@ -177,10 +164,10 @@ class HealthRoutes(SystemRoutes):
         }
         return Response(data={"nodes": [node]}, flat=True)
 
-    async def _ha_nodes(self, raft: Cluster) -> list[dict[str, Any]]:
+    async def _ha_nodes(self, ha: ClusterNode) -> list[dict[str, Any]]:
         """Query all cluster nodes concurrently, and return the ``sys/ha-status`` entries of those that respond."""
-        members, leader = raft.engine.status.configuration.servers, raft.engine.leader
-        node_infos = await asyncio.gather(*map(raft.fetch_node_info, members))
+        members, leader = await ha.members(), ha.engine.leader
+        node_infos = await asyncio.gather(*map(ha.fetch_node_info, members))
         now = rfc3339(self.clock.time())
         return [
             {
@@ -188,7 +175,7 @@ class HealthRoutes(SystemRoutes):
                 "api_address": info.api_addr,
                 "cluster_address": info.cluster_addr,
                 "active_node": leader is not None and info.id == leader.id,
-                "last_echo": None if info.id == raft.node else now,
+                "last_echo": None if info.id == ha.node else now,
                 "version": info.version,
                 "upgrade_version": info.version,
             }

@@ -103,7 +103,7 @@ class SealRoutes(SystemRoutes):
     async def seal_status(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the status of the seal."""
         server, status = self.server, await self.server.seal.status()
-        if server.sealed and not server.role.is_standby:
+        if server.sealed:
             status["sealed"] = True  # The server may already have its keys, but still be loading its data.
         if server.role.removed:
             status["removed_from_cluster"] = True

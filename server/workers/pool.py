@@ -62,8 +62,8 @@ class WorkerPool(Events):
             self._forwarding_servers[-1].start()
             listener.try_hand_off = partial(self._try_hand_off, number)
         log_levels.on_change.append(self._broadcast_log_levels)
-        if core.raft is not None:
-            core.raft.engine.subscribe(self)
+        if core.ha is not None:
+            core.ha.engine.subscribe(self)
 
     def _forwarding_handler(self, listener: Listener) -> tuple[Handler, ListenerConfig]:
         """Return the handler and the configuration for the requests to ``listener`` that workers forward."""

@@ -1,7 +1,8 @@
-"""The PostgreSQL storage backend. One server is active at a time, and others can wait as standbys.
+"""The PostgreSQL storage backend.
 
-``database`` manages connections, ``writer`` is the connection that holds the leader lock and writes, and ``store`` is
-the physical store.
+``database`` manages connections, and ``base`` reads and commits. Without ``ha_enabled``, ``store`` uses the tables
+exclusively, through ``writer``. With it, several servers use ``shared_store``: ``coordinator`` follows the leader and
+competes for the lease, using the rows that ``cluster_rows`` defines, and ``lease_writer`` commits under that lease.
 """
 
 from ...framework.optional_packages import extra

@@ -22,9 +22,25 @@ from ...framework.postgresql_url import Url
 
 _log = logging.getLogger(__name__)
 
-SCHEMA_VERSION = 1
-"""Version of the tables. A higher number means that a newer Caveau created them."""
-DATABASE_ERRORS = (SQLAlchemyError, asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
+SCHEMA_VERSION = 2
+"""The highest version of the tables that this release can use. Versions 1 and 2 have the same columns. Releases
+without leases accept only version 1, so version 2 guarantees that none of them becomes active."""
+_INITIAL_SCHEMA_VERSION = 1
+READ_LEASE_SECONDS = 0.7
+"""How long a leader serves reads from its cache after it sent a query that confirmed its epoch."""
+TAKEOVER_WAIT_SECONDS = 0.8
+"""How long a new leader waits for its predecessor's read lease to expire. The margin allows for clocks that run at
+different speeds."""
+END_OF_ENTRIES = b"\xff"
+"""Sorts after the keys of all entries, because UTF-8 never contains this byte. The cluster's rows begin with it."""
+DATABASE_ERRORS = (
+    SQLAlchemyError,
+    asyncpg.PostgresError,
+    asyncpg.InterfaceError,
+    asyncpg.InternalClientError,  # if the database terminates an idle session just before it is used
+    OSError,
+    TimeoutError,
+)
 """The errors that using a connection can raise."""
 _MAX_IDENTIFIER_BYTES = 63  # PostgreSQL truncates longer ones
 
@@ -34,6 +50,16 @@ _COLUMNS_QUERY = (
     "SELECT attname::text, atttypid::regtype::text FROM pg_attribute"
     " WHERE attrelid = to_regclass($1::text) AND attnum > 0 AND NOT attisdropped"
 )
+_SESSION_SQL = (
+    "SELECT set_config('default_transaction_isolation', 'read committed', false),"
+    # Turn it on if it is off for this user. Any other setting is at least as safe.
+    " CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', false) END"
+)
+_SETTINGS_SQL = (  # only existing ones: PostgreSQL 11 has no tcp_user_timeout
+    "SELECT set_config(name, value, false)"
+    " FROM unnest($1::text[], $2::text[]) AS wanted (name, value) JOIN pg_settings USING (name)"
+)
+_IDLE_TRANSACTION_TIMEOUT = "60s"  # releases the locks of a frozen server if no other server may terminate its session
 
 _MESSAGES_BY_SQLSTATE = {
     "08": "the connection was lost",
@@ -58,8 +84,8 @@ _MESSAGES_BY_SQLSTATE = {
 class Database:
     """A database and the names of the tables in it."""
 
-    def __init__(self, url: str, table: str, leader_table: str, parallel: int, idle: int) -> None:
-        """Configure at most ``parallel`` connections, of which ``idle`` stay open while unused.
+    def __init__(self, url: str, table: str, leader_table: str, max_reads: int, idle: int) -> None:
+        """Configure a pool for ``max_reads`` concurrent reads, whose ``idle`` connections stay open while unused.
 
         Raises InvalidRequest if the URL or a table name is invalid.
         """
@@ -69,7 +95,7 @@ class Database:
             raise InvalidRequest(f'storage "postgresql": {error}') from None
         self.name, self.leader_name = quote_identifier(table), quote_identifier(leader_table)
         self._idle = idle
-        self._max_reads = parallel - 1  # concurrent reads; one connection is for writing
+        self._max_reads = max_reads
         self._engine: AsyncEngine | None = None
         self._connections: set[asyncpg.Connection] = set()
 
@@ -94,12 +120,35 @@ class Database:
         engine, self._engine = self._engine, None
         if engine is not None:
             await engine.dispose()
+        self.drop_connections()
+
+    def drop_connections(self) -> None:
+        """Terminate all connections, so that no query keeps waiting for a database that has stopped responding."""
         for connection in tuple(self._connections):
             connection.terminate()
 
     async def connect(self) -> AsyncConnection:
         """Return a connection from the pool. Raises one of DATABASE_ERRORS, or StoreError if the pool is closed."""
         return await self._pool().connect()
+
+    async def open_session(self) -> asyncpg.Connection:
+        """Open a configured connection outside the pool, which the caller must terminate.
+
+        Raises one of DATABASE_ERRORS, or StoreError if the pool is closed.
+        """
+        connection = await self._connect()
+        try:
+            await self.configure_session(connection)
+        except BaseException:
+            connection.terminate()
+            raise
+        return connection
+
+    async def configure_session(self, connection: asyncpg.Connection) -> None:
+        """Make a connection's commits durable, and let the database detect that its client is gone."""
+        settings = {**self.url.session, "idle_in_transaction_session_timeout": _IDLE_TRANSACTION_TIMEOUT}
+        await connection.execute(_SESSION_SQL)
+        await connection.execute(_SETTINGS_SQL, list(settings), list(settings.values()))
 
     async def fetch(self, statement: str, *values: object) -> Sequence[Any]:
         """Run a query and return its rows. Raises one of DATABASE_ERRORS, or StoreError if the pool is closed."""
@@ -113,7 +162,7 @@ class Database:
         return self._engine
 
     async def _connect(self) -> asyncpg.Connection:
-        """Open a new connection for the pool, and track it so that ``close`` can terminate it."""
+        """Open a new connection, and track it so that ``close`` can terminate it."""
         connection = await self.url.connect()
         if self._engine is None:  # closed meanwhile
             connection.terminate()
@@ -132,11 +181,11 @@ class Database:
             f"ALTER TABLE {self.name} ALTER value SET STORAGE EXTERNAL",
             f"CREATE TABLE {self.leader_name} (id integer PRIMARY KEY CHECK (id = 1), schema integer NOT NULL,"
             " epoch bigint NOT NULL, commits bigint NOT NULL)",
-            f"INSERT INTO {self.leader_name} VALUES (1, {SCHEMA_VERSION}, 0, 0)",  # noqa: S608 - quoted
+            f"INSERT INTO {self.leader_name} VALUES (1, {_INITIAL_SCHEMA_VERSION}, 0, 0)",  # noqa: S608 - quoted
         )
 
-    async def prepare(self, create: bool) -> None:
-        """Create missing tables if ``create`` is set, and check that the tables are Caveau's.
+    async def prepare(self, create: bool) -> int:
+        """Create missing tables if ``create`` is set, check that the tables are Caveau's, and return their version.
 
         Raises StoreError or one of DATABASE_ERRORS.
         """
@@ -154,12 +203,18 @@ class Database:
                 raise StoreError(f"postgresql: the table {name} is missing: create it, or remove skip_create_table")
             if columns != expected:
                 raise StoreError(f"postgresql: {name} belongs to another application: choose another name")
-        ((schema,),) = await self.fetch(f"SELECT schema FROM {self.leader_name}") or ((SCHEMA_VERSION,),)  # noqa: S608
+        ((schema,),) = await self.fetch(f"SELECT schema FROM {self.leader_name}") or ((0,),)  # noqa: S608
         if schema > SCHEMA_VERSION:
             raise StoreError(f"postgresql: written by a newer Caveau (schema {schema}): upgrade this server")
         ((fsync,),) = await self.fetch("SHOW fsync")
         if fsync == "off":
             _log.warning("fsync is off in the database: a power failure can lose acknowledged writes")
+        return int(schema)
+
+    def missing_row_error(self) -> StoreError:
+        """Return the error for a leader table without its row."""
+        row = f"(1, {_INITIAL_SCHEMA_VERSION}, 0, 0)"
+        return StoreError(f"postgresql: the table {self.leader_name} is empty: add its row, {row}")
 
     async def _columns(self, name: str) -> dict[str, str]:
         """Return a table's column types by column name, or an empty mapping if the table does not exist."""

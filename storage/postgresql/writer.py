@@ -1,4 +1,4 @@
-"""The leader's connection, which is the only one that writes.
+"""The write connection of a server that uses the database exclusively, without ``ha_enabled``.
 
 It holds an advisory lock, which is released when the connection closes, so there is only one leader at a time. Becoming
 the leader also increments the *epoch* in the leader table, which acts as a fencing token: a group of batches is written
@@ -13,7 +13,6 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import Sequence
 from functools import partial
 
 from sqlalchemy.ext.asyncio import AsyncConnection
@@ -21,9 +20,9 @@ from sqlalchemy.ext.asyncio import AsyncConnection
 from ...framework import tasks
 from ...framework.errors import OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
 from ...framework.tasks import wait_at_most
+from .commits import LOST_WRITES, Commit
 from .database import (
     DATABASE_ERRORS,
-    SCHEMA_VERSION,
     Database,
     call_on_close,
     driver_connection,
@@ -40,29 +39,17 @@ HEARTBEAT_SECONDS = 2.0
 _RETRY_INTERVAL_SECONDS = 0.25
 
 _LOCK_SQL = "SELECT pg_try_advisory_lock(to_regclass($1::text)::oid::bigint)"
-_SESSION_SQL = (
-    "SELECT set_config('default_transaction_isolation', 'read committed', false),"
-    # Turn it on if it is off for this user. Any other setting is at least as safe.
-    " CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', false) END"
-)
-_SETTINGS_SQL = (  # only existing ones: PostgreSQL 11 has no tcp_user_timeout
-    "SELECT set_config(name, value, false)"
-    " FROM unnest($1::text[], $2::text[]) AS wanted (name, value) JOIN pg_settings USING (name)"
-)
 
 
 class Writer:
     """Holds the leadership from ``start_networking`` to ``close``, unless another server acquires it. Reconnects
     automatically."""
 
-    def __init__(self, database: Database, *, lease: bool, patience: float, heartbeat: float) -> None:
-        """Create the writer. Set ``lease`` if other servers are waiting to become the leader.
-
-        With ``lease``, a server that has not reached the database for ``patience`` seconds must assume that it has lost
-        the leadership. ``heartbeat`` is the health check interval in seconds.
+    def __init__(self, database: Database, *, patience: float, heartbeat: float) -> None:
+        """Create the writer. ``patience`` is the reconnect timeout and ``heartbeat`` the health check interval, both in
+        seconds.
         """
         self._database = database
-        self._lease = lease
         self._reconnect_timeout = patience
         self._heartbeat = heartbeat
         self._connection: AsyncConnection | None = None
@@ -75,7 +62,6 @@ class Writer:
         self._up = asyncio.Event()
         self._down = asyncio.Event()
         self._disconnected_at = 0.0  # when the connection broke
-        self._last_contact = 0.0  # when the database last responded on this connection
         self._reason: StoreError = StoreUnreachable("postgresql: not connected")
         self._lost: StoreError | None = None
         self._monitor_task: asyncio.Task[None] | None = None
@@ -83,13 +69,6 @@ class Writer:
         name = database.leader_name
         self._new_epoch_sql = f"UPDATE {name} SET epoch = epoch + 1 RETURNING epoch, commits"  # noqa: S608
         self._state_sql = f"SELECT epoch, commits FROM {name}"  # noqa: S608
-        self._write_sql = (
-            f"WITH fence AS (UPDATE {name} SET commits = $2 WHERE epoch = $1 RETURNING 1),"  # noqa: S608
-            f" removed AS (DELETE FROM {database.name} USING fence WHERE key = ANY($5)),"
-            f" stored AS (INSERT INTO {database.name} SELECT row.* FROM fence, unnest($3::bytea[], $4::bytea[]) AS row"
-            " ON CONFLICT (key) DO UPDATE SET value = excluded.value)"
-            " SELECT 1 FROM fence"
-        )
 
     @property
     def is_leader(self) -> bool:
@@ -141,8 +120,8 @@ class Writer:
             await wait_at_most(remaining, self._up)
         return connection
 
-    async def write(self, keys: Sequence[bytes], values: Sequence[bytes], removed: Sequence[bytes]) -> None:
-        """Write a group durably, resending it after a reconnect if necessary.
+    async def write(self, commit: Commit) -> int:
+        """Run a commit durably, resending it after a reconnect if necessary, and return its number.
 
         Raises OutcomeUnknown if it may have been written, and StoreError or one of DATABASE_ERRORS if it was not.
         """
@@ -160,9 +139,7 @@ class Writer:
                 self._sending = True
                 try:
                     async with self._statement_lock:
-                        written = await fetch_rows(
-                            connection, self._write_sql, self._epoch, number, keys, values, removed
-                        )
+                        written = await commit(driver_connection(connection), self._epoch, number)
                 except DATABASE_ERRORS as error:
                     if not is_disconnect(error):
                         raise
@@ -173,11 +150,11 @@ class Writer:
                     raise
                 if not written:
                     raise self._step_down("another server has become the leader")
-                self._last_contact = asyncio.get_running_loop().time()
                 break
         finally:
             self._sending = False
         self._last_group = number
+        return number
 
     # The connection
 
@@ -186,10 +163,9 @@ class Writer:
 
         Raises StoreError or one of DATABASE_ERRORS.
         """
-        connection, session = await self._database.connect(), self._database.url.session
+        connection = await self._database.connect()
         try:
-            await fetch_rows(connection, _SESSION_SQL)
-            await fetch_rows(connection, _SETTINGS_SQL, list(session), list(session.values()))
+            await self._database.configure_session(driver_connection(connection))
             ((locked,),) = await fetch_rows(connection, _LOCK_SQL, self._database.leader_name)
             if locked:
                 ((self._backend_pid,),) = await fetch_rows(connection, "SELECT pg_backend_pid()")
@@ -218,15 +194,13 @@ class Writer:
         """
         result = await fetch_rows(connection, statement)
         if not result:
-            name = self._database.leader_name
-            raise StoreError(f"postgresql: the table {name} is empty: add its row, (1, {SCHEMA_VERSION}, 0, 0)")
+            raise self._database.missing_row_error()
         ((epoch, commits),) = result
         return epoch, commits
 
     def _use_connection(self, connection: AsyncConnection, recorded: int) -> None:
         """Start writing on a connection that holds the lock. ``recorded`` is the last group number in the database."""
         self._recorded = recorded
-        self._last_contact = asyncio.get_running_loop().time()
         self._connection = connection
         self._up.set()
         call_on_close(
@@ -257,7 +231,6 @@ class Writer:
 
     async def _monitor_connection(self) -> None:
         """Check the connection regularly, and replace it if it breaks."""
-        loop = asyncio.get_running_loop()
         while self._lost is None:
             if self._connection is not None:
                 with contextlib.suppress(TimeoutError):
@@ -265,19 +238,11 @@ class Writer:
                         await self._wait_down()
                 await self._ping()
                 continue
-            limit = asyncio.timeout_at(self._last_contact + self._reconnect_timeout if self._lease else None)
             try:
-                async with limit:
-                    await self._reconnect()
+                await self._reconnect()
             except Exception as error:  # any error may be transient
-                if not limit.expired():
-                    self._record_failure(error)
+                self._record_failure(error)
             if self._connection is None:
-                if self._lease and loop.time() - self._last_contact > self._reconnect_timeout:
-                    self._step_down(
-                        f"it could not reach the database for {self._reconnect_timeout:g} seconds; {self._reason}"
-                    )
-                    return
                 await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
 
     def _record_failure(self, error: Exception) -> None:
@@ -302,7 +267,6 @@ class Writer:
             try:
                 async with asyncio.timeout(self._heartbeat):
                     await fetch_rows(connection, "SELECT 1")
-                self._last_contact = asyncio.get_running_loop().time()
             except DATABASE_ERRORS as error:
                 self._drop(connection, error)
 
@@ -320,9 +284,7 @@ class Writer:
         if epoch != self._epoch:
             self._step_down("another server was the leader in the meantime")
         elif not self._last_group <= recorded <= self._last_group + self._sending:
-            self._step_down(
-                "the database has lost acknowledged writes: it may have been restored, or a replica promoted"
-            )
+            self._step_down(LOST_WRITES)
         else:
             self._use_connection(connection, recorded)
             _log.info("reconnected to the database")

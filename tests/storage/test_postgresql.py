@@ -3,7 +3,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import gc
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
@@ -81,17 +81,6 @@ async def test_a_second_server_is_rejected_until_the_first_closes(store: Postgre
         assert await second.get("k") == b"v"
 
 
-async def test_a_second_server_waits_and_takes_over(store: PostgresqlStore, url: str) -> None:
-    second = PostgresqlStore(url, waits=True)
-    opening = asyncio.create_task(second.open())
-    await store.commit({"k": b"v"})
-    assert not opening.done()
-    await store.close()
-    await opening
-    assert await second.get("k") == b"v"
-    await second.close()
-
-
 async def test_waits_at_the_start_for_a_database_that_starts_too(
     url: str, postgresql: Cluster, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -144,15 +133,6 @@ async def test_a_server_stops_if_the_database_lacks_its_commits(store: Postgresq
     await psql("UPDATE caveau_leader SET commits = commits - 1")
     await psql(KILL)
     assert "has lost acknowledged writes" in str(await store.deposed())
-
-
-async def test_a_server_with_standbys_stops_if_it_cannot_reach_the_database(url: str, postgresql: Cluster) -> None:
-    async with open_store(url, waits=True, patience=0.2) as store:
-        await asyncio.to_thread(postgresql.stop)
-        try:
-            assert "could not reach the database for 0.2 seconds" in str(await store.deposed())
-        finally:
-            await asyncio.to_thread(postgresql.start)
 
 
 # Broken connections
@@ -221,18 +201,21 @@ async def test_the_outcome_of_a_commit_is_found_out_after_a_lost_connection(
     store: PostgresqlStore, psql: Psql, monkeypatch: pytest.MonkeyPatch, written: bool
 ) -> None:
     await store.commit({"k": b"before"})
-    real_rows, failures_left = writer.fetch_rows, [1]
+    for_batch, failures_left = store._statements.for_batch, [1]
 
-    async def rows(connection: Any, statement: str, *values: object) -> Sequence[Any]:
-        if "fence" not in statement or not failures_left:
-            return await real_rows(connection, statement, *values)
-        failures_left.pop()
-        if written:
-            await real_rows(connection, statement, *values)
-        raise ConnectionResetError("cut")
+    def for_batch_with_failure(batch: Any) -> Any:
+        async def commit(*arguments: Any) -> bool:
+            if not failures_left:
+                return await for_batch(batch)(*arguments)
+            failures_left.pop()
+            if written:
+                await for_batch(batch)(*arguments)
+            raise ConnectionResetError("cut")
+
+        return commit
 
     before = int(await psql("SELECT commits FROM caveau_leader"))
-    monkeypatch.setattr(writer, "fetch_rows", rows)
+    monkeypatch.setattr(store._statements, "for_batch", for_batch_with_failure)
     await store.commit({"k": b"after"})
     assert await store.get("k") == b"after"
     assert int(await psql("SELECT commits FROM caveau_leader")) == before + 1
@@ -374,7 +357,7 @@ async def test_tables_of_others_are_left_alone(url: str, psql: Psql) -> None:
 
 async def test_a_newer_schema_is_rejected(store: PostgresqlStore, url: str, psql: Psql) -> None:
     await store.close()
-    await psql("UPDATE caveau_leader SET schema = 2")
+    await psql("UPDATE caveau_leader SET schema = 3")
     with pytest.raises(StoreError, match="newer Caveau"):
         await PostgresqlStore(url).open()
 

@@ -10,3 +10,9 @@ async def two():
     """A two-node cluster whose first node is active."""
     async with cluster() as nodes:
         yield nodes
+
+
+@pytest.fixture
+def database(request):
+    """The PostgreSQL server if the test's indirect parameter is "postgresql", and None for "raft"."""
+    return request.getfixturevalue("postgresql") if request.param == "postgresql" else None

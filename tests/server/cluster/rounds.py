@@ -4,6 +4,7 @@ The client histories must be linearizable, and every acknowledged write must be 
 
     python tests/server/cluster/rounds.py --rounds 200 --seed 1     # about forty minutes
     python tests/server/cluster/rounds.py --fault "all killed" --minutes 45
+    python tests/server/cluster/rounds.py --store postgresql
 
 Each round injects one fault, lets the cluster recover, and verifies every secret on every node. Partitions need
 permission to create network namespaces, and are skipped without it.
@@ -23,7 +24,7 @@ import tempfile
 import time
 from collections import Counter, defaultdict
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from statistics import median
@@ -33,8 +34,9 @@ import aiohttp
 from caveau.lab.links import network
 from caveau.lab.namespaces import Namespaces
 from caveau.lab.shape import Link
+from caveau.tests import postgresql as postgresql_server
 from caveau.tests.server.cluster.linearizable import Kind, Operation, is_linearizable
-from caveau.tests.server.cluster.servers import ServerCluster
+from caveau.tests.server.cluster.servers import PostgresqlCluster, ServerCluster
 
 NODES = range(3)
 KEYS_PER_ROUND = 24  # Each round uses new keys.
@@ -51,7 +53,9 @@ Action = tuple[Any, ...]
 
 
 def faults(leader: int, one: int, other: int) -> dict[str, list[Action]]:
-    """Return the actions of each fault by name. An action is a signal to a node or a one-way link cut."""
+    """Return the actions of each fault by name. An action is a signal to a node, a step-down, a one-way link cut,
+    or a failure of the database or of a node's link to it.
+    """
     one_side: dict[str, list[Action]] = {
         "nothing from the leader arrives": [("cut", leader, one), ("cut", leader, other)],
         "nothing arrives at the leader": [("cut", one, leader), ("cut", other, leader)],
@@ -71,6 +75,10 @@ def faults(leader: int, one: int, other: int) -> dict[str, list[Action]]:
         "leader cut off": [*one_side["nothing from the leader arrives"], *one_side["nothing arrives at the leader"]],
         "follower cut off": [*one_side["nothing from a follower arrives"], *one_side["nothing arrives at a follower"]],
         "leader and a follower cut": [("cut", leader, one), ("cut", one, leader)],
+        "leader steps down": [("step down", leader)],
+        "leader loses the database": [("cut database", leader)],
+        "follower loses the database": [("cut database", one)],
+        "database crashes": [("stop database", 0)],
     }
 
 
@@ -145,7 +153,10 @@ class Rounds:
         self._paused: set[int] = set()
         self._writer: aiohttp.ClientSession
         self._reader: aiohttp.ClientSession
-        self.kinds = [kind for kind in kinds if cuts or not any(act[0] == "cut" for act in faults(0, 1, 2)[kind])]
+        self._database_is_down = False
+        self._is_postgresql = isinstance(cluster, PostgresqlCluster)
+        impossible = {*(() if cuts else ("cut",)), *(() if self._is_postgresql else ("cut database", "stop database"))}
+        self.kinds = [kind for kind in kinds if not any(act[0] in impossible for act in faults(0, 1, 2)[kind])]
         self.done: list[Round] = []
 
     async def start(self) -> None:
@@ -184,7 +195,7 @@ class Rounds:
             for action in actions:
                 await self._inject_fault(*action)
             if len(self._down) < len(NODES):
-                await asyncio.sleep(rng.uniform(1.5, 4.0))
+                await asyncio.sleep(rng.uniform(1.5, 7.0 if self._is_postgresql else 4.0))  # its lease is longer
             await self._recover(round_)
             await _retry(lambda: _as_coroutine(max(round_.writes, default=0.0) > round_.ended + round_.healing))
             await asyncio.sleep(0.5)
@@ -206,15 +217,27 @@ class Rounds:
         if action == "cut":
             assert self._cuts is not None
             await self._cuts.cut(node, other)
-            return
-        self._cluster.servers[node].signal(action)
-        (self._paused if action == signal.SIGSTOP else self._down).add(node)
+        elif action == "step down":
+            await self._cluster.request_with_retries(node, "POST", "sys/step-down")
+        elif action == "cut database":
+            self._cluster.relays[node].cut()
+        elif action == "stop database":
+            self._database_is_down = True
+            await asyncio.to_thread(self._cluster.postgresql.stop, "immediate")
+        else:
+            self._cluster.servers[node].signal(action)
+            (self._paused if action == signal.SIGSTOP else self._down).add(node)
 
     async def _recover(self, round_: Round) -> None:
         """Undo all faults, and wait until every node accepts writes."""
         round_.ended = time.monotonic()
         if self._cuts is not None:
             await self._cuts.heal()
+        for relay in self._cluster.relays:
+            relay.heal()
+        if self._database_is_down:
+            self._database_is_down = False
+            await asyncio.to_thread(self._cluster.postgresql.start)
         while self._paused:
             self._cluster.servers[self._paused.pop()].signal(signal.SIGCONT)
         up = len(NODES) - len(self._down)
@@ -424,23 +447,36 @@ def _format_history(operations: list[Operation]) -> str:
 
 
 @asynccontextmanager
-async def servers(folder: Path, seed: int, kinds: Sequence[str] = KINDS) -> AsyncIterator[Rounds]:
-    """Run a cluster of three servers, and yield the ``Rounds`` for it."""
-    link = Link()
-    net = network(len(NODES), link, ServerCluster.services, shim=False)
-    cluster = ServerCluster(len(NODES), net, folder / "nodes")
+async def three_servers(
+    folder: Path, postgresql: postgresql_server.Cluster | None = None
+) -> AsyncIterator[tuple[ServerCluster, Namespaces | None]]:
+    """Run three servers on Raft or on ``postgresql``. Yield them, and their network if its links can be cut."""
+    net = network(len(NODES), Link(), ServerCluster.services, shim=False)
+    if postgresql is None:
+        cluster = ServerCluster(len(NODES), net, folder / "nodes")
+    else:
+        cluster = PostgresqlCluster(len(NODES), net, folder / "nodes", postgresql)
     try:
         await net.start()
         await cluster.start()
-        rounds = Rounds(cluster, net if isinstance(net, Namespaces) else None, random.Random(seed), kinds)
+        yield cluster, net if isinstance(net, Namespaces) else None
+    finally:
+        await cluster.stop()
+        await net.stop()
+
+
+@asynccontextmanager
+async def servers(
+    folder: Path, seed: int, kinds: Sequence[str] = KINDS, postgresql: postgresql_server.Cluster | None = None
+) -> AsyncIterator[Rounds]:
+    """Run a cluster of three servers, and yield the ``Rounds`` for it."""
+    async with three_servers(folder, postgresql) as (cluster, cuts):
+        rounds = Rounds(cluster, cuts, random.Random(seed), kinds)
         await rounds.start()
         try:
             yield rounds
         finally:
             await rounds.close()
-    finally:
-        await cluster.stop()
-        await net.stop()
 
 
 def format_summary(done: list[Round]) -> str:
@@ -468,14 +504,16 @@ def format_summary(done: list[Round]) -> str:
     return "\n".join(lines)
 
 
-async def main(count: int, minutes: float, seed: int, kinds: Sequence[str]) -> int:
+async def main(
+    count: int, minutes: float, seed: int, kinds: Sequence[str], postgresql: postgresql_server.Cluster | None
+) -> int:
     task = asyncio.current_task()
     assert task is not None
     asyncio.get_running_loop().add_signal_handler(signal.SIGTERM, task.cancel)
     folder = Path(tempfile.mkdtemp(prefix="caveau-rounds-"))
     deadline = time.monotonic() + minutes * 60
     violations: list[str] = []
-    async with servers(folder, seed, kinds) as rounds:
+    async with servers(folder, seed, kinds, postgresql) as rounds:
         async for round_ in rounds.run(count, rounds.kinds):
             took = f"{round_.outage:6.2f} {round_.healing:6.2f}" + f" {round_.resumed:6.2f}" * (
                 round_.kind in QUORUM_LOSS_FAULTS
@@ -503,5 +541,7 @@ if __name__ == "__main__":
         "--seed", type=int, default=0, help="of the order of faults and of the load, not of their times"
     )
     parser.add_argument("--fault", action="append", choices=KINDS, help="only this, or these")
+    parser.add_argument("--store", choices=("raft", "postgresql"), default="raft")
     options = parser.parse_args()
-    sys.exit(asyncio.run(main(options.rounds, options.minutes, options.seed, options.fault or KINDS)))
+    with postgresql_server.cluster() if options.store == "postgresql" else nullcontext() as database:
+        sys.exit(asyncio.run(main(options.rounds, options.minutes, options.seed, options.fault or KINDS, database)))

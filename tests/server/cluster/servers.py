@@ -10,6 +10,8 @@ from typing import Any
 import aiohttp
 from caveau.lab.child_process import ChildProcess
 from caveau.lab.links import Network
+from caveau.tests.postgresql import Cluster
+from caveau.tests.postgresql_relay import Relay
 
 _RETRY_TIMEOUT_SECONDS = 120.0
 _SHORT_TIMEOUT = aiohttp.ClientTimeout(total=2.0)
@@ -27,6 +29,7 @@ class ServerCluster:
         folder.mkdir()
         self.servers = [ChildProcess(folder / f"n{n}.log") for n in range(nodes)]
         self.key = self.token = ""
+        self.relays: list[Relay] = []  # to the database, if there is one
         self._client: aiohttp.ClientSession
 
     async def start(self) -> None:
@@ -39,6 +42,9 @@ class ServerCluster:
         self.key, self.token = init_result["keys"][0], init_result["root_token"]
         await asyncio.gather(*map(self.unseal, range(len(self.servers))))
         await self.request_with_retries(0, "POST", "sys/mounts/lab", {"type": "kv", "options": {"version": "1"}})
+        await self._form_cluster()
+
+    async def _form_cluster(self) -> None:
         # Shorten the stabilization time before a node may vote, since no test measures it.
         autopilot = {"server_stabilization_time": "1s"}
         await self.request_with_retries(0, "POST", "sys/storage/raft/autopilot/configuration", autopilot)
@@ -50,13 +56,15 @@ class ServerCluster:
 
     def _config(self, n: int) -> str:
         network = self._network
-        join = "".join(f'  retry_join {{\n    leader_api_addr = "{self.url(0)}"\n  }}\n' for _ in range(n > 0))
-        return (
-            f'storage "raft" {{\n  path = "{self._folder / f"n{n}"}"\n  node_id = "n{n}"\n{join}}}\n'
+        return self._storage_config(n) + (
             f'api_addr = "{self.url(n)}"\ncluster_addr = "https://{_format_address(network.peer_address(n, "raft"))}"\n'
             f'listener "tcp" {{\n  address = "{_format_address(network.direct_address(n, "api"))}"\n'
             f'  cluster_address = "{_format_address(network.listen_address(n, "raft"))}"\n  tls_disable = true\n}}\n'
         )
+
+    def _storage_config(self, n: int) -> str:
+        join = "".join(f'  retry_join {{\n    leader_api_addr = "{self.url(0)}"\n  }}\n' for _ in range(n > 0))
+        return f'storage "raft" {{\n  path = "{self._folder / f"n{n}"}"\n  node_id = "n{n}"\n{join}}}\n'
 
     def url(self, n: int) -> str:
         return f"http://{_format_address(self._network.direct_address(n, 'api'))}"
@@ -66,9 +74,15 @@ class ServerCluster:
         await self.servers[n].start([*self._network.command_prefix(n), *command])
 
     async def request(
-        self, n: int, method: str, path: str, body: Any = None, request_timeout: aiohttp.ClientTimeout = _SHORT_TIMEOUT
+        self,
+        n: int,
+        method: str,
+        path: str,
+        body: Any = None,
+        request_timeout: aiohttp.ClientTimeout = _SHORT_TIMEOUT,
+        token: str = "",
     ) -> tuple[int, Any]:
-        headers = {"X-Vault-Token": self.token} if self.token else {}
+        headers = {"X-Vault-Token": token or self.token} if self.token else {}
         url = f"{self.url(n)}/v1/{path}"
         async with self._client.request(method, url, json=body, headers=headers, timeout=request_timeout) as response:
             return response.status, (await response.json()) if response.content_type == "application/json" else None
@@ -122,6 +136,36 @@ class ServerCluster:
             return bool((await self.request(n, "GET", "sys/leader"))[1].get("is_self"))
         except (OSError, aiohttp.ClientError, TimeoutError):
             return False
+
+
+class PostgresqlCluster(ServerCluster):
+    """The same cluster on a new database. Each server reaches it through its own relay, which a test can cut."""
+
+    def __init__(self, nodes: int, network: Network, folder: Path, postgresql: Cluster) -> None:
+        super().__init__(nodes, network, folder)
+        self.postgresql = postgresql
+
+    async def start(self) -> None:
+        self.database = await asyncio.to_thread(self.postgresql.create_database)
+        host = self._network.direct_address(0, "api")[0]
+        if self._network.command_prefix(0):  # in its namespace, a node reaches this process through the lab's bridge
+            host = host.rpartition(".")[0] + ".254"
+        self.relays = [await Relay(self.postgresql, host).start() for _ in self.servers]
+        await super().start()
+
+    async def stop(self) -> None:
+        for relay in self.relays:
+            relay.heal()
+        await super().stop()
+        for relay in self.relays:
+            await relay.stop()
+
+    def _storage_config(self, n: int) -> str:
+        url = self.relays[n].url(self.database)
+        return f'storage "postgresql" {{\n  connection_url = "{url}"\n  ha_enabled = true\n}}\n'
+
+    async def _form_cluster(self) -> None:
+        """Do nothing, because every unsealed server is a member."""
 
 
 def _format_address(address: tuple[str, int]) -> str:

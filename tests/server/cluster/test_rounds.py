@@ -21,8 +21,9 @@ def _loop_never_blocks() -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(300 + 60 * ROUNDS)
-async def test_histories_are_linearizable_under_faults(tmp_path: Path) -> None:
-    async with servers(tmp_path, TODAY) as rounds:
+@pytest.mark.parametrize("database", ["raft", pytest.param("postgresql", marks=pytest.mark.long)], indirect=True)
+async def test_histories_are_linearizable_under_faults(tmp_path: Path, database) -> None:
+    async with servers(tmp_path, TODAY, postgresql=database) as rounds:
         for count, kinds in ((2, ["all killed"]), (ROUNDS - 2, rounds.kinds)):
             async for round_ in rounds.run(count, kinds):
                 assert not round_.violations, round_.kind

@@ -14,21 +14,24 @@ from caveau.tests.postgresql import Cluster
 
 NEAR, FAR = "192.0.2.1", "192.0.2.2"  # RFC 5737
 _SERVER = """
-import asyncio, itertools, sys
+import asyncio, sys
 from caveau.framework.errors import StoreError
-from caveau.storage.postgresql.store import PostgresqlStore
+from caveau.storage.postgresql.shared_store import SharedStore
 
 async def main():
-    store = PostgresqlStore(sys.argv[1], waits=True, patience=1)
+    store = SharedStore(sys.argv[1])
     await store.open()
-    for number in itertools.count():
+    store.engine.join("", {"api_addr": ""})
+    written = 0
+    while written < 10 or not store.engine.failure:
         try:
-            await store.commit({"k": b"%d" % number})
+            await store.commit({"k": b"%d" % written})
         except StoreError:
-            break
-        if number == 10:
+            await asyncio.sleep(0.01)
+            continue
+        written += 1
+        if written == 10:
             print("writes", flush=True)
-    await store.deposed()
     print("has ended", flush=True)
 
 asyncio.run(main())
@@ -62,7 +65,9 @@ def computers() -> Iterator[tuple[str, str]]:
 
 
 @pytest.mark.slow
-def test_another_server_takes_the_lock_and_the_first_one_stops(postgresql: Cluster, computers: tuple[str, str]) -> None:
+def test_another_server_takes_over_and_the_first_one_stops_serving(
+    postgresql: Cluster, computers: tuple[str, str]
+) -> None:
     database = postgresql.create_database()
     short_timeouts = "?keepalives_idle=1&keepalives_interval=1&keepalives_count=1&tcp_user_timeout=1000"
     url = postgresql.url(database).replace("127.0.0.1", NEAR) + short_timeouts

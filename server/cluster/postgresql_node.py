@@ -1,0 +1,274 @@
+"""A node of a cluster whose servers share a PostgreSQL database.
+
+There is no joining: every server that can read the tables and is unsealed is a member. The nodes derive their CA from
+the root key, so only unsealed nodes can connect to each other, and replacing the root key also replaces the CA.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import asdict, fields
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
+
+from ...framework import tasks
+from ...framework.clock import Clock
+from ...framework.errors import AlreadyInitialized, CaveauError, NoActiveNode, StoreError
+from ...framework.metrics import Metrics
+from ...storage.barrier import Barrier
+from ...storage.raft.interface import Server
+from ...storage.raft.transport.tls import node_id_of
+from ..config import ConfigError, ServerConfig, join_address, split_address
+from ..seal.unseal import SealCore
+from .certificates import RENEW_BEFORE_SECONDS, ClusterCa, TlsContexts
+from .hello import NodeInfo
+from .node import ClusterNode
+from .port import FORWARD_ALPN, HELLO
+
+if TYPE_CHECKING:
+    from ...storage.postgresql.coordinator import Coordinator
+
+_log = logging.getLogger(__name__)
+
+_TICK_SECONDS = 0.1
+_POLL_INTERVAL_SECONDS = 0.02
+_ELECTION_TIMEOUT_SECONDS = 3.0  # how long unsealing waits for a leader
+_BOOTSTRAP_TIMEOUT_SECONDS = 30.0
+_PROBE_TIMEOUT_SECONDS = 2.0
+_PROBE_INTERVAL_SECONDS = 1.0
+_AUTO_UNSEAL_INTERVAL_SECONDS = 0.5
+_AUTO_UNSEAL_MAX_BACKOFF_SECONDS = 60.0
+_WILDCARD_HOSTS = ("", "0.0.0.0", "::")  # noqa: S104 - only compared
+
+
+class PostgresqlNode(ClusterNode):
+    """One node's view of its PostgreSQL cluster."""
+
+    engine: Coordinator
+
+    def __init__(self, engine: Coordinator, config: ServerConfig, clock: Clock) -> None:
+        super().__init__(engine.node, engine, TlsContexts((FORWARD_ALPN, HELLO)), config, clock)
+        self._seal: SealCore
+        self._barrier: Barrier | None = None  # while this node is an unsealed member
+        self._ca_root_key = b""  # the root key from which the CA in use is derived, while this node is unsealed
+        self._was_unsealed = False
+        self._is_bootstrapping = False
+        self._unreachable_leader: Server | None = None
+
+    # Process startup
+
+    def bind(self) -> None:
+        """Bind the cluster port. A node without one can still lead, and the standbys then redirect clients to it.
+
+        Unless a cluster address is configured, the system chooses the port. Raft's default, the port after the API's,
+        may belong to another server on this machine.
+        """
+        listeners = [listener for listener in self.config.listeners if listener.type == "tcp"]
+        if self.config.disable_clustering or not listeners:
+            return
+        try:
+            if self.config.cluster_addr or any(listener.cluster_address for listener in listeners):
+                super().bind()
+                return
+            host, _ = split_address(listeners[0].address)
+            port = self.port.bind(host, 0)
+        except (ConfigError, OSError, ValueError) as error:
+            _log.warning("standbys will redirect clients to this server instead of forwarding requests: %s", error)
+            return
+        if host in _WILDCARD_HOSTS:
+            host = urlsplit(self.config.api_addr).hostname or "127.0.0.1"
+        self.address = join_address(host, port)
+
+    def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
+        self._seal = seal
+        self._leadership_lost = metrics.timing("core.leadership_lost")
+
+    async def start(self) -> None:
+        """Start the maintenance tasks. With auto-unseal, also wait for another server to initialize the store."""
+        if self._tasks:
+            return
+        awaits_initialization = not self._seal.uses_shamir and not await self._seal.initialized()
+        self._tasks.spawn(self._maintenance_loop(), "cluster maintenance")
+        self._tasks.spawn(self._probe_loop(), "probe the active node")
+        if awaits_initialization:
+            self._tasks.spawn(self._unseal_when_initialized(), "wait for initialization")
+
+    async def _unseal_when_initialized(self) -> None:
+        """Auto-unseal once another server has initialized the store and is active."""
+        while True:
+            await asyncio.sleep(_AUTO_UNSEAL_INTERVAL_SECONDS)
+            if self._was_unsealed:
+                return  # this node must stay sealed if an operator has sealed it since
+            with suppress(StoreError):
+                if await self._seal.initialized():
+                    break
+        await asyncio.sleep(_AUTO_UNSEAL_INTERVAL_SECONDS)  # the other server stores the keys before the other data
+        await tasks.retry_until_success(
+            self._seal.auto_unseal,
+            "the server could not be unsealed",
+            _AUTO_UNSEAL_INTERVAL_SECONDS,
+            _AUTO_UNSEAL_MAX_BACKOFF_SECONDS,
+        )
+
+    # Initializing, unsealing and sealing
+
+    async def bootstrap(self) -> None:
+        """Acquire the lease, which ensures that only one server initializes the store. Call this with the seal's lock
+        held. Raises AlreadyInitialized if another server was faster, and Unavailable or StoreError.
+        """
+        self._is_bootstrapping = True
+        self._join()
+        try:
+            async with asyncio.timeout(_BOOTSTRAP_TIMEOUT_SECONDS):
+                while True:
+                    await self.engine.refresh(tick=True)
+                    is_leader = self.engine.is_leader  # before the check, whose result only the leader can rely on
+                    if await self._seal.initialized():
+                        raise AlreadyInitialized
+                    if is_leader:
+                        return
+                    await asyncio.sleep(_POLL_INTERVAL_SECONDS)
+        except TimeoutError:
+            raise NoActiveNode("another server is using the uninitialized store") from None
+
+    async def post_unseal(self, barrier: Barrier) -> None:
+        """Become a member. If there is no leader, wait briefly for the election, so that a lone server is active when
+        the unseal request returns.
+        """
+        self._barrier, self._was_unsealed = barrier, True
+        await self._renew_credentials(barrier)
+        self.port.serve()
+        self._join()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_ELECTION_TIMEOUT_SECONDS):
+                await self.engine.refresh(tick=True)
+                while not self.engine.is_leader and (self.engine.leader is None or self.engine.leader.id == self.node):  # noqa: ASYNC110
+                    await asyncio.sleep(_POLL_INTERVAL_SECONDS)
+
+    async def pre_seal(self) -> None:
+        """Release the lease and leave the cluster."""
+        self._barrier, self._ca_root_key = None, b""
+        self.port.pause()
+        self.tls.credentials = None
+        if not self._is_bootstrapping:  # a failed initialization needs the lease to roll back
+            await self.engine.leave()
+
+    def _join(self) -> None:
+        self.engine.join(self.address, asdict(self.node_info()))
+
+    async def step_down(self) -> None:
+        if self.engine.is_leader:
+            await self.engine.transfer_leadership()
+
+    # Other members
+
+    async def members(self) -> tuple[Server, ...]:
+        await self.engine.refresh(tick=True)
+        return await super().members()
+
+    def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
+        """Return the node at the other end of a connection. Its certificate proves that it has the root key."""
+        try:
+            return Server(node_id_of(transport.get_extra_info("peercert") or {}), "", voter=False)
+        except ValueError:
+            return None
+
+    async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
+        """Return a member's node info from its last heartbeat, which works without a connection to the member."""
+        if server.id == self.node:
+            return self.node_info()
+        for member in self.engine.members:
+            if member.node == server.id:
+                return NodeInfo(**{field.name: member.info.get(field.name, "") for field in fields(NodeInfo)})
+        if (address := self.engine.exclusive_address) is not None:
+            return NodeInfo(server.id, "", address, "", "")
+        return None
+
+    @property
+    def must_redirect(self) -> bool:
+        leader = self.engine.leader
+        return (
+            leader is not None and leader.id != self.node and (not leader.address or leader == self._unreachable_leader)
+        )
+
+    @property
+    def receives_changes(self) -> bool:
+        return self.engine.exclusive_address is None
+
+    async def _probe_loop(self) -> None:
+        """Check the cluster port of each new leader, until it responds. Clients are redirected if it does not."""
+        reached: Server | None = None
+        while True:
+            await asyncio.sleep(_TICK_SECONDS)
+            leader = self.engine.leader
+            if (
+                self._barrier is None
+                or leader is None
+                or leader == reached
+                or leader.id == self.node
+                or not leader.address
+            ):
+                continue
+            try:
+                await self.fetch_json(leader, HELLO, _PROBE_TIMEOUT_SECONDS)
+                reached, self._unreachable_leader = leader, None
+            except (OSError, ValueError, CaveauError) as error:
+                # A leader that has failed is unreachable too, but requests should wait for its successor instead.
+                heartbeat = self._last_heartbeat(leader)
+                await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
+                if leader != self._unreachable_leader and self._last_heartbeat(leader) > heartbeat > 0:
+                    self._unreachable_leader = leader
+                    _log.warning(
+                        "redirecting clients instead of forwarding requests, because the active node cannot be reached "
+                        "at %s: %s. Set cluster_addr on every server, and allow connections to it",
+                        leader.address,
+                        str(error) or "the connection timed out",
+                    )
+
+    def _last_heartbeat(self, server: Server) -> int:
+        return next((member.heartbeat for member in self.engine.members if member.node == server.id), 0)
+
+    # Maintenance
+
+    async def _maintenance_loop(self) -> None:
+        """Keep this node's certificate valid, and release a lease that was acquired only for initialization."""
+        while True:
+            await asyncio.sleep(_TICK_SECONDS)
+            try:
+                if self._is_bootstrapping and not self._seal.lock.locked():
+                    async with self._seal.lock:
+                        self._is_bootstrapping = False
+                        if self._barrier is None:
+                            await self.engine.leave()
+                if self._barrier is not None and self._is_renewal_due(self._barrier):
+                    await self._renew_credentials(self._barrier)
+            except Exception:
+                _log.exception("cluster maintenance failed and will be retried")
+                await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
+
+    def _is_renewal_due(self, barrier: Barrier) -> bool:
+        credentials = self.tls.credentials
+        return (
+            credentials is None
+            or barrier.keyring.root_key != self._ca_root_key
+            or not credentials.not_before <= self.clock.time() < credentials.not_after - RENEW_BEFORE_SECONDS
+        )
+
+    async def _renew_credentials(self, barrier: Barrier) -> None:
+        """Issue this node's certificate with the CA of the current root key."""
+        root_key, now = barrier.keyring.root_key, self.clock.time()
+        ca = await asyncio.to_thread(ClusterCa.derive, root_key, now)
+        await self.set_credentials(await asyncio.to_thread(ca.issue_credentials, self.node, now))
+        if self._barrier is not None:  # it may have been sealed meanwhile
+            self._ca_root_key = root_key
+
+    # Events from the engine
+
+    def on_follower(self, term: int, leader: Server | None) -> None:
+        """Mark this node as not active. If it was the leader, record how long it led in the metrics."""
+        if self.active_since:
+            self._leadership_lost.observe(self.clock.time() - self.active_since)
+        super().on_follower(term, leader)

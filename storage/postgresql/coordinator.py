@@ -1,0 +1,359 @@
+"""Leader election through a lease in PostgreSQL. To the server, this is what the ``Driver`` is in a Raft cluster.
+
+docs/postgresql-cluster.md explains why no acknowledged write is lost and no read is stale.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import uuid
+from collections import deque
+from collections.abc import Mapping
+from contextlib import suppress
+from math import inf
+from typing import Any
+
+from ...framework import tasks
+from ...framework.errors import StoreError, StoreUnreachable
+from ..raft.consensus.timeouts import boot_time
+from ..raft.interface import Configuration, MembershipRefused, NotLeader, Role, Server, Status
+from .cluster_rows import ClusterSession, DatabaseState, Lease, Member
+from .commits import Commit
+from .database import (
+    DATABASE_ERRORS,
+    READ_LEASE_SECONDS,
+    SCHEMA_VERSION,
+    TAKEOVER_WAIT_SECONDS,
+    Database,
+    is_disconnect,
+)
+from .election import LEASE_SECONDS, Election
+from .follower import TICK_SECONDS, Follower
+from .lease_writer import LeaseWriter
+
+_log = logging.getLogger(__name__)
+
+EXCLUSIVE_SERVER = Server("exclusive", "", voter=False)
+"""Stands for an active server that is not a member: it has no ``ha_enabled``, or is of a release without leases."""
+_EXCLUSIVE_TICK_SECONDS = 1.0  # such a server logs no changes, so each tick after a write reloads everything
+_HEARTBEAT_SECONDS = 0.35  # every second tick
+_TRANSFER_TIMEOUT_SECONDS = 2.0  # how long a leader that has stepped down leaves the lease to others
+_COMMIT_WAIT_SECONDS = 5.0
+_PRUNE_INTERVAL_SECONDS = 5.0
+_CHANGE_LOG_INTERVALS = 6  # the change log covers this many prune intervals
+_POLL_INTERVAL_SECONDS = 0.02
+
+
+class Coordinator(Follower):
+    """One server's part in its cluster. It competes for the lease between ``join`` and ``leave``."""
+
+    def __init__(self, database: Database) -> None:
+        super().__init__(database)
+        self.node = str(uuid.uuid4())
+        """This process's ID. A server that restarts is a new member."""
+        self.election = Election(self.node)
+        self.exclusive_address: str | None = None
+        """The API address of ``EXCLUSIVE_SERVER`` while there is one, or "" if it has announced none."""
+        self._writer = LeaseWriter(database, self._session_lock, self._abandon_lease)
+        self._info: Mapping[str, Any] | None = None  # set between ``join`` and ``leave``
+        self._address = ""
+        self._heartbeat = 0
+        self._heartbeat_at = -inf
+        self._has_member_row = False
+        self._takeover: asyncio.Task[None] | None = None
+        self._is_ready = False  # whether this server holds the lease and may serve as the leader
+        self._ready_epoch = 0  # the last epoch in which it was ready
+        self._lease_expiry = self._read_lease_expiry = self._abstain_until = 0.0  # in ``boot_time``
+        self._commits_in_flight = 0
+        self._commit_finished = asyncio.Event()  # set and replaced after each commit
+        self._reported: tuple[int, Server | None] | None = None  # the last epoch and leader sent to ``on_follower``
+        self._pruned_at = -inf
+        self._prune_marks: deque[int] = deque(maxlen=_CHANGE_LOG_INTERVALS)  # ``last_applied`` at each pruning
+        self._last_problem = ""
+
+    # The state of this server
+
+    @property
+    def status(self) -> Status:
+        """This server's view of the cluster. No member is a voter, because the database decides who leads."""
+        members = tuple(Server(member.node, member.address, voter=False) for member in self.members)
+        role, index = Role.LEADER if self.is_leader else Role.FOLLOWER, self.last_applied
+        return Status(
+            self.node, role, self._state.epoch, self.leader, 0, index, index, index, Configuration(members),
+            failure=self.failure,
+        )  # fmt: skip
+
+    @property
+    def members(self) -> list[Member]:
+        """The unsealed servers with a recent heartbeat, as of the last tick."""
+        return self.election.live_members(boot_time())
+
+    @property
+    def leader(self) -> Server | None:
+        """The holder of the lease. While this server tries to acquire it, others may already see it as the holder."""
+        if self._takeover is not None or self._holds_lease:
+            return Server(self.node, self._address, voter=False)
+        if (lease := self._state.lease) is None:
+            return None if self.exclusive_address is None else EXCLUSIVE_SERVER
+        return None if lease.released or lease.node == self.node else Server(lease.node, lease.address, voter=False)
+
+    @property
+    def is_leader(self) -> bool:
+        return self._is_ready and boot_time() < self._lease_expiry
+
+    @property
+    def has_lease(self) -> bool:
+        """Whether the read lease is valid. A successor acknowledges no write before it has expired."""
+        return self._is_ready and boot_time() < self._read_lease_expiry
+
+    @property
+    def can_read_locally(self) -> bool:
+        """Whether the leader's cache is current. It is not during a commit, which a standby may already have read."""
+        return not self._commits_in_flight and self.has_lease
+
+    def leader_timed_out(self, leader_id: str) -> bool:
+        lease = self._state.lease
+        return lease is None or not (lease.transferred or lease.released)
+
+    @property
+    def _holds_lease(self) -> bool:
+        return self._writer.lease is not None
+
+    @property
+    def _has_cached_data(self) -> bool:
+        return self._info is not None
+
+    # Reading and writing
+
+    async def fetch_read_index(self) -> int:
+        """Apply every commit that any server can have read before this call, and return the last one's number.
+
+        Raises StoreError if the database is unreachable, or if a commit of this server takes too long.
+        """
+        if self._commits_in_flight:
+            finished = self._commit_finished
+            await tasks.wait_at_most(_COMMIT_WAIT_SECONDS, finished)
+            if not finished.is_set():
+                raise StoreUnreachable("postgresql: a commit is taking too long: check the database and its replicas")
+        if not self.has_lease:
+            await self.refresh()
+        self._require_healthy()
+        return self.last_applied
+
+    read_index = fetch_read_index  # fetching an index also applies it
+
+    async def settle(self) -> None:
+        """Catch up like ``read_index``. Also raises StoreError while a commit with an unknown outcome can still take
+        effect.
+        """
+        await self.read_index()
+        if self._state.epoch <= self._writer.unsettled_epoch:
+            raise NotLeader(self.leader)
+
+    async def write(self, commit: Commit) -> int:
+        """Run a commit as the leader, and return its number. For the errors, see ``LeaseWriter.write``."""
+        if not self._is_ready:
+            raise NotLeader(self.leader)
+        self._commits_in_flight += 1
+        try:
+            number = await self._writer.write(commit)
+            self._set_last_applied(max(number, self.last_applied))
+            return number
+        finally:
+            # The caller now completes the commit's future, whose callbacks update the cache in the next iteration of
+            # the event loop. Reads must wait until after that.
+            loop = asyncio.get_running_loop()
+            loop.call_soon(loop.call_soon, self._finish_commit)
+
+    def _finish_commit(self) -> None:
+        self._commits_in_flight -= 1
+        finished, self._commit_finished = self._commit_finished, asyncio.Event()
+        finished.set()
+
+    # Joining and leaving
+
+    def join(self, address: str, info: Mapping[str, Any]) -> None:
+        """Become a member that may lead. ``address`` is its cluster port, and ``info`` must have its ``api_addr``."""
+        self._address, self._info, self._heartbeat_at, self._abstain_until = address, info, -inf, 0.0
+
+    async def leave(self) -> None:
+        """Release the lease if this server holds it, and stop being a member. Works during an outage too."""
+        self._info = None
+        await tasks.cancel_and_wait(self._takeover)
+        self._takeover = None
+        await self._release_lease()
+        with suppress(StoreError):
+            await self.refresh(tick=True)
+
+    async def close(self) -> None:
+        await self.leave()
+        await super().close()
+        self._writer.abandon()
+
+    async def transfer_leadership(self) -> None:
+        """Release the lease if there is another member, and wait until one has acquired it.
+
+        Raises MembershipRefused if none does. This server then competes for the lease again.
+        """
+        await self.refresh(tick=True)
+        if not self.is_leader or all(member.node == self.node for member in self.members):
+            return
+        epoch, self._abstain_until = self._state.epoch, inf
+        try:
+            await self._release_lease()
+        finally:
+            self._abstain_until = boot_time() + _TRANSFER_TIMEOUT_SECONDS
+        while self._state.epoch == epoch:
+            if boot_time() > self._abstain_until:
+                raise MembershipRefused("no other server has taken over, so this one becomes active again")
+            await asyncio.sleep(_POLL_INTERVAL_SECONDS)
+            await self.refresh()
+
+    # The lease
+
+    def _on_state(self, sent_at: float) -> None:
+        """Extend the lease if the database has confirmed it, and otherwise give it up."""
+        if (lease := self._writer.lease) is not None:
+            if self._state.epoch != lease.epoch:
+                self._abandon_lease("another server has become the leader")
+            elif self._is_ready and not self.is_leader:
+                self._abandon_lease(f"it could not confirm its lease for {LEASE_SECONDS:g} seconds")
+            else:
+                # The times count from before the query. Any takeover that the query did not see commits later than
+                # that, and the successor then waits longer than the read lease lasts. A release without leases would
+                # not wait, so there is no read lease until the schema version excludes those.
+                self._lease_expiry = sent_at + LEASE_SECONDS
+                if self._state.schema >= SCHEMA_VERSION:
+                    self._read_lease_expiry = sent_at + READ_LEASE_SECONDS
+        self._report_leader()
+
+    async def _take_over(self, state: DatabaseState, api_addr: str) -> None:
+        """Try to start the epoch after ``state``, and become the leader once the predecessor cannot serve reads."""
+        previous = state.lease
+        transferred = previous is not None and previous.released
+        lease = Lease(state.epoch + 1, self.node, self._address, self._session_lock, state.commits, transferred)
+        try:
+            if (schema := await self._writer.acquire(lease, api_addr)) is None:
+                return
+            self._state = DatabaseState(schema, lease.epoch, lease.commits, lease)
+            # Only a member can have a read lease, and only from schema version 2 on. A server that released its lease,
+            # or that succeeds itself, has already waited for all of its own predecessors.
+            if (
+                previous is not None
+                and schema >= SCHEMA_VERSION
+                and not transferred
+                and state.epoch != self._ready_epoch
+            ):
+                await asyncio.sleep(TAKEOVER_WAIT_SECONDS)
+            await self.refresh()  # confirms the lease
+            if self._writer.lease is not lease or self.failure:
+                return
+            self._is_ready, self._ready_epoch, self._reported = True, lease.epoch, None
+            _log.info("this server has acquired the lease for epoch %d", lease.epoch)
+            if schema < SCHEMA_VERSION:
+                _log.info("every request is confirmed with the database until you finish the upgrade: see upgrading.md")
+            for listener in self._listeners:
+                listener.on_leader_ready(lease.epoch)
+        except (*DATABASE_ERRORS, StoreError) as error:
+            self._log_problem("failed to acquire the lease", error)
+        finally:
+            self._takeover = None
+            if not self._is_ready and self._holds_lease:
+                self._writer.abandon()
+
+    async def _release_lease(self) -> None:
+        """Stop leading, and tell the other servers that they can take over immediately."""
+        if not self._is_ready:
+            return
+        self._is_ready, self._read_lease_expiry = False, 0.0
+        try:
+            async with asyncio.timeout(LEASE_SECONDS):
+                await self._writer.release()
+        except (*DATABASE_ERRORS, StoreError) as error:
+            self._log_problem("failed to release the lease, so another server takes over when it expires", error)
+        finally:
+            self._writer.abandon()
+            self._report_leader()
+
+    def _abandon_lease(self, reason: str) -> None:
+        """Stop leading immediately, because the lease is lost or cannot be confirmed."""
+        if self._is_ready:
+            _log.warning("this server is no longer the leader: %s", reason)
+        self._is_ready, self._read_lease_expiry = False, 0.0
+        self._writer.abandon()
+        self._report_leader()
+
+    def _report_leader(self) -> None:
+        """Notify the listeners if this server has stopped leading, or if the leader or the epoch has changed."""
+        if self._holds_lease or self.outage or (self._takeover is not None and self._reported is not None):
+            return
+        if (current := (self._state.epoch, self.leader)) != self._reported:
+            self._reported = current
+            for listener in self._listeners:
+                listener.on_follower(*current)
+
+    def _on_reconnect(self) -> None:
+        self.election.record_reconnect(boot_time())
+
+    def _on_failure(self) -> None:
+        self._abandon_lease(self.failure)
+        self._reported = None  # the next ``on_follower`` tells the listeners that the failure is over
+        for listener in self._listeners:
+            listener.on_failure(self.failure)
+
+    # Periodic work
+
+    async def _tick(self, session: ClusterSession) -> float:
+        """Send a heartbeat, observe the other servers, and try to acquire the lease if it is vacant."""
+        now, state = boot_time(), self._state
+        info = None if self._has_lost_writes else self._info
+        await self._write_rows(session, info, now)
+        self.exclusive_address = await session.exclusive_server_address() if state.lease is None else None
+        is_exclusive = self.exclusive_address is not None
+        self.election.observe(state, await session.read_members(), now, is_exclusive=is_exclusive)
+        if info is None:
+            await session.release_store_lock()
+        elif state.lease is not None and not await session.try_store_lock():
+            self._abandon_lease("a server that is not a member of the cluster has locked the store")
+        elif self._takeover is not None:
+            if not self._holds_lease and await session.terminate_stalled_blockers(self._writer.backend_pid):
+                _log.warning("terminated the open transaction of a server that has stopped responding")
+        elif not self._holds_lease and now >= self._abstain_until:
+            connected = state.lease is not None and await session.is_connected(state.lease.session_lock)
+            is_vacant = self.election.is_vacant(state, now, leader_is_connected=connected)
+            if is_vacant and await session.try_store_lock() and self._info is not None and not self.outage:
+                self._takeover = self._tasks.spawn(self._take_over(state, info["api_addr"]), "acquire the lease")
+        if not self._has_lost_writes:
+            self._report_leader()
+        return _EXCLUSIVE_TICK_SECONDS if is_exclusive else TICK_SECONDS
+
+    async def _write_rows(self, session: ClusterSession, info: Mapping[str, Any] | None, now: float) -> None:
+        """Update or delete this server's member row. On the leader, also delete the rows that are no longer needed."""
+        try:
+            if info is None and self._has_member_row:
+                await session.delete_members([self.node])
+                self._has_member_row = False
+            elif info is not None and now - self._heartbeat_at >= _HEARTBEAT_SECONDS:
+                self._heartbeat, self._heartbeat_at, self._has_member_row = self._heartbeat + 1, now, True
+                leads = self._writer.lease.epoch if self._writer.lease else 0
+                await session.write_member(
+                    Member(self.node, self._address, info, self._heartbeat, leads, self.last_applied)
+                )
+            if self._is_ready and now - self._pruned_at >= _PRUNE_INTERVAL_SECONDS:
+                self._pruned_at = now
+                if len(self._prune_marks) == _CHANGE_LOG_INTERVALS:
+                    await session.prune_change_log(self._prune_marks[0])
+                self._prune_marks.append(self.last_applied)
+                if failed_nodes := self.election.failed_nodes(now):
+                    await session.delete_members(failed_nodes)
+        except DATABASE_ERRORS as error:
+            if is_disconnect(error):
+                raise
+            self._log_problem("failed to send a heartbeat", error)  # with a full disk, for example, reads continue
+
+    def _log_problem(self, problem: str, error: BaseException) -> None:
+        """Log an error that is retried, unless it is the same as the last one."""
+        if (message := f"{problem}: {self._database.to_store_error(error)}") != self._last_problem:
+            self._last_problem = message
+            _log.warning("%s", message)

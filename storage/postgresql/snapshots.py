@@ -1,0 +1,119 @@
+"""Copies all entries between the database and the SQLite file of a snapshot."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sqlite3
+from collections.abc import Iterator
+from contextlib import closing
+from pathlib import Path
+
+import asyncpg
+
+from ...framework.errors import StoreError
+from ..snapshots.scratch import create_private_file
+from ..snapshots.state import build_state, open_reader
+from ..table import sqlite_store_error
+from .commits import Commit, fence_sql
+from .database import END_OF_ENTRIES, Database
+
+_PAGE_ROWS = 1000
+_PAGE_BYTES = 8 << 20  # a page ends with the value that reaches this size
+_DELETE_TIMEOUT_SECONDS = 3600.0
+
+
+async def save_entries(database: Database, path: Path) -> int:
+    """Write all entries, as of one moment, to a new file. Return the number of the last commit before that moment.
+
+    Raises StoreError or one of DATABASE_ERRORS.
+    """
+    page_sql = (
+        "SELECT key, value FROM (SELECT key, value, sum(length(value)) OVER (ORDER BY key) - length(value) AS before"  # noqa: S608 - quoted
+        f" FROM (SELECT key, value FROM {database.name} WHERE key >= $1 AND key < $2 ORDER BY key LIMIT {_PAGE_ROWS})"
+        f" AS candidates) AS sized WHERE before < {_PAGE_BYTES} ORDER BY key"
+    )
+    loop = asyncio.get_running_loop()
+    connection = await database.open_session()
+
+    def entries() -> Iterator[tuple[bytes, bytes]]:
+        start = b""
+        while page := asyncio.run_coroutine_threadsafe(
+            connection.fetch(page_sql, start, END_OF_ENTRIES), loop
+        ).result():
+            yield from page
+            start = page[-1][0] + b"\0"
+
+    def write_file() -> None:
+        try:
+            os.close(create_private_file(path))
+        except OSError as error:
+            raise StoreError(f"{path}: {error.strerror}") from error
+        try:
+            build_state(path, entries())
+        except sqlite3.Error as error:
+            raise sqlite_store_error(path, error) from error
+
+    try:
+        await connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY")
+        number: int = await connection.fetchval(f"SELECT commits FROM {database.leader_name}")  # noqa: S608
+        await asyncio.to_thread(write_file)
+        return number
+    finally:
+        connection.terminate()  # after a cancellation, this also makes the thread fail at its next page
+
+
+def check_key_lengths(path: Path, limit: int) -> None:
+    """Raise StoreError if the snapshot has a key of more than ``limit`` bytes, which other backends allow."""
+    try:
+        with closing(open_reader(path)) as reader:
+            too_long = reader.execute("SELECT 1 FROM kv WHERE length(CAST(k AS BLOB)) > ? LIMIT 1", (limit,)).fetchone()
+    except sqlite3.Error as error:
+        raise sqlite_store_error(path, error) from error
+    if too_long:
+        raise StoreError(f"postgresql: the snapshot has a storage key of more than {limit} bytes: nothing was restored")
+
+
+def restore_commit(database: Database, path: Path) -> Commit:
+    """Return the commit that replaces all entries with those of a snapshot.
+
+    It adds nothing to the change log. The gap there makes every standby reload all of its data.
+    """
+    insert_sql = f"INSERT INTO {database.name} SELECT * FROM unnest($1::bytea[], $2::bytea[])"  # noqa: S608 - quoted
+    delete_sql = f"DELETE FROM {database.name} WHERE key < $1"  # noqa: S608
+
+    async def commit(connection: asyncpg.Connection, epoch: int, number: int) -> bool:
+        await connection.execute("BEGIN")
+        try:
+            if is_leader := bool(await connection.fetch(fence_sql(database), epoch, number)):
+                await connection.execute(delete_sql, END_OF_ENTRIES, timeout=_DELETE_TIMEOUT_SECONDS)
+                last_key: bytes | None = None
+                while (page := await asyncio.to_thread(_read_page, path, last_key))[0]:
+                    await connection.execute(insert_sql, *page)
+                    last_key = page[0][-1]
+        except (asyncpg.PostgresError, StoreError):  # after other errors, the writer closes the connection
+            if not connection.is_closed():
+                await connection.execute("ROLLBACK")
+            raise
+        await connection.execute("COMMIT")
+        return is_leader
+
+    return commit
+
+
+def _read_page(path: Path, last_key: bytes | None) -> tuple[list[bytes], list[bytes]]:
+    """Return the keys and values that follow ``last_key`` (None: the first ones) in a snapshot. Raises StoreError."""
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    size, start = 0, "" if last_key is None else last_key.decode() + "\0"
+    try:
+        with closing(open_reader(path)) as reader:
+            for key, value in reader.execute("SELECT k, v FROM entries WHERE k >= ? ORDER BY k", (start,)):
+                keys.append(key.encode())
+                values.append(value)
+                size += len(value)
+                if size >= _PAGE_BYTES or len(keys) == _PAGE_ROWS:
+                    break
+    except sqlite3.Error as error:
+        raise sqlite_store_error(path, error) from error
+    return keys, values

@@ -1,0 +1,121 @@
+"""Three server processes on each store, whose leader fails. No server may accept what its successor has revoked."""
+
+from __future__ import annotations
+
+import asyncio
+import signal
+
+import aiohttp
+import pytest
+from caveau.tests.server.cluster.rounds import NODES, three_servers
+
+SECRET = "lab/secret"
+_PATIENT = aiohttp.ClientTimeout(total=60)
+_IMPATIENT = aiohttp.ClientTimeout(total=1)
+
+
+@pytest.fixture(autouse=True)
+def _loop_never_blocks() -> None:
+    """Allow blocking calls. The servers are separate processes, and this loop only starts them and writes files."""
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("database", ["raft", "postgresql"], indirect=True)
+async def test_no_server_serves_stale_data_or_accepts_a_spent_token(tmp_path, database):
+    async with three_servers(tmp_path, database) as (cluster, cuts):
+        policy = {"policy": 'path "lab/*" { capabilities = ["read"] }'}
+        await cluster.request_with_retries(0, "PUT", "sys/policies/acl/reader", policy)
+        for fault in ("step-down", "kill", "freeze", "partition"):
+            if fault != "partition" or cuts or cluster.relays:
+                await _fail_leader(cluster, cuts, fault)
+
+
+async def _fail_leader(cluster, cuts, fault):
+    """Change a secret and spend tokens while the leader is out, and then check every server."""
+    await cluster.request_with_retries(0, "POST", SECRET, {"value": f"before {fault}"})
+    revoked, spent_before, spent_after, contested = [await _create_token(cluster, uses) for uses in (0, 1, 1, 1)]
+    for node in NODES:  # fills the caches
+        assert (await _definite_response(cluster, node, "GET", SECRET, revoked))[0] == 200
+    await _definite_response(cluster, 0, "GET", SECRET, spent_before)
+    leader = await cluster.wait_for_leader()
+    survivor = (leader + 1) % len(NODES)
+
+    await _inject(cluster, cuts, fault, leader)
+    await _definite_response(cluster, survivor, "POST", "lab/probe", body={"a": "b"}, request_timeout=_IMPATIENT)
+    await cluster.request_with_retries(survivor, "POST", SECRET, {"value": fault})
+    await cluster.request_with_retries(survivor, "POST", "auth/token/revoke", {"token": revoked})
+    await _definite_response(cluster, survivor, "GET", SECRET, spent_after)
+
+    forbidden = [
+        ("GET", SECRET, revoked, None),
+        ("POST", "sys/capabilities-self", revoked, {"paths": [SECRET]}),  # not a read, but commits nothing
+        ("GET", SECRET, spent_before, None),
+        ("GET", SECRET, spent_after, None),
+    ]
+    # These requests are the first thing that a frozen leader sees. A partitioned one gets them while it is cut off.
+    early_read = asyncio.create_task(_attempt(cluster, leader, "GET", SECRET))
+    early_requests = [asyncio.create_task(_attempt(cluster, leader, *request)) for request in forbidden]
+    await asyncio.wait([early_read, *early_requests], timeout=0.3)
+    await _recover(cluster, cuts, fault, leader)
+    status, response = await early_read
+    assert status == 503 or response["data"] == {"value": fault}, fault
+    assert {status for status, _ in await asyncio.gather(*early_requests)} <= {403, 503}, fault
+
+    for node in NODES:
+        assert (await _definite_response(cluster, node, "GET", SECRET))[1]["data"] == {"value": fault}, fault
+        for request in forbidden:
+            assert (await _definite_response(cluster, node, *request))[0] == 403, (fault, request)
+    attempts = await asyncio.gather(*(_attempt(cluster, node, "GET", SECRET, contested) for node in [*NODES, *NODES]))
+    statuses = [status for status, _ in attempts]
+    assert statuses.count(200) == 1 or (200 not in statuses and 503 in statuses), (fault, statuses)
+
+
+async def _inject(cluster, cuts, fault, leader):
+    if fault == "step-down":
+        await cluster.request_with_retries(leader, "POST", "sys/step-down")
+    elif fault == "partition":
+        if cluster.relays:
+            cluster.relays[leader].cut()
+        for other in set(NODES) - {leader} if cuts else ():
+            await cuts.cut(leader, other)
+            await cuts.cut(other, leader)
+    else:
+        cluster.servers[leader].signal(signal.SIGKILL if fault == "kill" else signal.SIGSTOP)
+
+
+async def _recover(cluster, cuts, fault, leader):
+    if fault == "kill":
+        await cluster.servers[leader].wait()
+        await cluster.launch(leader)
+        await cluster.unseal(leader)
+    elif fault == "freeze":
+        cluster.servers[leader].signal(signal.SIGCONT)
+    elif fault == "partition":
+        if cluster.relays:
+            cluster.relays[leader].heal()
+        if cuts:
+            await cuts.heal()
+
+
+async def _create_token(cluster, uses):
+    response = await cluster.request_with_retries(
+        0, "POST", "auth/token/create", {"policies": ["reader"], "num_uses": uses}
+    )
+    return response["auth"]["client_token"]
+
+
+async def _attempt(cluster, node, method, path, token="", body=None, request_timeout=_PATIENT):
+    """Send one request. A server that does not respond counts as unavailable."""
+    try:
+        return await cluster.request(node, method, path, body, request_timeout, token)
+    except (OSError, aiohttp.ClientError, TimeoutError):
+        return 503, None
+
+
+async def _definite_response(cluster, node, *arguments, **options):
+    """Repeat a request until the server is available, and return the status and the body."""
+    async with asyncio.timeout(120):
+        while (response := await _attempt(cluster, node, *arguments, **options))[0] == 503:  # noqa: ASYNC110
+            await asyncio.sleep(0.05)
+    return response

@@ -1,0 +1,207 @@
+"""Server processes that form a cluster on PostgreSQL. ``test_faults.py`` has the tests that run on Raft too."""
+
+from __future__ import annotations
+
+import json
+import signal
+
+import pytest
+from caveau.tests import released
+from caveau.tests.databases import pgbouncer
+from caveau.tests.server.cluster.postgresql_servers import Servers, api_address
+from caveau.tests.server.running import port_of
+from caveau.tests.waiting import until
+from websockets.sync.client import connect
+
+pytestmark = pytest.mark.slow
+
+ACTIVE, STANDBY, DISCONNECTED, SEALED = 200, 473, 474, 503
+
+
+@pytest.fixture
+def database(postgresql):
+    return postgresql.create_database()
+
+
+@pytest.fixture
+def servers(tmp_path, postgresql, database):
+    servers = Servers(tmp_path, postgresql.url(database))
+    yield servers
+    servers.kill_all()
+    assert not any(servers.url in server.log for server in servers.processes)
+
+
+def active_first(servers, *pair):
+    """Return both servers with the active one first. A busy machine can change the leader at any time."""
+    healths = []
+    until(
+        lambda: healths.append([servers.health(server) for server in pair]) or sorted(healths[-1]) == [ACTIVE, STANDBY]
+    )
+    return pair if healths[-1][0] == ACTIVE else pair[::-1]
+
+
+def test_a_standby_serves_clients_and_takes_over_without_being_unsealed_again(servers):
+    pair = servers.add("worker_processes = 1"), servers.add("worker_processes = 1")
+    for number in range(10):
+        servers.call(pair[number % 2], "POST", "kv/a", {"number": number})
+        for server in pair:
+            assert servers.call(server, "GET", "kv/a")["data"] == {"number": number}
+
+    def status_is_consistent():
+        active, standby = active_first(servers, *pair)
+        leaders = [servers.call(server, "GET", "sys/leader") for server in (active, standby)]
+        nodes = servers.call(standby, "GET", "sys/ha-status")["nodes"]
+        return [(leader["ha_enabled"], leader["is_self"], leader["leader_address"]) for leader in leaders] == [
+            (True, True, api_address(active)),
+            (True, False, api_address(active)),
+        ] and {node["api_address"]: node["active_node"] for node in nodes} == {
+            api_address(active): True,
+            api_address(standby): False,
+        }
+
+    until(status_is_consistent)
+    active, standby = active_first(servers, *pair)
+    url = f"ws://127.0.0.1:{port_of(standby)}/v1/sys/events/subscribe/kv*?json=true"
+    with connect(url, additional_headers={"X-Vault-Token": servers.token}, proxy=None, open_timeout=60) as events:
+        servers.call(active, "POST", "kv/watched", {"a": "b"})
+        assert json.loads(events.recv(60))["data"]["event"]["metadata"]["path"] == "kv/watched"
+
+    servers.call(standby, "POST", "sys/step-down")
+    servers.wait_for_health(standby, ACTIVE)
+    servers.call(standby, "POST", "sys/seal")
+    assert servers.health(standby) == SEALED
+    servers.wait_for_health(active, ACTIVE)
+    servers.unseal(standby)
+    assert active.end() == 0
+    servers.wait_for_health(standby, ACTIVE)
+    assert servers.call(standby, "GET", "kv/a")["data"] == {"number": 9}
+
+
+def test_new_keys_and_a_restored_snapshot_reach_the_standby(servers):
+    first, second = servers.add(), servers.add()
+    for path in ("sys/rotate", "sys/rotate/root", "sys/rotate"):
+        servers.call(first, "POST", path)
+    nonce = servers.call(second, "POST", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1})["nonce"]
+    servers.key = servers.call(second, "POST", "sys/rekey/update", {"key": servers.key, "nonce": nonce})["keys"][0]
+    servers.call(second, "POST", "kv/a", {"in": "the snapshot"})
+    third = servers.add()
+    snapshot = servers.call(third, "GET", "sys/storage/raft/snapshot", raw=True)
+    servers.call(first, "POST", "kv/a", {"in": "a later write"})
+    servers.call(first, "POST", "sys/mounts/later", {"type": "kv"})
+    assert servers.call(second, "GET", "kv/a")["data"] == {"in": "a later write"}
+
+    servers.call(second, "POST", "sys/storage/raft/snapshot", snapshot)
+    for server in (first, second, third):
+        assert servers.call(server, "GET", "kv/a")["data"] == {"in": "the snapshot"}
+        assert "later/" not in servers.call(server, "GET", "sys/mounts")["data"]
+
+
+def test_a_database_outage_neither_seals_nor_stops_a_server(servers, postgresql, database):
+    pair = servers.add(), servers.add()
+    servers.call(pair[1], "POST", "kv/a", {"written": "before"})
+    for server in pair:
+        servers.call(server, "GET", "sys/seal-status")
+    postgresql.stop("immediate")
+    try:
+        for server in pair:
+            servers.wait_for_health(server, DISCONNECTED)
+            assert servers.send(server, "GET", "kv/a")[0] == 503
+            assert servers.call(server, "GET", "sys/seal-status")["sealed"] is False
+    finally:
+        postgresql.start()
+    for server in pair:
+        assert servers.call(server, "GET", "kv/a")["data"] == {"written": "before"}
+        servers.call(server, "POST", "kv/b", {"written": "after"})
+
+    postgresql.psql("UPDATE caveau_leader SET commits = 0", database)  # like a promoted replica that is behind
+    for server in pair:
+        until(lambda server=server: b"has lost acknowledged writes" in servers.send(server, "GET", "kv/a")[2])
+        assert servers.health(server) == DISCONNECTED
+        assert server.end() == 0
+
+
+@pytest.mark.parametrize("config", ["disable_clustering = true", 'cluster_addr = "https://127.0.0.1:{port}"'])
+def test_a_standby_redirects_if_it_cannot_forward(servers, postgresql, config):
+    """The second configuration advertises a port on which the server does not listen: that of the test's database."""
+    config = config.format(port=postgresql.port)
+    pair = servers.add(config), servers.add(config)
+
+    def is_redirected():
+        active, standby = active_first(servers, *pair)
+        status, headers, _ = servers.send(standby, "POST", "kv/a?b=c", {"a": "b"})
+        return (status, headers.get("Location")) == (307, f"{api_address(active)}/v1/kv/a?b=c")
+
+    until(is_redirected)
+
+
+def test_servers_that_start_together_initialize_once_and_all_auto_unseal(servers):
+    config = f"""
+        seal "static" {{
+          current_key_id = "1"
+          current_key    = "{"ab" * 32}"
+        }}
+        initialize "setup" {{
+          request "mount" {{
+            operation = "update"
+            path      = "sys/mounts/kv"
+            data      = {{ type = "kv" }}
+          }}
+        }}
+    """
+    launched = [servers.launch(config) for _ in range(3)]
+    for server in launched:
+        servers.wait_for_health(server.started(), ACTIVE, STANDBY)
+    assert sum("initialized automatically" in server.log for server in launched) == 1
+
+
+def test_a_cluster_works_behind_pgbouncer_in_session_mode(servers, postgresql):
+    with pgbouncer(postgresql, mode="session") as port:
+        servers.url = servers.url.replace(f":{postgresql.port}/", f":{port}/")
+        pair = servers.add(), servers.add()
+        servers.call(pair[1], "POST", "kv/a", {"a": "b"})
+        active, standby = active_first(servers, *pair)
+        active.end(signal.SIGKILL)
+        servers.wait_for_health(standby, ACTIVE)
+        assert servers.call(standby, "GET", "kv/a")["data"] == {"a": "b"}
+
+
+@pytest.mark.parametrize(
+    "release",
+    [
+        *(pytest.param(name, marks=pytest.mark.long) for name in list(released.RELEASES)[:-1]),
+        list(released.RELEASES)[-1],
+    ],
+)
+def test_a_cluster_is_upgraded_server_by_server(servers, tmp_path, postgresql, database, release):
+    (tmp_path / "release").mkdir()
+    as_released = tuple(released.unpack(tmp_path / "release", release)[:2])  # env with the release's PYTHONPATH
+    old = servers.add(wrapper=as_released)
+    servers.call(old, "POST", "kv/a", {"by": "old"})
+
+    new = servers.add()
+    for _ in range(3):
+        until(lambda: servers.send(new, "GET", "kv/a")[1].get("Location") == f"{api_address(old)}/v1/kv/a")
+        assert (servers.health(old), servers.health(new) != ACTIVE) == (ACTIVE, True)
+    servers.call(old, "POST", "sys/mounts/late", {"type": "kv"})
+    servers.call(old, "POST", "late/a", {"by": "old"})
+    assert old.end() == 0
+    assert servers.call(new, "GET", "late/a")["data"] == {"by": "old"}
+    servers.call(new, "POST", "kv/a", {"by": "new"})
+
+    # A server that is not upgraded yet waits, and takes over only when no upgraded server can.
+    waiting = servers.launch(wrapper=as_released)
+    waiting.wait_for(lambda: "Listener 1" in waiting.out)
+    servers.wait_for_health(waiting, 429)
+    assert servers.send(waiting, "GET", "kv/a")[1]["Location"] == f"{api_address(new)}/v1/kv/a"
+    servers.call(new, "POST", "sys/seal")
+    servers.unseal(waiting.started())
+    assert servers.call(waiting, "GET", "kv/a")["data"] == {"by": "new"}
+    servers.unseal(new)
+    assert servers.health(new) != ACTIVE
+    assert waiting.end() == 0
+
+    postgresql.psql("UPDATE caveau_leader SET schema = 2", database)  # the last step in the upgrade guide
+    servers.call(new, "POST", "kv/a", {"by": "the upgraded cluster"})
+    too_old = servers.launch(wrapper=as_released)
+    assert too_old.process.wait(120) == 1
+    assert "newer Caveau" in too_old.log
