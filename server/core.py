@@ -31,6 +31,7 @@ from ..framework.errors import (
 from ..framework.metrics import Metrics
 from ..framework.storage import ExclusiveStore, Physical, ReadView
 from ..storage.barrier import Barrier
+from ..storage.repair.location import location_of
 from ..storage.seals.group import SealGroup, ServerSeal
 from ..storage.store import Store, Transaction
 from .anomalies.detector import Finding
@@ -41,6 +42,7 @@ from .cluster.role import Role
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
 from .logins.lockout import Lockout
+from .lost_writes import LostWrites
 from .namespaces.server import IntentHolder, ServerHooks
 from .requests.quotas import QUOTA_KEYS, Quotas
 from .requests.request import InFlightRequest, LogicalRequest, new_request_id
@@ -152,6 +154,7 @@ class Core:
         self.clock = self.seal.clock
         self.storage_health = self.seal.barrier.health
         self.storage_health.now = self.clock.time
+        self.lost_writes = LostWrites(location_of(physical), self.storage_health)
         self.metrics = Metrics()
         self.tenant: Tenant | None = None  # of the root namespace
         self.namespaces: Namespaces | None = None
@@ -387,6 +390,7 @@ class Core:
             if active:
                 await _upgrade(store, namespaces)  # first, so that it runs again if it is interrupted
                 await store.run(self._store_cluster_info)
+                await self.lost_writes.revoke_tokens_if_requested(namespaces)
             for setting in self.settings:
                 await setting.load(self, store)
             self.quotas.on_remove = namespaces.leases.unwatch

@@ -36,6 +36,13 @@ class Checkpointer:
             self._checkpointed_version = self._data_version()
         return self._pages
 
+    def empty_wal(self) -> None:
+        """Checkpoint the whole WAL and truncate it, unless a reader still needs it. The writer must be idle."""
+        self._connection.execute("PRAGMA busy_timeout = 0")  # a snapshot can read for minutes
+        ((_, *pages),) = self._connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        self._pages = pages[0], pages[1]
+        self._checkpointed_version = self._data_version()
+
     def _data_version(self) -> int:
         """Return SQLite's ``data_version``, which changes with each commit that writes something."""
         ((version,),) = self._connection.execute("PRAGMA data_version")

@@ -16,6 +16,8 @@ import sqlite3
 
 FORMAT = 2
 """SQLite's ``user_version`` of a store. A higher number means that a newer Caveau wrote it."""
+SQLITE_APPLICATION_ID = 0x43415645
+"""SQLite's ``application_id`` for ``sqlite`` storage: "CAVE"."""
 KV = "CREATE TABLE kv (k TEXT PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID"
 LARGE = "CREATE TABLE large (id INTEGER PRIMARY KEY, v BLOB NOT NULL)"
 ENTRIES = (
@@ -58,6 +60,12 @@ def version(connection: sqlite3.Connection) -> int:
     """Return the format version of a store."""
     ((number,),) = connection.execute("PRAGMA user_version")
     return int(number)
+
+
+def has_expected_schema(connection: sqlite3.Connection) -> bool:
+    """Return whether a store has the tables and triggers of its format."""
+    expected = {KV} if version(connection) == 1 else {KV, LARGE, ENTRIES, *_TRIGGERS}
+    return expected <= {sql for (sql,) in connection.execute("SELECT sql FROM sqlite_schema")}
 
 
 def convert(connection: sqlite3.Connection) -> None:

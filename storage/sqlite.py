@@ -31,7 +31,10 @@ from ..framework.storage import Batch
 from .checkpoint_scheduler import CheckpointScheduler
 from .group_commit import MAX_GROUP_BYTES, CommitGroup, GroupCommitter, failed_commit
 from .large_files import copy_database
-from .schema import CREATE, FORMAT, REMOVE, convert, run_in_transaction, version
+from .repair.commit_counter import CREATE_COUNTER, READ_COUNTER, CommitCounter, find_loss
+from .repair.location import Location, RepairNeeded
+from .repair.replacement import finish_replacement
+from .schema import CREATE, FORMAT, REMOVE, SQLITE_APPLICATION_ID, convert, run_in_transaction, version
 from .table import (
     CACHE_SIZE_PRAGMA,
     DATABASE_FILE_NAME,
@@ -46,7 +49,6 @@ from .table import (
 )
 from .unknown_settings import warn_of_unknown
 
-_APPLICATION_ID = 0x43415645  # "CAVE", for SQLite's application_id
 _GET_MANY_SQL = "SELECT k, v FROM entries WHERE k IN (SELECT value FROM json_each(?))"
 
 
@@ -60,8 +62,9 @@ class SqliteStore:
         in which the file is called ``caveau.sqlite3``. Missing files and directories are created with access for the
         owner only.
         """
-        location = Path(path)
-        self._path = location if location.suffix in {".db", ".sqlite", ".sqlite3"} else location / DATABASE_FILE_NAME
+        self.location = Location.of_sqlite(Path(path))
+        self._path = self.location.path
+        self._counter = CommitCounter(0, 0, 0)
         self._lock: int | None = None
         self._table: Table | None = None
         self._writer: aiosqlite.Connection | None = None
@@ -103,7 +106,9 @@ class SqliteStore:
                 SECURE_DELETE_PRAGMA,
             ):
                 await writer.execute(pragma)
+            await self._load_counter()
             self._checkpoints = await CheckpointScheduler.open(self._path, writer, self._checkpoint_timing)
+            self._checkpoints.run_exclusively = self._groups.run_exclusively
             self._table = await asyncio.to_thread(self._connect_reader)
         except BaseException as error:
             await self._release()
@@ -113,6 +118,8 @@ class SqliteStore:
 
     async def close(self) -> None:
         """Wait for pending commits, and then close the database and release it for other processes."""
+        if self._checkpoints is not None:
+            await self._checkpoints.stop_idle_checkpoints()
         await self._groups.drain()
         await self._release()
 
@@ -209,6 +216,8 @@ class SqliteStore:
                     *CREATE,
                     "INSERT INTO kv SELECT k, v FROM other.kv",
                     "INSERT INTO large SELECT id, v FROM other.large",
+                    *CREATE_COUNTER,
+                    "UPDATE commits SET count = count + 1",
                     "COMMIT",
                 ):
                     await writer.execute(statement)
@@ -217,14 +226,29 @@ class SqliteStore:
                 raise
             finally:
                 await writer.execute("DETACH other")
+            await self._load_counter()
             await checkpoints.after_commit(0, await asyncio.to_thread(os.path.getsize, path))
         except sqlite3.Error as error:
             raise sqlite_store_error(self._path, error) from error
 
+    async def _load_counter(self) -> None:
+        """Read the commit counter from the database, and copy it into the lock file."""
+        assert self._writer is not None
+        (row,) = await self._writer.execute_fetchall(READ_COUNTER)
+        self._record_counter(CommitCounter(*row))
+
+    def _record_counter(self, counter: CommitCounter) -> None:
+        assert self._lock is not None
+        self._counter = counter
+        counter.write(self._lock)
+
     async def _write_group(self, group: CommitGroup) -> None:
         """Write a group, complete its future, and start a checkpoint if one is due."""
         started = perf_counter()
-        await self._write(group)
+        if group.rows:
+            await self._write(group)
+            store, commits, kv_root = self._counter
+            self._record_counter(CommitCounter(store, commits + 1, kv_root))
         group.done.set_result(None)
         self._commits.observe(perf_counter() - started)
         self._rows.observe(len(group.rows))
@@ -233,11 +257,11 @@ class SqliteStore:
 
     async def _write(self, group: CommitGroup) -> None:
         """Write a group atomically: in one statement if it is small, otherwise in an explicit transaction."""
-        writer, rows = self._writer, group.rows.items()
+        writer = self._writer
+        rows: list[tuple[str | None, bytes | None]] = [(None, None), *group.rows.items()]  # see ``CREATE_COUNTER``
         assert writer is not None
-        if len(rows) <= MAX_STATEMENT_ROWS and group.size <= MAX_STATEMENT_BYTES:
-            if rows:
-                await writer.execute(*build_insert(list(rows)))
+        if len(group.rows) <= MAX_STATEMENT_ROWS and group.size <= MAX_STATEMENT_BYTES:
+            await writer.execute(*build_insert(rows))
             return
         await writer.execute("BEGIN IMMEDIATE")
         try:
@@ -260,6 +284,9 @@ class SqliteStore:
                 raise StoreInUse(f"{self._path} is in use by another process: stop that process first") from None
             raise
         self._lock = lock
+        finish_replacement(self.location)
+        if loss := find_loss(self.location):
+            raise RepairNeeded(self.location, loss)
         if (
             self._path.name == DATABASE_FILE_NAME
             and not self._path.exists()
@@ -278,7 +305,7 @@ class SqliteStore:
         with closing(sqlite3.connect(self._path, isolation_level=None)) as connection:
             ((application,),) = connection.execute("PRAGMA application_id")
             ((tables,),) = connection.execute("SELECT count(*) FROM sqlite_schema")
-            if application != _APPLICATION_ID and (application or version(connection) or tables):
+            if application != SQLITE_APPLICATION_ID and (application or version(connection) or tables):
                 raise StoreError(f"{self._path} is a database of another application")
             if version(connection) > FORMAT:
                 raise StoreError(
@@ -289,7 +316,8 @@ class SqliteStore:
             if application:
                 convert(connection)
             else:
-                run_in_transaction(connection, (*CREATE, f"PRAGMA application_id = {_APPLICATION_ID}"))
+                run_in_transaction(connection, (*CREATE, f"PRAGMA application_id = {SQLITE_APPLICATION_ID}"))
+            run_in_transaction(connection, CREATE_COUNTER)
 
     def _connect_reader(self) -> Table:
         """Open the read connection, and sync the database's directory."""

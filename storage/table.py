@@ -62,7 +62,7 @@ def connect(path: Path) -> sqlite3.Connection:
     return reader
 
 
-def build_insert(rows: Sequence[tuple[str, bytes | None]]) -> tuple[str, list[str | bytes | None]]:
+def build_insert(rows: Sequence[tuple[str | None, bytes | None]]) -> tuple[str, list[str | bytes | None]]:
     """Return a single INSERT statement for all rows, and its parameters.
 
     Beyond eight rows, the last one is repeated up to a multiple of eight. SQLite then caches only a few prepared
@@ -165,4 +165,9 @@ def sqlite_store_error(path: Path, error: BaseException) -> StoreError:
     general = _MESSAGES_BY_ERROR.get("_".join(name.split("_")[:2]), str(error) or type(error).__name__)
     cause = _MESSAGES_BY_ERROR.get(name, general)
     message = f"{path}: {cause} ({name})" if name else f"{path}: {cause}"
-    return DamagedFile(path, message) if name.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB")) else StoreError(message)
+    return DamagedFile(path, message) if is_corruption(error) else StoreError(message)
+
+
+def is_corruption(error: BaseException) -> bool:
+    """Return whether an error of SQLite means that the database file is damaged."""
+    return str(getattr(error, "sqlite_errorname", "")).startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB"))

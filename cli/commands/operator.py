@@ -92,6 +92,7 @@ OPERATOR = Group(
         Lazy("migrate", "Migrate data between storage backends", ".commands.operator_migrate:MIGRATE"),
         Lazy("raft", "Manage a Raft cluster", ".commands.operator_raft:RAFT"),
         Lazy("rekey", "Replace the unseal keys", ".commands.operator_rekey:REKEY"),
+        Lazy("repair", "Repair the damaged storage of a stopped server", ".commands.operator_repair:REPAIR"),
         Command(
             "rotate",
             rotate,

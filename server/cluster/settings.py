@@ -19,6 +19,7 @@ from ...framework.trust import read_certificates
 from ...framework.wire import is_port, parse_bool, parse_duration
 from ...storage.unknown_settings import warn_of_unknown
 
+NODE_ID_FILE_NAME = "node-id"
 NODE_ID_PATTERN = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,62}[A-Za-z0-9])?")
 _SUPPORTED_OPTIONS = {
     "path",
@@ -172,9 +173,9 @@ class Settings:
         """Return the configured ``node_id``, or else the ID stored in ``path``, which is generated on first use. Raises
         OSError.
         """
-        file = self.path / "node-id"
+        file = self.path / NODE_ID_FILE_NAME
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-        stored = file.read_text().strip() if file.exists() else ""
+        stored = file.read_text(errors="replace").strip() if file.exists() else ""
         node = self.node_id or stored or str(uuid.uuid4())
         if node != stored:
             try:

@@ -13,6 +13,8 @@ from ...storage.raft.store import RaftStore
 from ...storage.raft.transport.base import Receiver, Transport
 from ...storage.raft.transport.messages import Message
 from ...storage.raft.transport.tls import ALPN, TlsTransport
+from ...storage.repair.location import Location
+from ...storage.repair.raft_files import prepare_single_node
 from ...storage.table import DATABASE_FILE_NAME
 from ..seal.root_key import UNENCRYPTED_KEYS
 from .certificates import TlsContexts
@@ -27,6 +29,7 @@ class ClusterStore(RaftStore):
     def __init__(self, settings: Settings) -> None:
         """Create the store without opening it. Raises StoreError if the directory cannot be used."""
         self.settings = settings
+        self.location = Location(settings.path, is_raft=True)
         try:
             self.node = settings.resolve_node_id()
         except OSError as error:
@@ -55,6 +58,8 @@ class ClusterStore(RaftStore):
         Also raises StoreError if the node is new but its directory holds data of ``storage "sqlite"``, which would be
         hidden.
         """
+        is_configured_id = bool(self.settings.node_id)
+        await asyncio.to_thread(prepare_single_node, self.location, self.node, is_configured_id=is_configured_id)
         await asyncio.to_thread(apply_peers_file, self.settings.path, self.node)
         await super().open()
         database = self.settings.path / DATABASE_FILE_NAME

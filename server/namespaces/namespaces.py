@@ -33,6 +33,7 @@ from ..mounts.layout import (
     NAMESPACES,
     NO_NAMESPACES,
     ROOT,
+    TOKEN_SALT_KEY,
     Namespace,
     cubbyholes_prefix,
     stored_namespaces,
@@ -53,7 +54,6 @@ from .tenant import Tenant
 
 _log = logging.getLogger("caveau.server.namespaces")
 _ID_LENGTH = 6
-_SALT_KEY = f"{ROOT.prefix}sys/token/salt"
 _NAMESPACES_API_PREFIX = "sys/namespaces/"
 _UNLOCK_API_PREFIX = "sys/namespaces/api-lock/unlock/"
 _SELF_TOKEN_PATHS = frozenset({"auth/token/lookup-self", "auth/token/renew-self", "auth/token/revoke-self"})
@@ -110,7 +110,7 @@ class Namespaces:
 
     async def open(self) -> None:
         """Open the root namespace. Raises Unavailable on a standby that has no data yet."""
-        salt = await (self.store.run(self._ensure_salt) if self.active else self.store.get(_SALT_KEY))
+        salt = await (self.store.run(self._ensure_salt) if self.active else self.store.get(TOKEN_SALT_KEY))
         if salt is None:
             raise Unavailable("this node does not have the cluster's data yet; try again")
         self.tokens = TokenStore(
@@ -159,10 +159,10 @@ class Namespaces:
 
     async def _ensure_salt(self, txn: Transaction) -> bytes:
         """Return the token salt, generating it on first start."""
-        salt = await txn.get(_SALT_KEY)
+        salt = await txn.get(TOKEN_SALT_KEY)
         if salt is None:
             salt = secrets.token_bytes(32)
-            txn.put(_SALT_KEY, salt)
+            txn.put(TOKEN_SALT_KEY, salt)
             txn.put(NO_NAMESPACES, b"")
         return salt
 

@@ -10,6 +10,7 @@ import asyncio
 import gc
 import logging
 import os
+import shlex
 import signal
 import sys
 from dataclasses import replace
@@ -19,9 +20,10 @@ from typing import TYPE_CHECKING
 
 from ...framework import tasks
 from ...framework.clock import SystemClock
-from ...framework.errors import CaveauError
+from ...framework.errors import CaveauError, StorageDamaged
 from ...framework.metrics import INTERVAL
 from ...framework.storage import ExclusiveStore, Physical, SharedDatabase
+from ...storage.repair.location import RepairNeeded, location_of, repair_advice
 from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
 from ..runtime import memory
@@ -82,10 +84,21 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
         finally:
             for listener in process.listeners:
                 listener.close()
+    except StorageDamaged as error:
+        print(f"Error: {_with_repair_command(error, config)}", file=sys.stderr)
+        return 1
     except (ConfigError, CaveauError) as error:
         print(f"Error: {error}", file=sys.stderr)
         return 1
     return 0
+
+
+def _with_repair_command(error: StorageDamaged, config: ServerConfig) -> str:
+    """Return the message for damage that prevents the start, with the command that repairs this server's files."""
+    if not (config.sources and config.storage and config.storage.type in ("raft", "sqlite", "file")):
+        return str(error)
+    arguments = shlex.join(f"-config={os.path.abspath(source)}" for source in config.sources)
+    return f"{error.problem if isinstance(error, RepairNeeded) else error}. {repair_advice(arguments)}"
 
 
 def _create_worker_pool(config: ServerConfig, dev: DevOptions | None) -> WorkerPool | None:
@@ -200,6 +213,7 @@ class _Process:
     async def attach_storage(self, core: Core) -> None:
         """Attach the core to the opened storage. Raises StoreError if the storage has an unfinished migration."""
         from . import migration
+        from .seal_entries import check_seal_entries
 
         if self.ha is not None:
             from ..cluster.request_forwarder import FORWARDED_LISTENER
@@ -207,12 +221,16 @@ class _Process:
 
             self.ha.handle_forwarded = Edge(core, FORWARDED_LISTENER, between_nodes=True).handle
         await migration.check(self.physical)  # after creating the core, which is needed to close a cluster
+        if location := location_of(self.physical):
+            await check_seal_entries(self.physical, location)
+        await core.lost_writes.load()
 
     def start_background_tasks(self, core: Core) -> None:
         """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
         from ..sys import usage
 
         self.tasks.spawn(_roll_metrics_periodically(core))
+        self.tasks.spawn(core.lost_writes.remind())
         if self.usage_period:
             self.tasks.spawn(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
         if isinstance(self.physical, ExclusiveStore):

@@ -21,13 +21,15 @@ from ...framework.records import dataclass
 from ...framework.storage import View
 from ...framework.stored_record import StoredRecord
 from ...storage.large_files import IncrementalSyncFile
+from ...storage.repair.location import location_of
 from ...storage.snapshots.scratch import create_private_file
 from ...storage.snapshots.verification import verify_snapshot
 from ...storage.store import Store
 from ..seal.root_key import UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
+from .local_directories import remember_directory
 from .server_snapshots import ServerSnapshots
-from .target import Target, file_name, prune, target_from_options
+from .target import LocalDirectory, Target, file_name, prune, target_from_options
 
 _log = logging.getLogger(__name__)
 
@@ -192,6 +194,8 @@ class Schedules:
             self.in_progress.pop(schedule.name, None)
         self._metrics.observe("snapshot.auto", perf_counter() - timer_start, name=schedule.name)
         _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(name))
+        if isinstance(destination, LocalDirectory) and (location := location_of(self._seal.physical)):
+            await asyncio.to_thread(remember_directory, location, destination.path)
         ended = clock.time()
         prune_error = await self._prune(schedule, destination, name)
         return Status(started + schedule.interval, started, ended, prune_error, url=destination.url(name), good=ended)

@@ -6,17 +6,19 @@ SQLite has no checksums for its pages, so a flipped bit inside a value is found 
 from __future__ import annotations
 
 import sqlite3
-import struct
 from enum import StrEnum
 from pathlib import Path
 
-from ...framework.errors import StoreError
 from ...framework.records import dataclass
-from ..raft.log.salvage import salvage_log
 from ..raft.state_machine.base import INITIAL_INDEX
-from ..raft.state_machine.state_file import POSITION
+from ..raft.state_machine.state_file import APPLICATION_ID
+from ..schema import SQLITE_APPLICATION_ID
 from ..sqlite_wal import read_only, read_wal, wal_path
+from ..table import sqlite_store_error
+from . import commit_counter, raft_files
+from .header import has_damaged_header
 from .location import Location
+from .replacement import is_interrupted
 
 
 class FindingKind(StrEnum):
@@ -50,48 +52,60 @@ def check_files(path: Path) -> list[Finding]:
     try:
         location = Location.find(path)
         with location.locked():
-            return _check_raft(location) if location.is_raft else _check_sqlite(location)
-    except OSError as error:
-        raise StoreError(f"{error.filename or path}: {error.strerror}") from error
+            return check_location(location)
+    except (OSError, sqlite3.Error) as error:
+        raise sqlite_store_error(path, error) from error
+
+
+def check_location(location: Location) -> list[Finding]:
+    """Check storage whose lock the caller holds. Raises OSError and sqlite3.Error if it is not accessible."""
+    if is_interrupted(location):
+        description = "a repair was interrupted, and the next start completes it"
+        return [Finding(location.directory, FindingKind.OUTDATED, description, needed=False)]
+    for file in location.data_files():
+        file.open("rb").close()  # SQLite's error for a missing permission would look like damage
+    return _check_raft(location) if location.is_raft else _check_sqlite(location)
 
 
 def _check_sqlite(location: Location) -> list[Finding]:
-    findings = _check_database(location.database)
-    if (dropped := read_wal(location.database).dropped_commits) > 1:
-        description = f"it is damaged, and SQLite would drop {dropped} commits"
-        findings.append(Finding(wal_path(location.database), FindingKind.DAMAGED, description, needed=True))
+    database = location.database
+    findings = _check_database(database, SQLITE_APPLICATION_ID)
+    if not findings and (loss := commit_counter.find_loss(location)):
+        in_wal = read_wal(database).dropped_commits > 0
+        file, kind = (wal_path(database), FindingKind.DAMAGED) if in_wal else (database, FindingKind.OUTDATED)
+        findings.append(Finding(file, kind, loss.removeprefix(f"{file}: "), needed=True))
     return findings
 
 
 def _check_raft(location: Location) -> list[Finding]:
-    directory = location.directory
-    log = salvage_log([file.name for file in directory.iterdir()], lambda name: (directory / name).read_bytes())
-    findings = _check_database(location.database)
-    try:
-        with read_only(location.database) as state:
-            ((position,),) = state.execute("SELECT position FROM about")
-        applied = POSITION.unpack(position)[0]
-    except (sqlite3.Error, ValueError, TypeError, struct.error):
-        applied = INITIAL_INDEX
-    needed = not log.has_everything_after(applied)
+    database, log = location.database, raft_files.read_log(location)
+    position = raft_files.read_position(database)
+    findings = _check_database(database, APPLICATION_ID)
+    needed = not log.has_everything_after(position.applied if position else INITIAL_INDEX)
     for damage in log.damage:
         kind = FindingKind.MISSING if damage.missing else FindingKind.DAMAGED
-        findings.append(Finding(directory / damage.name, kind, damage.description, needed and not damage.corrected))
-    if needed and not findings and applied > INITIAL_INDEX:
-        description = f"the Raft log does not continue from entry {applied}, which was applied last"
-        findings.append(Finding(directory, FindingKind.OUTDATED, description, needed=True))
+        file = location.directory / damage.name
+        findings.append(Finding(file, kind, damage.description, needed and not damage.corrected))
+    checkpointed = raft_files.read_position(database, with_wal=False)
+    if position and checkpointed and checkpointed.applied > position.applied:
+        findings.append(Finding(wal_path(database), FindingKind.DAMAGED, "it has changed", needed=False))
+        position = checkpointed
+    if not any(finding.needed for finding in findings) and (loss := raft_files.find_loss(location, position, log)):
+        findings.append(Finding(location.directory, FindingKind.OUTDATED, loss, needed=True))
     return findings
 
 
-def _check_database(database: Path) -> list[Finding]:
+def _check_database(database: Path, application_id: int) -> list[Finding]:
     """Run SQLite's integrity check."""
     if not database.exists():
         return [Finding(database, FindingKind.MISSING, "it is missing", needed=True)]
     try:
         with read_only(database) as connection:
             ((verdict,),) = connection.execute("PRAGMA integrity_check(1)")
+            if verdict == "ok" and has_damaged_header(database, connection, application_id):
+                verdict = "its header or its schema has changed"
     except (sqlite3.Error, UnicodeDecodeError) as error:
         verdict = str(error)
     if verdict == "ok":
         return []
-    return [Finding(database, FindingKind.DAMAGED, f"SQLite reports: {verdict.splitlines()[-1]}", needed=True)]
+    return [Finding(database, FindingKind.DAMAGED, verdict.splitlines()[-1], needed=True)]

@@ -1,48 +1,87 @@
-"""Finds and locks the files of a stopped server."""
+"""Finds and locks the files of a store."""
 
 from __future__ import annotations
 
 import fcntl
 import os
+import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
+from glob import escape
 from pathlib import Path
 
-from ...framework.errors import StoreError, StoreInUse
+from ...framework.errors import DamagedFile, StoreError, StoreInUse
 from ...framework.records import dataclass
 from ..table import DATABASE_FILE_NAME
 
 _DATABASE_SUFFIXES = {".db", ".sqlite", ".sqlite3"}
+_RAFT_PATTERNS = ("state-*.sqlite3*", "staged-*.sqlite3*", "*.wal")
+FIRST_STATE_FILE_NAME = f"state-{1:016x}.sqlite3"
+
+
+class RepairNeeded(DamagedFile):
+    """A server cannot start before ``caveau operator repair`` has run. ``problem`` is the message without advice."""
+
+    def __init__(self, location: Location, problem: str) -> None:
+        super().__init__(location.path, f"{problem}. {repair_advice(shlex.quote(str(location.path)))}")
+        self.problem = problem
+
+
+def repair_advice(arguments: str) -> str:
+    return f"Do not delete any files. To recover the data, stop the server and run: caveau operator repair {arguments}"
 
 
 @dataclass(frozen=True, slots=True)
 class Location:
-    """Where a store is. ``database`` is the SQLite file with its entries, and may be missing."""
+    """Where a store is. ``path`` is the directory of ``raft`` storage, or the database file of ``sqlite`` storage."""
 
-    database: Path
+    path: Path
     is_raft: bool
+
+    @classmethod
+    def of_sqlite(cls, path: Path) -> Location:
+        """Return the location for the ``path`` setting of ``sqlite`` storage, which is a file or a directory."""
+        return cls(path if path.suffix in _DATABASE_SUFFIXES else path / DATABASE_FILE_NAME, is_raft=False)
 
     @classmethod
     def find(cls, path: Path) -> Location:
         """Recognize the storage at ``path`` by its files. Raises StoreError if there is none."""
-        if path.suffix in _DATABASE_SUFFIXES and not path.is_dir():
-            if any(path.parent.glob(f"{path.name}*")):
-                return cls(path, is_raft=False)
-        elif any(path.glob("state-*.sqlite3*")) or any(path.glob("*.wal")):
-            states = sorted(path.glob("state-*.sqlite3"))
-            return cls(states[-1] if states else path / f"state-{1:016x}.sqlite3", is_raft=True)
-        elif any(path.glob(f"{DATABASE_FILE_NAME}*")):
-            return cls(path / DATABASE_FILE_NAME, is_raft=False)
+        if any(any(path.glob(pattern)) for pattern in (*_RAFT_PATTERNS, "repair-*ing")):
+            return cls(path, is_raft=True)
+        location = cls.of_sqlite(path)
+        if any(location.directory.glob(f"{escape(location.path.name)}*")):
+            return location
         raise StoreError(f'{path} contains no data of storage "raft" or "sqlite"')
 
     @property
     def directory(self) -> Path:
-        return self.database.parent
+        return self.path if self.is_raft else self.path.parent
+
+    @property
+    def database(self) -> Path:
+        """The SQLite file with the entries, which may be missing."""
+        if not self.is_raft:
+            return self.path
+        # A WAL without its database shows that the newest state file is the one that is missing.
+        names = (
+            file.name.removesuffix("-wal") for file in self.path.glob("state-*.sqlite3*") if file.name[-4:] != "-shm"
+        )
+        return self.path / max(names, default=FIRST_STATE_FILE_NAME)
+
+    def side_file(self, name: str) -> Path:
+        """Return the path of an additional file. Several ``sqlite`` stores can share a directory."""
+        return self.path / name if self.is_raft else Path(f"{self.path}.{name}")
+
+    def data_files(self) -> list[Path]:
+        """Return the existing files that contain entries."""
+        if self.is_raft:
+            return sorted(file for pattern in _RAFT_PATTERNS for file in self.path.glob(pattern))
+        return [file for suffix in ("", "-wal", "-shm") if (file := Path(f"{self.path}{suffix}")).exists()]
 
     @contextmanager
     def locked(self) -> Iterator[None]:
         """Hold the lock that a server takes. Raises StoreInUse, and OSError."""
-        lock = self.directory if self.is_raft else Path(f"{self.database}.lock")
+        lock = self.directory if self.is_raft else self.side_file("lock")
         descriptor = os.open(lock if lock.exists() else self.directory, os.O_RDONLY | os.O_CLOEXEC)
         try:
             try:
@@ -52,3 +91,9 @@ class Location:
             yield
         finally:
             os.close(descriptor)
+
+
+def location_of(physical: object) -> Location | None:
+    """Return the location of a physical store, or None if it has no local files."""
+    location: Location | None = getattr(physical, "location", None)
+    return location

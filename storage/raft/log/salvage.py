@@ -12,6 +12,7 @@ from dataclasses import field
 from zlib import crc32
 
 from ....framework.records import dataclass
+from ...bit_flips import flip_bit
 from .segment import (
     RECORD_HEADER_BYTES,
     SEGMENT_HEADER_BYTES,
@@ -73,7 +74,7 @@ def salvage_log(names: Iterable[str], read: Callable[[str], bytes]) -> SalvagedL
     """Read the segments among the files ``names``. A torn write at the end is ignored, and does not count as damage."""
     log = SalvagedLog()
     numbers = segment_numbers(names)
-    expected_number = None
+    expected_number = chain = None
     for number in numbers:
         if expected_number is not None and number != expected_number:
             _record_loss(log, expected_number, "it is missing", missing=True)
@@ -85,7 +86,8 @@ def salvage_log(names: Iterable[str], read: Callable[[str], bytes]) -> SalvagedL
             _record_loss(log, number, f"it cannot be read: {error.strerror}")
             expected_number = None
             continue
-        continues = _SegmentSalvage(log, data, number).run()
+        chain = _SegmentSalvage(log, data, number).run(chain if number == expected_number else None)
+        continues = chain is not None
         if not continues and number != numbers[-1] and _has_records(read, number + 1, numbers):
             _record_loss(log, number, "its end is missing, although later segments exist")
         expected_number = number + 1 if continues else None
@@ -117,29 +119,32 @@ class _SegmentSalvage:
         self._log, self._data, self._number = log, data, number
         self._chain: int | None = None  # None if the previous record is unreadable
 
-    def run(self) -> bool:
-        """Read the segment, and return whether it ends with a NEXT record."""
+    def run(self, previous_chain: int | None) -> int | None:
+        """Read the segment. If it ends with a NEXT record, return the checksum chain for the next segment."""
         try:
             self._chain = parse_header(self._data, self._number)
+            if previous_chain not in (None, self._chain):
+                self._note("it does not continue the previous segment")
         except ValueError as error:
+            self._chain = previous_chain
             self._note(str(error), corrected=len(self._data) >= SEGMENT_HEADER_BYTES)
         offset = SEGMENT_HEADER_BYTES
         while True:
-            header = parse_record_header(self._data, self._number, offset) or self._correct_header(offset)
+            header = parse_record_header(self._data, self._number, offset) or self._corrected_header(offset)
             end = offset + RECORD_HEADER_BYTES + (header.length if header else 0)
             if end > len(self._data):  # the writer always leaves space for a NEXT record
                 _record_loss(self._log, self._number, f"it is truncated at byte {len(self._data)}")
-                return False
+                return None
             payload = None if header is None else self._verified_payload(header, offset)
             if header is not None and payload is not None:
                 if header.kind == RecordKind.NEXT:
-                    return True
+                    return header.chain
                 self._replay(Record(RecordKind(header.kind), header.index, header.term, payload))
                 offset, self._chain = end, header.chain
                 continue
             later = sorted(find_record_headers(self._data, self._number, end if header else offset + 1))
             if not any(found.durable_offset > offset or found.kind == RecordKind.NEXT for _, found in later):
-                return False  # the end of the log, or a write that was torn before it was acknowledged
+                return None  # the end of the log, or a write that was torn before it was acknowledged
             description = f"the record at byte {offset} has changed since it was written"
             if header is None:
                 _record_loss(self._log, self._number, description)
@@ -154,11 +159,18 @@ class _SegmentSalvage:
         name = segment_name(self._number)
         self._log.damage.append(LogDamage(name, description, self._log.last_written_index, corrected))
 
-    def _correct_header(self, offset: int) -> RecordHeader | None:
-        """Return the record header at ``offset`` if flipping one bit makes it valid."""
-        stored = self._data[offset : offset + RECORD_HEADER_BYTES]
+    def _corrected_header(self, offset: int) -> RecordHeader | None:
+        """Return the record header at ``offset`` if flipping one bit makes the record valid.
+
+        The payload has to match too. In a recycled file, the header of an old record can be one bit away from valid.
+        """
+        start = offset + RECORD_HEADER_BYTES
+        stored = self._data[offset:start]
         for bit in range(len(stored) * 8):
-            if header := parse_record_header(flip_bit(stored, bit), self._number, 0):
+            header = parse_record_header(flip_bit(stored, bit), self._number, 0)
+            if header is None or self._chain is None:
+                continue
+            if chain_after(self._chain, header, self._data[start : start + header.length]) == header.chain:
                 self._note(f"the record at byte {offset} has a flipped bit", corrected=True)
                 return header
         return None
@@ -194,12 +206,6 @@ class _SegmentSalvage:
         while log.entries and (kind is RecordKind.BASE or next(reversed(log.entries)) >= index):
             log.entries.popitem()
         log.last_written_index, log.end_is_lost = index, False
-
-
-def flip_bit(data: bytes, bit: int) -> bytes:
-    """Return ``data`` with one bit inverted. Bit 0 is the lowest bit of the first byte."""
-    position = bit >> 3
-    return b"".join((data[:position], bytes([data[position] ^ 1 << (bit & 7)]), data[position + 1 :]))
 
 
 def _locate_flipped_bit(syndrome: int, length: int) -> int | None:

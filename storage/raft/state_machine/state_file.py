@@ -18,14 +18,14 @@ from ...schema import CREATE, FORMAT, version
 from ..interface import Configuration
 from ..log import commands
 
-_APPLICATION_ID = 0x43415652  # "CAVR", for SQLite's application_id
+APPLICATION_ID = 0x43415652  # "CAVR", for SQLite's application_id
 _SCHEMA = (
     *CREATE,
     # Has one row during a restore: the index at which it began, and the last index that is staged.
     "CREATE TABLE staged (k TEXT PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID",
     "CREATE TABLE about (position BLOB NOT NULL, installed INTEGER NOT NULL, members BLOB NOT NULL,"
     " members_index INTEGER NOT NULL)",
-    f"PRAGMA application_id = {_APPLICATION_ID}",
+    f"PRAGMA application_id = {APPLICATION_ID}",
 )
 POSITION = struct.Struct(">QQ")  # index and term
 _IN_USE_POLL_INTERVAL_SECONDS = 0.5
@@ -51,8 +51,8 @@ def create(path: Path, index: int) -> None:
 def check(path: Path, connection: sqlite3.Connection) -> None:
     """Raise StoreError if the database belongs to another application or to a newer version of Caveau."""
     ((application,),) = connection.execute("PRAGMA application_id")
-    if application != _APPLICATION_ID or version(connection) > FORMAT:
-        origin = "a database of another application" if application != _APPLICATION_ID else "from a newer Caveau"
+    if application != APPLICATION_ID or version(connection) > FORMAT:
+        origin = "a database of another application" if application != APPLICATION_ID else "from a newer Caveau"
         raise StoreError(f"{path} is {origin}")
 
 

@@ -20,8 +20,11 @@ def batches(count, size=100):
     return [{f"key/{number:04}": f"value {number:04}".encode().ljust(size, b".")} for number in range(count)]
 
 
-def write_raft(path, writes, applied=None, servers=ALONE, segment_bytes=1 << 16):
-    """Write a node whose log has ``writes``, of which the first ``applied`` are in the state file."""
+def write_raft(path, writes, applied=None, servers=ALONE, segment_bytes=1 << 16, trailing=None):
+    """Write a node whose log has ``writes``, of which the first ``applied`` are in the state file.
+
+    With ``trailing``, the log is compacted to that many entries.
+    """
     with closing(Directory(path)) as disk, closing(SqliteStateMachine(path)) as state:
         state.open()
         state.bootstrap(Configuration(servers))
@@ -29,9 +32,23 @@ def write_raft(path, writes, applied=None, servers=ALONE, segment_bytes=1 << 16)
         log.save_term_and_vote(3, "one")
         for batch in writes:
             log.append(commands.encode_batch(batch), log.last_index + 1, 3)
-            log.prepare_flush()()
+            if trailing is None:
+                log.prepare_flush()()
+        log.prepare_flush()()
         state.apply(to_updates(log.entries[1:][:applied]))
         log.close()
+    if trailing is not None:
+        for segment in path.glob("*.wal"):
+            segment.unlink()
+        for spare in path.glob("spare*"):
+            spare.unlink()
+        with closing(Directory(path)) as disk, closing(Wal(disk, segment_bytes)) as wal:
+            wal.open()
+            wal.save_vote(3, "one")
+            for entry in log.entries[-trailing:]:
+                wal.append(entry)
+                wal.flush()
+    (path / "node-id").write_text("one\n")
     return path
 
 

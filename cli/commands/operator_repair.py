@@ -1,0 +1,192 @@
+"""``operator repair``: recover the data of a stopped single node from its damaged files."""
+
+from __future__ import annotations
+
+import sys
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
+
+from ...framework.errors import CaveauError
+from .. import files, terminal
+from ..command import Arity, Command
+from ..errors import CommandError
+from ..flags import Flag
+from ..invocation import Invocation
+
+if TYPE_CHECKING:
+    from ...server.repair.outcome import Outcome
+    from ...server.repair.run import Request
+
+_MAX_LINES_PER_SECTION = 40
+_ADVICE_FOR_MEMBERS = (
+    "Nothing was changed, because the other nodes have this node's data. Start and unseal this node, and it gets a "
+    'good copy from them. If it does not start, remove it with "caveau operator raft remove-peer", move its data '
+    "directory aside, and join it again. Only if all other nodes are permanently lost, run this command with "
+    "-without-peers."
+)
+
+
+def repair(run: Invocation) -> int:
+    """Repair the storage and print the report. Returns 0 if the server can start afterwards."""
+    from ...server.config import ConfigError
+    from ...server.repair import run as steps
+
+    try:
+        request = _build_request(run)
+        outcome = steps.repair(request)
+    except steps.HasPeers as error:
+        return run.echo(terminal.wrap(f"{error}. {_ADVICE_FOR_MEMBERS}"))
+    except (CaveauError, ConfigError) as error:
+        raise CommandError(f"Error repairing the storage: {error}", 1) from error
+    if request.dry_run:
+        _print_report(run, outcome)
+    for paragraph in _conclusion(outcome):
+        run.echo(f"{terminal.wrap(paragraph)}\n")
+    return 0
+
+
+def _build_request(run: Invocation) -> Request:
+    """Find the storage and the seals from the arguments. Raises CommandError, ConfigError and StoreError."""
+    from ...server.config import load
+    from ...server.process.parts import make_disabled_seals, make_seal
+    from ...server.repair.keys import Credentials
+    from ...server.repair.membership import ConfiguredNode
+    from ...server.repair.run import Request
+    from ...storage.repair.location import Location
+    from ...storage.seals.group import SealGroup
+
+    config_paths, snapshot = run.flags.get_strings("config"), run.flags.get_string("snapshot")
+    if not (config_paths or run.args):
+        raise CommandError("Specify the server's configuration with -config, or its data directory.", 1)
+    if snapshot and not Path(snapshot).is_file():
+        raise CommandError(f"-snapshot: file not found: {snapshot}", 1)
+    config = load(config_paths) if config_paths else None
+    storage = config.storage if config else None
+    if run.args:
+        location = Location.find(Path(run.args[0]))
+    elif storage and storage.type in ("raft", "sqlite", "file") and storage.options.get("path"):
+        path = Path(storage.options["path"])
+        location = Location(path, is_raft=True) if storage.type == "raft" else Location.of_sqlite(path)
+    else:
+        raise CommandError('Only storage "raft" and storage "sqlite" have files that this command can repair.', 1)
+    seals = [make_seal(config), make_disabled_seals(config)] if config else []
+    return Request(
+        location=location,
+        credentials=Credentials([seal for seal in seals if isinstance(seal, SealGroup)], partial(_read_shares, run)),
+        should_revoke_tokens=partial(_report_and_offer_revocation, run),
+        node=ConfiguredNode(
+            storage.options.get("node_id", "") if storage else "",
+            urlsplit(config.cluster_addr).netloc if config else "",
+        ),
+        snapshot=Path(snapshot) if snapshot else None,
+        without_peers=run.flags.get_bool("without-peers"),
+        dry_run=run.flags.get_bool("dry-run"),
+    )
+
+
+def _read_shares(run: Invocation, threshold: int) -> list[str]:
+    """Read the unseal keys from ``-keys-file``, or prompt for them on a terminal until the input is empty."""
+    if source := run.flags.get_string("keys-file"):
+        try:
+            return list(dict.fromkeys(filter(None, map(str.strip, files.read_text(source).splitlines()))))
+        except files.Unreadable as error:
+            raise CommandError(str(error), 1) from error
+    shares: list[str] = []
+    if sys.stdin.isatty():
+        needed = f"{threshold} of the unseal keys" if threshold else "the unseal keys"
+        print(f"Enter {needed}, so that every entry can be verified. Finish with an empty line.", file=sys.stderr)
+        while share := run.prompt(f"Unseal Key {len(shares) + 1} (will be hidden): ", lambda reason: reason).strip():
+            shares.append(share)
+    return shares
+
+
+def _print_report(run: Invocation, outcome: Outcome) -> None:
+    from ...server.repair.outcome import format_sections
+
+    if report := format_sections(outcome, None if run.flags.get_bool("dry-run") else _MAX_LINES_PER_SECTION):
+        run.echo(f"{report}\n")
+
+
+def _report_and_offer_revocation(run: Invocation, outcome: Outcome) -> bool:
+    """Print the report, and return whether to revoke all tokens."""
+    _print_report(run, outcome)
+    if run.flags.is_set("revoke-tokens") or not (outcome.has_loss and sys.stdin.isatty()):
+        return run.flags.get_bool("revoke-tokens")
+    run.echo(terminal.wrap(
+        "The lost writes may include the revocation of a token. If you revoke all tokens, every user and application "
+        "has to log in again, and the credentials that they have leased are revoked too."
+    ))  # fmt: skip
+    return terminal.confirm("Revoke all tokens?")
+
+
+def _conclusion(outcome: Outcome) -> list[str]:
+    """Return the paragraphs that follow the report."""
+    from ...server.lost_writes import ACKNOWLEDGE_COMMAND
+    from ...storage.repair.replacement import REPORT_FILE_NAME
+
+    paragraphs = []
+    if not outcome.was_decrypted:
+        paragraphs.append(
+            "The entries were not verified, because the command had no keys. If the server does not unseal or reports "
+            "damage, run the command again with -config, and with -keys-file if the server has unseal keys."
+        )
+    if outcome.saved_in is None:
+        return [*paragraphs, f"{'' if outcome.has_damage else 'No damage was found. '}Nothing was changed."]
+    paragraphs.append(
+        f"Success! The storage has {outcome.entries:,} entries{'' if outcome.has_loss else ', and nothing was lost'}. "
+        f"Start the server. The old files and the full report ({REPORT_FILE_NAME}) are in {outcome.saved_in}"
+    )
+    if outcome.revokes_tokens:
+        paragraphs.append("All tokens, including root tokens, will be revoked when the server is unsealed.")
+    elif outcome.has_loss:
+        paragraphs.append(
+            "A revoked token may be valid again. To revoke all tokens, run this command again with -revoke-tokens."
+        )
+    if outcome.has_loss or outcome.revokes_tokens:
+        paragraphs.append(
+            'If nobody can log in, run "caveau operator generate-root", or "caveau setup -new-password" if that '
+            "command installed the server."
+        )
+        paragraphs.append(f"The server warns about lost writes until you run: {ACKNOWLEDGE_COMMAND}")
+    return paragraphs
+
+
+REPAIR = Command(
+    "repair",
+    repair,
+    "Repairs the damaged raft or sqlite storage of a stopped single node. The command salvages everything that is\n"
+    "readable, fills gaps from the newest local snapshot, and reports what was lost or is now older. It keeps the\n"
+    "damaged files. It never restores tokens, policies or logins from a snapshot.\n\n"
+    "    $ caveau operator repair -config=/etc/caveau/caveau.hcl\n\n"
+    "You can specify the data directory instead of the configuration. However, the command needs the configuration\n"
+    "or the unseal keys to find damage inside entries:\n\n"
+    "    $ caveau operator repair -keys-file=keys.txt /var/lib/caveau/data\n\n"
+    "A member of a cluster needs no repair, because it gets good data from its peers.",
+    usage="[options] [DIRECTORY]",
+    arity=Arity(0, 1),
+    http=False,
+    flags=(
+        Flag("config", "strings", "The server's configuration file or directory. May be repeated."),
+        Flag("dry-run", "bool", "Print the report without changing the storage."),
+        Flag(
+            "keys-file",
+            "string",
+            'File with the unseal keys, one per line, or "-" for standard input. Not needed with auto-unseal.',
+            placeholder="file",
+        ),
+        Flag("revoke-tokens", "bool", "Revoke all tokens when the server is next unsealed, without prompting."),
+        Flag(
+            "snapshot",
+            "string",
+            "Snapshot from which to fill gaps. Defaults to the newest usable one of the local snapshot schedules.",
+            placeholder="file",
+        ),
+        Flag(
+            "without-peers",
+            "bool",
+            "Repair a member of a cluster whose other nodes are permanently lost, and make it the only member.",
+        ),
+    ),
+)

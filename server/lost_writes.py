@@ -1,0 +1,119 @@
+"""The alarm that acknowledged writes may have been lost. A repair raises it, and it lasts until it is acknowledged.
+
+It is a file next to the data, because a repair may have no keys with which to write an entry.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from dataclasses import asdict, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import orjson
+
+from ..framework.errors import StoreError
+from ..framework.files import sync_path, write_private
+from ..framework.records import dataclass
+from ..storage.health import StorageHealth
+from ..storage.repair.location import Location
+
+if TYPE_CHECKING:
+    from ..storage.store import Transaction
+    from .namespaces.namespaces import Namespaces
+
+_log = logging.getLogger(__name__)
+
+FILE_NAME = "lost-writes"
+ACKNOWLEDGE_COMMAND = "caveau delete sys/storage/lost-writes"
+_REMINDER_INTERVAL_SECONDS = 3600.0
+_BATCH_SIZE = 200  # tokens in one transaction
+
+
+@dataclass(frozen=True, slots=True)
+class Alarm:
+    """``time`` is that of the repair (RFC 3339). With ``revoke_tokens``, the next unseal revokes all tokens."""
+
+    time: str = "an unknown time"
+    revoke_tokens: bool = False
+
+    @classmethod
+    def load(cls, location: Location) -> Alarm | None:
+        """Return the alarm, or None if there is none. A damaged file still is an alarm."""
+        try:
+            stored = orjson.loads(location.side_file(FILE_NAME).read_bytes())
+            return cls(str(stored["time"]), bool(stored["revoke_tokens"]))
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, KeyError, TypeError):
+            return cls()
+
+    def save(self, file: Path) -> None:
+        """Write the alarm durably. Raises OSError."""
+        write_private(file, orjson.dumps(asdict(self)))
+        sync_path(file.parent)
+
+    def __str__(self) -> str:
+        return (
+            f"acknowledged writes may have been lost when the storage was repaired at {self.time}. Revoked tokens and "
+            "deleted permissions may be valid again. Check them as described in docs/storage-damage.md, and then "
+            f"acknowledge this with: {ACKNOWLEDGE_COMMAND}"
+        )
+
+
+class LostWrites:
+    """The alarm of a running server. ``location`` is None for storage without local files."""
+
+    def __init__(self, location: Location | None, health: StorageHealth) -> None:
+        self._location, self._health = location, health
+        self._alarm: Alarm | None = None
+
+    async def load(self) -> None:
+        """Read the alarm, and report it in the storage health."""
+        if self._location is not None:
+            self._alarm = await asyncio.to_thread(Alarm.load, self._location)
+        if self._alarm is not None:
+            self._health.report("lost_writes", detail=str(self._alarm))
+
+    async def remind(self) -> None:
+        """Log the alarm now, and then every hour until it is acknowledged."""
+        while self._alarm is not None:
+            _log.error("%s", self._alarm)
+            await asyncio.sleep(_REMINDER_INTERVAL_SECONDS)
+
+    async def acknowledge(self) -> None:
+        """End the alarm, if there is one. Raises StoreError."""
+        if self._alarm is not None:
+            await self._store(None)
+            self._health.clear("lost_writes")
+            _log.warning("an operator has acknowledged that writes may have been lost")
+
+    async def revoke_tokens_if_requested(self, namespaces: Namespaces) -> None:
+        """Revoke the service tokens of all namespaces, with their leases. Call this before serving any request."""
+        if self._alarm is None or not self._alarm.revoke_tokens:
+            return
+
+        async def revoke(keys: list[str], txn: Transaction) -> None:
+            for key in keys:
+                await namespaces.tokens.trees.revoke(txn, key)
+
+        for namespace in (namespaces.root.namespace, *namespaces.live.values()):
+            after = ""
+            while keys := list(await namespaces.store.list(f"{namespace.prefix}sys/token/id/", after, _BATCH_SIZE)):
+                await namespaces.store.run(partial(revoke, keys))
+                after = keys[-1]
+        await self._store(replace(self._alarm, revoke_tokens=False))
+        _log.warning("all tokens were revoked, as requested by `caveau operator repair -revoke-tokens`")
+
+    async def _store(self, alarm: Alarm | None) -> None:
+        assert self._location is not None
+        file = self._location.side_file(FILE_NAME)
+        try:
+            await asyncio.to_thread(
+                partial(file.unlink, missing_ok=True) if alarm is None else partial(alarm.save, file)
+            )
+        except OSError as error:
+            raise StoreError(f"{file}: {error.strerror}") from error
+        self._alarm = alarm

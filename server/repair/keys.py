@@ -1,0 +1,185 @@
+"""Recovers the entries that a server needs in order to unseal, and unseals the salvaged data with them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from itertools import chain
+
+import orjson
+
+from ...framework.errors import CaveauError, InvalidRequest, StoreError
+from ...framework.records import dataclass
+from ...storage import shamir
+from ...storage.barrier import KEYRING, ROOT, Barrier, CorruptEntry, WrongRootKey
+from ...storage.bit_flips import single_bit_variants, text_variants
+from ...storage.inmem import InmemStore
+from ...storage.repair.salvage import Salvage
+from ...storage.seals import WrongSealKey
+from ...storage.seals.group import ServerSeal
+from ...storage.seals.shamir import ShamirSeal
+from ..process.seal_entries import REQUIRED_KEYS, parse_seal_config
+from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
+from ..seal.shares import decode_share
+from .outcome import Fate, Outcome
+from .snapshots import FallbackSnapshot
+
+_LOCAL_SEAL_TYPES = {ShamirSeal.type, "static"}
+"""Seals that can try every flipped bit without sending a request."""
+Version = tuple[bytes, Fate | None]
+"""A possible value of an entry, and what using it means. None stands for the stored value."""
+
+
+@dataclass(frozen=True, slots=True)
+class Credentials:
+    """The configured auto-unseal seals, and a function that returns the unseal keys when given the threshold. It
+    returns none if the operator has not provided them."""
+
+    seals: Sequence[ServerSeal]
+    read_shares: Callable[[int], Sequence[str]]
+
+
+class KeyRecovery:
+    """Repairs the keyring and the seal's entries in a ``Salvage``."""
+
+    def __init__(self, salvage: Salvage, snapshot: FallbackSnapshot, outcome: Outcome) -> None:
+        self._salvage, self._snapshot, self._outcome = salvage, snapshot, outcome
+
+    def run(self, credentials: Credentials) -> Barrier | None:
+        """Return the unsealed barrier, or None without credentials. Raises CaveauError for wrong or lost keys."""
+        for key in (*REQUIRED_KEYS, RECOVERY_KEY):
+            self._recover_if_missing(key)
+        if lost := [key for key in (KEYRING, STORED_ROOT) if self._salvage.get(key) is None]:
+            raise StoreError(
+                f"the data cannot be decrypted, because neither the files nor a snapshot contain {' and '.join(lost)}. "
+                "If you have a snapshot elsewhere, name it with -snapshot"
+            )
+        configs = chain(self._versions(SEAL_CONFIG), self._versions(SEAL_CONFIG, flips=True))
+        config = next(filter(None, (parse_seal_config(value) for value, _ in configs)), None)
+        seals, shares = credentials.seals, []
+        if config["type"] == ShamirSeal.type if config else not seals:
+            shares = [*map(decode_share, credentials.read_shares(config["threshold"] if config else 0))]
+            seals = [ShamirSeal(_combine(shares))] if shares else []
+        if not seals:
+            self._store_seal_config(config)
+            return None
+        with asyncio.Runner() as runner:
+            try:
+                barrier, seal = runner.run(self._unseal(seals))
+                runner.run(self._repair_copies(barrier, seal, shares))
+            finally:
+                for configured in credentials.seals:
+                    runner.run(configured.close())
+        config = {"version": 1, "type": seal.type, "shares": len(shares), "threshold": len(shares), **(config or {})}
+        if shares:  # the threshold is the smallest number of shares that produces the key
+            secret = _combine(shares)
+            threshold = next(count for count in range(1, len(shares) + 1) if _combine(shares[:count]) == secret)
+            config |= {"type": seal.type, "threshold": threshold, "shares": max(config["shares"], threshold)}
+        self._store_seal_config(config)
+        return barrier
+
+    def _recover_if_missing(self, key: str) -> None:
+        salvage = self._salvage
+        if salvage.get(key) is not None:
+            return
+        for damaged_key in text_variants(key):
+            if (value := salvage.get(damaged_key)) is not None:
+                salvage.put(damaged_key, None)
+                self._use(key, (value, Fate.REPAIRED))
+                return
+        is_lost = key in REQUIRED_KEYS or key in salvage.unreadable or salvage.may_be_missing(key)
+        if is_lost and (version := next(self._versions(key), None)):
+            self._use(key, version)
+
+    def _versions(self, key: str, *, flips: bool = False) -> Iterator[Version]:
+        """Yield the values that an entry may have, best first."""
+        if (stored := self._salvage.get(key)) is not None:
+            yield stored, None
+            if flips:
+                yield from ((variant, Fate.REPAIRED) for variant in single_bit_variants(stored))
+        yield from ((value, Fate.OLDER) for value in self._salvage.earlier_versions(key) if value is not None)
+        if (value := self._snapshot.get(key)) is not None:
+            yield value, Fate.FROM_SNAPSHOT
+
+    def _use(self, key: str, version: Version) -> None:
+        value, fate = version
+        if fate is not None:
+            self._salvage.put(key, value)
+            self._outcome.fates[key] = fate
+
+    def _store_seal_config(self, config: dict[str, object] | None) -> None:
+        if config is None:
+            raise InvalidRequest("the seal configuration is lost: run the command with -config and the unseal keys")
+        if config != parse_seal_config(self._salvage.get(SEAL_CONFIG) or b""):
+            self._use(SEAL_CONFIG, (orjson.dumps(config), Fate.REPAIRED))
+
+    async def _unseal(self, seals: Sequence[ServerSeal]) -> tuple[Barrier, ServerSeal]:
+        """Find the best root key and keyring that fit together, and store them."""
+        unreachable: StoreError | None = None
+        for seal in seals:
+            for stored_root in self._versions(STORED_ROOT, flips=seal.type in _LOCAL_SEAL_TYPES):
+                try:
+                    root_key = await seal.unwrap(stored_root[0])
+                except (CaveauError, ValueError, KeyError, TypeError) as error:
+                    if stored_root[1] is None and isinstance(error, StoreError) and not isinstance(error, WrongSealKey):
+                        unreachable = error
+                    continue
+                for keyring in self._versions(KEYRING, flips=True):
+                    if barrier := await _open_barrier(keyring[0], root_key):
+                        if keyring[1] not in (None, Fate.REPAIRED) and (newer := await self._follow_rotation(barrier)):
+                            self._use(STORED_ROOT, (await seal.wrap(newer.keyring.root_key), stored_root[1]))
+                            return newer, seal
+                        self._use(STORED_ROOT, stored_root)
+                        self._use(KEYRING, keyring)
+                        return barrier, seal
+        raise unreachable or InvalidRequest(
+            "these keys decrypt neither the stored keyring nor a copy of it. Check the unseal keys or the seal, or "
+            "name a snapshot with -snapshot"
+        )
+
+    async def _follow_rotation(self, older: Barrier) -> Barrier | None:
+        """Open the stored keyring with the help of an older one, if the root key was rotated in between."""
+        with suppress(CorruptEntry):
+            root_key = older.decrypt(ROOT, self._salvage.get(ROOT) or b"")
+            return await _open_barrier(self._salvage.get(KEYRING) or b"", root_key)
+        return None
+
+    async def _repair_copies(self, barrier: Barrier, seal: ServerSeal, shares: Sequence[bytes]) -> None:
+        """Write the encrypted copies of the root key and the unseal key again, and check the recovery key."""
+        copies = {ROOT: barrier.keyring.root_key} | ({SHAMIR_KEY: _combine(shares)} if shares else {})
+        for key, plaintext in copies.items():
+            with suppress(CorruptEntry):
+                if barrier.decrypt(key, self._salvage.get(key) or b"") == plaintext:
+                    continue
+            self._use(key, (barrier.encrypt(key, plaintext), Fate.REPAIRED))
+        if shares or self._salvage.get(RECOVERY_KEY) is None:
+            return
+        for version in self._versions(RECOVERY_KEY, flips=seal.type in _LOCAL_SEAL_TYPES):
+            try:
+                await seal.unwrap(version[0])
+            except (CaveauError, ValueError, KeyError, TypeError) as error:
+                if seal.type in _LOCAL_SEAL_TYPES or isinstance(error, WrongSealKey):
+                    continue
+                return  # the seal may only be unreachable, which is no reason to bring back an older key
+            self._use(RECOVERY_KEY, version)
+            return
+        self._salvage.put(RECOVERY_KEY, None)
+        self._outcome.fates[RECOVERY_KEY] = Fate.LOST
+
+
+async def _open_barrier(keyring: bytes, root_key: bytes) -> Barrier | None:
+    """Return a barrier that is unsealed with this encrypted keyring, or None if the root key does not decrypt it."""
+    physical = InmemStore()
+    await physical.open()
+    await physical.commit({KEYRING: keyring})
+    barrier = Barrier(physical)
+    try:
+        await barrier.unseal(root_key)
+    except WrongRootKey:
+        return None
+    return barrier
+
+
+def _combine(shares: Sequence[bytes]) -> bytes:
+    return shares[0] if len(shares) == 1 else shamir.combine(list(shares))

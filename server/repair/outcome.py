@@ -1,0 +1,77 @@
+"""What a repair has found and done, and its report for the operator."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import field
+from enum import StrEnum
+from pathlib import Path
+
+from ...framework.records import dataclass
+from ...storage.repair.btree import KeyRange
+from ..mounts.entry_names import EntryNames
+
+
+class Fate(StrEnum):
+    """What has become of a damaged entry. The values are the headings of the report."""
+
+    REPAIRED = "Repaired without loss"
+    OLDER = "Recovered from an earlier write, and possibly out of date"
+    FROM_SNAPSHOT = "Restored from the snapshot, and possibly out of date"
+    DENIED = "Lost, and denying access until you write them again or delete them"
+    WITHHELD = "Lost, and not restored, because they may have been revoked or deleted on purpose"
+    LOST = "Lost"
+
+
+@dataclass(slots=True)
+class Outcome:
+    """The result of a repair. ``fates`` is by storage key."""
+
+    problems: list[str] = field(default_factory=list)
+    fates: dict[str, Fate] = field(default_factory=dict)
+    gaps: list[KeyRange] = field(default_factory=list)
+    lost_writes: list[str] = field(default_factory=list)
+    names: EntryNames = field(default_factory=EntryNames)
+    entries: int = 0
+    was_decrypted: bool = False
+    snapshot: str = ""
+    skipped_snapshots: list[str] = field(default_factory=list)
+    revokes_tokens: bool = False
+    saved_in: Path | None = None
+
+    @property
+    def has_loss(self) -> bool:
+        return bool(self.gaps or self.lost_writes or set(self.fates.values()) - {Fate.REPAIRED})
+
+    @property
+    def has_damage(self) -> bool:
+        return bool(self.problems or self.fates or self.has_loss)
+
+    def sections(self) -> Iterator[tuple[str, list[str]]]:
+        """Yield the heading and the lines of each part of the report that is not empty."""
+        sections = {"Damaged files": self.problems, "Snapshots that could not be used": self.skipped_snapshots}
+        sections["Snapshot"] = [self.snapshot] if self.snapshot else []
+        for fate in Fate:
+            names = Counter(self.names.describe(key) for key in sorted(self.fates) if self.fates[key] is fate)
+            sections[fate] = [name if count == 1 else f"{name} ({count} entries)" for name, count in names.items()]
+        sections["Other entries may be missing, in the order of storage keys"] = [*map(self._describe, self.gaps)]
+        sections["Writes may have been lost, and it is unknown which entries they changed"] = self.lost_writes
+        return ((heading, lines) for heading, lines in sections.items() if lines)
+
+    def _describe(self, gap: KeyRange) -> str:
+        if gap == KeyRange():
+            return "anywhere"
+        start = f'"{self.names.describe(gap.after)}"' if gap.after else "the first entry"
+        end = f'"{self.names.describe(gap.before)}"' if gap.before != KeyRange().before else "the last entry"
+        return f"between {start} and {end}"
+
+
+def format_sections(outcome: Outcome, max_lines: int | None = None) -> str:
+    """Return the report as text, with at most ``max_lines`` lines in each section."""
+    parts = []
+    for heading, lines in outcome.sections():
+        shown = lines[:max_lines]
+        omitted = [f"... and {len(lines) - len(shown)} more"] if len(shown) < len(lines) else []
+        parts.append("\n  ".join([f"{heading}:", *shown, *omitted]))
+    return "\n\n".join(parts)

@@ -1,0 +1,143 @@
+"""The steps of ``caveau operator repair``: salvage, unseal, verify, fill the gaps, and replace the files."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import sqlite3
+import time
+from collections.abc import Callable
+from contextlib import closing, suppress
+from pathlib import Path
+
+from ...framework.clock import rfc3339
+from ...framework.errors import InvalidRequest, StoreError
+from ...framework.files import write_private
+from ...framework.records import dataclass
+from ...storage.barrier import Barrier
+from ...storage.raft.interface import Server
+from ...storage.repair.check import check_location
+from ...storage.repair.header import is_from_later_version
+from ...storage.repair.location import Location
+from ...storage.repair.replacement import finish_replacement, replace_files, work_directory
+from ...storage.repair.salvage import Salvage
+from ...storage.sqlite_wal import read_only
+from ...storage.store import Store
+from ...storage.table import sqlite_store_error
+from .. import lost_writes
+from ..cluster.settings import NODE_ID_FILE_NAME
+from ..mounts.entry_names import EntryNames
+from . import membership
+from .entries import EntryRecovery
+from .keys import Credentials, KeyRecovery
+from .membership import ConfiguredNode
+from .outcome import Outcome, format_sections
+from .snapshots import FallbackSnapshot
+
+_NAMING_KEY = re.compile(r"core/namespaces/|namespaces/[^/]+/core/(mounts|auth)/")
+_CLUSTER_FILE_PATTERNS = ("spare*", "removed", "unseal-copy", "recovering")
+"""Files that belong to the old log or to the old membership."""
+
+
+class HasPeers(InvalidRequest):
+    """The node is a member of a cluster, whose other nodes have better data than a repair could salvage."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Request:
+    """``should_revoke_tokens`` is called with the outcome, before anything is changed."""
+
+    location: Location
+    credentials: Credentials
+    should_revoke_tokens: Callable[[Outcome], bool]
+    node: ConfiguredNode = ConfiguredNode()
+    snapshot: Path | None = None
+    without_peers: bool = False
+    dry_run: bool = False
+
+
+def repair(request: Request) -> Outcome:
+    """Repair the storage if it is damaged. Raises CaveauError, and then has not replaced any file."""
+    location = request.location
+    try:
+        with location.locked():
+            finish_replacement(location)
+            _reject_later_version(location)
+            with work_directory(location) as work, closing(Salvage(location, work)) as salvage:
+                return _repair(request, salvage, work)
+    except OSError as error:
+        raise StoreError(f"{error.filename or location.directory}: {error.strerror}") from error
+    except sqlite3.Error as error:
+        raise sqlite_store_error(location.directory, error) from error
+
+
+def _reject_later_version(location: Location) -> None:
+    with suppress(sqlite3.Error, UnicodeDecodeError), read_only(location.database) as connection:
+        if is_from_later_version(connection):
+            raise InvalidRequest(f"{location.database} was written by a newer Caveau: repair it with that version")
+
+
+def _repair(request: Request, salvage: Salvage, work: Path) -> Outcome:
+    location = request.location
+    outcome = Outcome([str(finding) for finding in check_location(location)] or salvage.corrections)
+    servers = _plan_membership(request, salvage, outcome) if location.is_raft else []
+    if not (salvage.gaps or salvage.unreadable or any(salvage.entries())):
+        raise InvalidRequest(f"the server in {location.directory} is not initialized, so it has no data to repair")
+    with closing(FallbackSnapshot(location, request.snapshot, salvage, work, outcome)) as snapshot:
+        barrier = KeyRecovery(salvage, snapshot, outcome).run(request.credentials)
+        recovery = EntryRecovery(salvage, snapshot, barrier, outcome)
+        recovery.run()
+    outcome.gaps, outcome.lost_writes, outcome.was_decrypted = salvage.gaps, salvage.lost_writes, barrier is not None
+    if salvage.is_out_of_order and not recovery.has_corrected_key:
+        outcome.lost_writes.append(f"the keys in {location.database.name} were out of order")
+    _count_and_name(salvage, barrier, outcome)
+    if request.dry_run:
+        return outcome
+    outcome.revokes_tokens = request.should_revoke_tokens(outcome)
+    if not (outcome.has_damage or outcome.revokes_tokens):
+        return outcome
+    salvage.finish(servers)
+    old_files = location.data_files()
+    if location.is_raft:
+        write_private(work / NODE_ID_FILE_NAME, f"{servers[0].id}\n".encode())
+        old_files += [file for pattern in _CLUSTER_FILE_PATTERNS for file in location.directory.glob(pattern)]
+    if outcome.has_loss or outcome.revokes_tokens:
+        earlier = lost_writes.Alarm.load(location)
+        alarm = lost_writes.Alarm(
+            rfc3339(int(time.time())), outcome.revokes_tokens or bool(earlier and earlier.revoke_tokens)
+        )
+        alarm.save(work / location.side_file(lost_writes.FILE_NAME).name)
+    outcome.saved_in = replace_files(location, old_files, format_sections(outcome))
+    return outcome
+
+
+def _plan_membership(request: Request, salvage: Salvage, outcome: Outcome) -> list[Server]:
+    """Return the members after the repair, with this node first. Raises HasPeers."""
+    location = request.location
+    has_peers = membership.has_peers(location, salvage, request.node)
+    if has_peers and not request.without_peers:
+        raise HasPeers(f"{location.directory} belongs to a member of a cluster")
+    own = membership.own_server(location, salvage, request.node)
+    stored = salvage.configuration.servers if salvage.configuration else ()
+    if has_peers:
+        outcome.lost_writes.append("the other nodes of the cluster may have had later writes")
+    elif own not in stored or not (request.node.id or membership.stored_node_id(location) == own.id):
+        outcome.problems.append(f"{location.directory}: the ID or the membership of this node is damaged")
+    # Non-voters are dropped too. Their logs no longer match this one, so they have to join again.
+    return [own]
+
+
+def _count_and_name(salvage: Salvage, barrier: Barrier | None, outcome: Outcome) -> None:
+    """Count the entries, and load the mount tables, so that the report can show paths."""
+    naming_entries = {}
+    for key, value in salvage.entries():
+        outcome.entries += 1
+        if _NAMING_KEY.match(key):
+            naming_entries[key] = value
+
+    async def load(barrier: Barrier) -> EntryNames:
+        await barrier.physical.commit(naming_entries)
+        return await EntryNames.load(Store(barrier.physical, barrier))
+
+    if barrier is not None:
+        outcome.names = asyncio.run(load(barrier))

@@ -1,0 +1,87 @@
+"""Finds the snapshot from which a repair fills gaps."""
+
+from __future__ import annotations
+
+import shutil
+import sqlite3
+from collections.abc import Iterator
+from functools import cached_property
+from pathlib import Path
+
+from ...framework.errors import CaveauError, InvalidRequest
+from ...storage.repair.btree import KeyRange
+from ...storage.repair.location import Location
+from ...storage.repair.salvage import Salvage
+from ...storage.snapshots import unpack
+from ...storage.snapshots.state import open_reader
+from ..mounts.layout import TOKEN_SALT_KEY
+from ..snapshots.local_directories import known_directories
+from .outcome import Outcome
+
+_NONCE, _TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
+
+
+def is_same_write(damaged: bytes, intact: bytes) -> bool:
+    """Return whether two ciphertexts come from the same write. Each write has its own random nonce and its own tag."""
+    return len(intact) > _NONCE.stop and any(damaged[part] == intact[part] for part in (_NONCE, _TAG))
+
+
+class FallbackSnapshot:
+    """The snapshot at ``named``, or else the newest usable local one. It is unpacked when it is first needed."""
+
+    def __init__(self, location: Location, named: Path | None, salvage: Salvage, work: Path, outcome: Outcome) -> None:
+        """Raises InvalidRequest if the snapshot at ``named`` cannot be used."""
+        self._location, self._named, self._salvage, self._outcome = location, named, salvage, outcome
+        self._directory = work / "snapshot"
+        if named is not None:
+            _ = self._reader
+
+    def get(self, key: str) -> bytes | None:
+        return None if self._reader is None else _get(self._reader, key)
+
+    def keys(self, gap: KeyRange) -> list[str]:
+        if self._reader is None:
+            return []
+        return [key for (key,) in self._reader.execute("SELECT k FROM kv WHERE k > ? AND k < ?", gap)]
+
+    def close(self) -> None:
+        """Delete the unpacked snapshot."""
+        if reader := vars(self).get("_reader"):
+            reader.close()
+        shutil.rmtree(self._directory, ignore_errors=True)
+
+    @cached_property
+    def _reader(self) -> sqlite3.Connection | None:
+        for file in [self._named] if self._named else self._local_snapshots():
+            try:
+                return self._open(file)
+            except (CaveauError, sqlite3.Error) as error:
+                if self._named or not isinstance(error, InvalidRequest | sqlite3.Error):  # such as a full disk
+                    raise InvalidRequest(f"{file}: {error}") from error
+                self._outcome.skipped_snapshots.append(f"{file}: {error}")
+        return None
+
+    def _local_snapshots(self) -> Iterator[Path]:
+        """Yield the scheduled snapshots, newest first. Those of already damaged storage come last."""
+        files = {file for directory in known_directories(self._location) for file in directory.glob("*.snap")}
+        newest_first = sorted(files, key=lambda file: file.name.rpartition("-")[2], reverse=True)
+        yield from sorted(newest_first, key=lambda file: file.name.endswith(".incomplete.snap"))
+
+    def _open(self, file: Path) -> sqlite3.Connection:
+        """Unpack a snapshot. Raises InvalidRequest if it is damaged or from another server."""
+        shutil.rmtree(self._directory, ignore_errors=True)
+        self._directory.mkdir(mode=0o700)
+        archive = unpack(file, self._directory)
+        reader = open_reader(archive.state)
+        # The salt is written only once, so its ciphertext identifies a server without any need for keys.
+        own_salt, salt = self._salvage.get(TOKEN_SALT_KEY), _get(reader, TOKEN_SALT_KEY)
+        if own_salt and salt and any(own_salt[_TAG]) and not is_same_write(own_salt, salt):
+            reader.close()
+            raise InvalidRequest("it is a snapshot of another server")
+        self._outcome.snapshot = f"{file}, taken at {archive.meta.get('time')}"
+        return reader
+
+
+def _get(reader: sqlite3.Connection, key: str) -> bytes | None:
+    row = reader.execute("SELECT v FROM entries WHERE k = ?", (key,)).fetchone()
+    return row[0] if row and isinstance(row[0], bytes) else None

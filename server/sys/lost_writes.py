@@ -1,0 +1,25 @@
+"""``sys/storage/lost-writes``: acknowledge that writes may have been lost in a repair."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from ...framework import NoParams, delete
+from ..requests.request import CoreRequest
+from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..lost_writes import LostWrites
+
+
+class Dependencies(CommonDependencies, Protocol):
+    lost_writes: LostWrites
+
+
+class LostWritesRoutes(SystemRoutes):
+    server: Dependencies
+
+    @delete("storage/lost-writes", sudo=True, writes=False, node="this")
+    async def acknowledge_lost_writes(self, req: CoreRequest, p: NoParams) -> None:
+        """Acknowledge that writes may have been lost, so that this node stops warning about it."""
+        await self.server.lost_writes.acknowledge()

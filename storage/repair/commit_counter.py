@@ -1,0 +1,88 @@
+"""Detects that ``sqlite`` storage has lost commits.
+
+Each commit increments a counter in the database. Once the commit is durable, the counter is copied into the lock file,
+without an fsync. After a crash that copy can be behind the database, but it is never ahead unless commits were lost.
+Earlier releases change neither of the two, so a downgrade does not look like a loss.
+"""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+import struct
+from contextlib import suppress
+from typing import NamedTuple
+from zlib import crc32
+
+from ..schema import SQLITE_APPLICATION_ID
+from ..sqlite_wal import has_wal, read_only, read_wal, wal_path
+from ..table import is_corruption
+from .header import has_damaged_header
+from .location import Location
+
+CREATE_COUNTER = (
+    "CREATE TABLE IF NOT EXISTS commits (store INTEGER NOT NULL, count INTEGER NOT NULL)",
+    "INSERT INTO commits SELECT random(), 0 WHERE NOT EXISTS (SELECT 1 FROM commits)",
+    # A row without a key counts the commit, so that a commit can remain a single statement.
+    "CREATE TRIGGER IF NOT EXISTS count_commit INSTEAD OF INSERT ON entries WHEN new.k IS NULL BEGIN"
+    " UPDATE commits SET count = count + 1; END",
+)
+READ_COUNTER = "SELECT store, count, (SELECT rootpage FROM sqlite_schema WHERE name = 'kv') FROM commits"
+_RECORD = struct.Struct("<qqI")
+
+
+class CommitCounter(NamedTuple):
+    """The random ID of a store, and the number of its commits. A repair needs ``kv_root``, the root page of the table
+    ``kv``, if the schema is destroyed."""
+
+    store: int
+    commits: int
+    kv_root: int
+
+    def write(self, lock: int) -> None:
+        """Copy the counter into the lock file. A failure is ignored, because the copy is allowed to be behind."""
+        record = _RECORD.pack(*self)
+        with suppress(OSError):
+            os.pwrite(lock, record + crc32(record).to_bytes(4), 0)
+
+    @classmethod
+    def recorded(cls, location: Location) -> CommitCounter | None:
+        """Return the copy in the lock file, or None if there is no intact one."""
+        try:
+            data = location.side_file("lock").read_bytes()
+        except OSError:
+            return None
+        record, checksum = data[: _RECORD.size], data[_RECORD.size :]
+        return cls(*_RECORD.unpack(record)) if data and checksum == crc32(record).to_bytes(4) else None
+
+    def commits_since(self, stored: tuple[object, ...]) -> int:
+        """Return how many commits a database lacks whose table ``commits`` has the row ``stored``."""
+        store, commits = stored
+        return max(self.commits - commits, 0) if store == self.store and isinstance(commits, int) else 0
+
+
+def find_loss(location: Location) -> str:
+    """Describe how an ``sqlite`` store has lost acknowledged commits, or return an empty string. Changes no file.
+
+    Raises OSError.
+    """
+    database, recorded = location.path, CommitCounter.recorded(location)
+    if not (database.exists() and database.stat().st_size):
+        state = "empty" if database.exists() else "missing"
+        had_data = recorded is not None or has_wal(database)
+        return f"{database}: the file had data, and is now {state}" if had_data else ""
+    # Each commit is synced before the next one starts, so a crash can tear only the last one.
+    if (dropped := read_wal(database).dropped_commits) > 1:
+        return f"{wal_path(database)}: the file is damaged, and SQLite would drop its last {dropped} commits"
+    try:
+        with read_only(database) as connection:
+            if recorded and has_damaged_header(database, connection, SQLITE_APPLICATION_ID):
+                return f"{database}: its header or its schema is damaged"
+            stored = connection.execute("SELECT store, count FROM commits").fetchone()
+    except (sqlite3.Error, UnicodeDecodeError) as error:  # SQLite's message can quote the damaged schema
+        if isinstance(error, UnicodeDecodeError) or is_corruption(error) or "unsupported file format" in str(error):
+            return f"{database}: the file is damaged or is not a database"
+        return ""  # an earlier release wrote the store, or opening it will report the error
+    if recorded and stored and (lost := recorded.commits_since(stored)):
+        return f"{database}: the file has gone back in time, and lacks {lost} acknowledged commits"
+    return ""

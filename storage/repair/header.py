@@ -1,0 +1,35 @@
+"""Checks the parts of an SQLite file that SQLite's integrity check does not cover: its header and its schema."""
+
+from __future__ import annotations
+
+import sqlite3
+from pathlib import Path
+
+from ..schema import FORMAT, has_expected_schema, version
+
+_PLAUSIBLE_LATER_FORMATS = range(FORMAT + 1, FORMAT + 4)
+"""Any other unknown format number is taken for damage."""
+_FIXED_FIELDS = {  # by offset: https://sqlite.org/fileformat.html#the_database_header
+    18: (b"\x02\x02", b"\x01\x01"),  # journal mode
+    20: (b"\0",),  # reserved bytes in each page
+    52: (bytes(4),),  # auto-vacuum
+    56: ((1).to_bytes(4), bytes(4)),  # text encoding
+}
+
+
+def is_from_later_version(connection: sqlite3.Connection) -> bool:
+    return version(connection) in _PLAUSIBLE_LATER_FORMATS
+
+
+def has_damaged_header(database: Path, connection: sqlite3.Connection, application_id: int) -> bool:
+    """Return whether the header or the schema of a store that nobody is using has changed."""
+    if is_from_later_version(connection):
+        return False
+    with database.open("rb") as file:
+        header = file.read(100)
+    return not (
+        all(header.startswith(values, offset) for offset, values in _FIXED_FIELDS.items())
+        and connection.execute("PRAGMA application_id").fetchone() == (application_id,)
+        and 1 <= version(connection) <= FORMAT
+        and has_expected_schema(connection)
+    )

@@ -1,0 +1,96 @@
+"""Replaces the damaged files of a store with new ones, so that a crash at any point loses neither.
+
+The name of the work directory records the progress, and each rename of it is atomic:
+
+1. ``repair-building``: the new files are being written. After a crash they are discarded.
+2. ``repair-saving``: the new files are durable, and the old ones are being moved into ``damaged-TIME``.
+3. ``repair-installing``: the new files are being moved into place.
+
+The next start or repair completes the steps 2 and 3.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import time
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from itertools import count
+from pathlib import Path
+
+import orjson
+
+from ...framework.files import sync_path, write_private
+from .location import Location
+
+_BUILDING, _SAVING, _INSTALLING = "repair-building", "repair-saving", "repair-installing"
+_PLAN = "plan.json"
+REPORT_FILE_NAME = "report.txt"
+
+
+@contextmanager
+def work_directory(location: Location) -> Iterator[Path]:
+    """Provide an empty directory for the new files, which is deleted unless ``replace_files`` is called."""
+    directory = location.side_file(_BUILDING)
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(mode=0o700)
+    try:
+        yield directory
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def replace_files(location: Location, old_files: Iterable[Path], report: str) -> Path:
+    """Replace ``old_files`` with the files in the work directory, and return the directory that keeps the old ones.
+
+    ``report`` is saved with the old files. The caller holds the lock. Raises OSError.
+    """
+    building = location.side_file(_BUILDING)
+    saved = new_damaged_directory(location)
+    write_private(saved / REPORT_FILE_NAME, f"{report}\n".encode())
+    write_private(building / _PLAN, orjson.dumps({"saved": saved.name, "files": [file.name for file in old_files]}))
+    owner = (location.database if location.database.exists() else location.directory).stat()
+    for path in (*building.iterdir(), building, saved / REPORT_FILE_NAME, saved):
+        if os.geteuid() == 0:  # the server runs as the owner of its data
+            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
+        sync_path(path)
+    building.rename(location.side_file(_SAVING))
+    finish_replacement(location)
+    return saved
+
+
+def new_damaged_directory(location: Location) -> Path:
+    """Create a directory in which damaged files are kept."""
+    name = time.strftime("damaged-%Y%m%dT%H%M%SZ", time.gmtime())
+    names = (location.side_file(f"{name}-{number}" if number else name) for number in count())
+    directory = next(path for path in names if not path.exists())
+    directory.mkdir(mode=0o700)
+    return directory
+
+
+def is_interrupted(location: Location) -> bool:
+    return location.side_file(_SAVING).exists() or location.side_file(_INSTALLING).exists()
+
+
+def finish_replacement(location: Location) -> None:
+    """Complete a replacement, if one was started. The caller holds the lock. Raises OSError."""
+    directory, saving, installing = location.directory, location.side_file(_SAVING), location.side_file(_INSTALLING)
+    if saving.exists():
+        sync_path(directory)
+        plan = orjson.loads((saving / _PLAN).read_bytes())
+        saved = directory / Path(plan["saved"]).name
+        for name in (Path(name).name for name in plan["files"]):
+            if (directory / name).exists():
+                (directory / name).rename(saved / name)
+        sync_path(saved)
+        sync_path(directory)
+        saving.rename(installing)
+    if installing.exists():
+        sync_path(directory)
+        (installing / _PLAN).unlink(missing_ok=True)
+        for file in list(installing.iterdir()):
+            file.rename(directory / file.name)
+        sync_path(directory)
+        installing.rmdir()
+        sync_path(directory)

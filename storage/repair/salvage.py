@@ -1,0 +1,272 @@
+"""Copies everything that is readable in the files of a store into a new database."""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import closing, suppress
+from pathlib import Path
+
+from ..raft.interface import Configuration, Server
+from ..raft.log import commands
+from ..raft.log.commands import EntryKind
+from ..raft.log.salvage import SalvagedLog
+from ..raft.log.wal import Entry
+from ..raft.state_machine import state_file
+from ..raft.state_machine.base import INITIAL_INDEX
+from ..schema import CREATE, SQLITE_APPLICATION_ID, run_in_transaction
+from ..sqlite_wal import WalContents, read_wal, wal_path
+from ..table import PUT_SQL
+from .btree import DEFAULT_KV_ROOT, KeyRange, TreeReader
+from .commit_counter import CommitCounter
+from .location import FIRST_STATE_FILE_NAME, Location
+from .pages import Column, PageFile
+from .raft_files import StatePosition, latest_configuration, read_log, read_position, write_log
+
+_MAX_PLAUSIBLE_DISTANCE = 1 << 32
+"""An index or a term that is this far ahead of the log is itself damaged."""
+_BATCH_SIZE = 100
+
+
+class Salvage:
+    """The new database of a repair, and what is known about the entries that it lacks. Raises OSError and
+    sqlite3.Error."""
+
+    def __init__(self, location: Location, directory: Path) -> None:
+        """Read the files at ``location``, which must be locked. The new files are created in ``directory``."""
+        self._location, self._directory = location, directory
+        self.gaps: list[KeyRange] = []
+        """Ranges in which entries may be missing."""
+        self.unreadable: dict[str, bytes | None] = {}
+        """Entries that have no readable value, or whose key is no longer text."""
+        self.deleted: set[str] = set()
+        """Keys that are known not to exist, even if they are in a gap."""
+        self.lost_writes: list[str] = []
+        """The evidence that writes are lost whose keys are unknown."""
+        self.is_out_of_order = False
+        self.configuration: Configuration | None = None
+        """The members of the Raft cluster, if they are known."""
+        self.voted_for = ""
+        self.corrections: list[str] = []
+        """The damage in a state file that the Raft log has corrected."""
+        self._index = self._term = 0
+        self._connection = self._create_database()
+        try:
+            self._read_raft() if location.is_raft else self._read_sqlite()
+        except BaseException:
+            self.close()
+            raise
+
+    def _create_database(self) -> sqlite3.Connection:
+        if self._location.is_raft:
+            path = self._directory / FIRST_STATE_FILE_NAME
+            state_file.create(path, INITIAL_INDEX)
+        else:
+            path = self._directory / self._location.path.name
+            state_file.create_empty(path)
+        connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+        connection.execute("PRAGMA journal_mode = OFF")
+        connection.execute("PRAGMA synchronous = OFF")
+        if not self._location.is_raft:
+            run_in_transaction(connection, (*CREATE, f"PRAGMA application_id = {SQLITE_APPLICATION_ID}"))
+        connection.execute("CREATE TEMP TABLE earlier (k TEXT, v BLOB)")
+        connection.execute("CREATE INDEX temp.earlier_by_key ON earlier (k)")
+        connection.execute("BEGIN")
+        return connection
+
+    # The salvaged entries
+
+    def get(self, key: str) -> bytes | None:
+        if not is_text(key):
+            return self.unreadable.get(key)
+        row = self._connection.execute("SELECT v FROM entries WHERE k = ?", (key,)).fetchone()
+        return None if row is None else row[0]
+
+    def put(self, key: str, value: bytes | None) -> None:
+        """Write or, for None, delete an entry."""
+        self.unreadable.pop(key, None)
+        if is_text(key):
+            self._connection.execute(PUT_SQL, (key, value))
+
+    def entries(self, after: str = "") -> Iterator[tuple[str, bytes]]:
+        """Yield the entries in order. They may be changed meanwhile."""
+        query = "SELECT k, v FROM entries WHERE k > ? ORDER BY k LIMIT ?"
+        while rows := self._connection.execute(query, (after, _BATCH_SIZE)).fetchall():
+            yield from rows
+            after = rows[-1][0]
+
+    def earlier_versions(self, key: str) -> list[bytes | None]:
+        """Return the values that ``key`` may have had before, newest first. None stands for a deletion."""
+        rows = self._connection.execute("SELECT v FROM earlier WHERE k = ? ORDER BY rowid DESC", (key,))
+        return [value for (value,) in rows]
+
+    def earlier_keys(self) -> list[str]:
+        return [key for (key,) in self._connection.execute("SELECT DISTINCT k FROM earlier")]
+
+    def may_be_missing(self, key: str) -> bool:
+        """Return whether the damage may be the reason that there is no entry at ``key``."""
+        return key not in self.deleted and any(gap.contains(key) for gap in self.gaps) and self.get(key) is None
+
+    def _add_earlier(self, key: str, value: bytes | None) -> None:
+        if is_text(key):
+            self._connection.execute("INSERT INTO earlier VALUES (?, ?)", (key, value))
+
+    # Reading the damaged files
+
+    def _read_database(self, wal: WalContents, kv_root: int = DEFAULT_KV_ROOT) -> list[list[Column]]:
+        """Copy the entries of the SQLite file, and return the rows of its other tables."""
+        database = self._location.database
+        if wal.dropped_commits:  # a damaged frame hides an intact, earlier version of its page
+            with closing(PageFile(database, (frame for frame in wal.frames if frame.intact))) as file:
+                for row in TreeReader(file, kv_root).rows():
+                    if row.value is not None:
+                        self._add_earlier(row.key, row.value)
+        with closing(PageFile(database, wal.frames)) as file:
+            reader = TreeReader(file, kv_root)
+            for key, value, current in reader.rows():
+                if not current or (is_text(key) and self.get(key) is not None):
+                    if value is not None:
+                        self._add_earlier(key, value)
+                elif value is None or not is_text(key):
+                    self.unreadable[key] = value
+                else:
+                    self.put(key, value)
+        self.gaps, self.is_out_of_order = reader.gaps, reader.is_out_of_order
+        return reader.other_rows
+
+    def _read_sqlite(self) -> None:
+        database, recorded = self._location.database, CommitCounter.recorded(self._location)
+        wal = read_wal(database)
+        other_rows = self._read_database(wal, recorded.kv_root if recorded else DEFAULT_KV_ROOT)
+        if not all(frame.intact for frame in wal.frames):
+            self.lost_writes.append(f"{wal_path(database).name} was damaged")
+        for row in other_rows:
+            if recorded and len(row) == 2 and (lost := recorded.commits_since(tuple(row))):
+                self.lost_writes.append(f"the last {lost} commits were missing")
+
+    def _read_raft(self) -> None:
+        database, log = self._location.database, read_log(self._location)
+        wal = read_wal(database)
+        position = next(filter(None, map(StatePosition.parse, self._read_database(wal))), None)
+        self.configuration = latest_configuration(position, log)
+        self.voted_for, self._index = log.voted_for, log.last_written_index
+        self._term = max([log.term, *(entry.term for entry in log.entries.values())])
+        if position and max(position.applied - self._index, position.term - self._term) < _MAX_PLAUSIBLE_DISTANCE:
+            applied = position.applied
+            self._index, self._term = max(self._index, applied), max(self._term, position.term)
+        else:  # the log is compacted only up to an entry that is durable in the state file
+            applied = next(iter(log.entries), INITIAL_INDEX)
+        if log.end_is_lost or log.last_written_index < applied:
+            self.lost_writes.append("the end of the Raft log was lost")
+        # The pages in a damaged WAL can be of any age back to its last checkpoint.
+        if wal.dropped_commits and (checkpointed := read_position(database, with_wal=False)):
+            applied = min(applied, checkpointed.applied)
+        if self._contradicts(log, applied):
+            self.corrections.append(f"{database}: some entries differ from their copies in the Raft log")
+        if INITIAL_INDEX in log.entries and log.has_everything_after(INITIAL_INDEX) and not self.lost_writes:
+            self._clear()  # the log has never been compacted, so it alone has all data
+            applied = INITIAL_INDEX
+        if missing := log.missing_after(applied):
+            self.lost_writes.append(f"{missing} entries of the Raft log were lost")
+        self._replay(log, applied)
+
+    def _contradicts(self, log: SalvagedLog, applied: int) -> bool:
+        """Return whether the state file has another value for a key than the last entry that wrote it."""
+        seen: set[str] = set()
+        while (entry := log.entries.get(applied)) and entry.command != commands.RESTORE:
+            rows = _decode(entry)[1] if entry.command[0] == EntryKind.BATCH else {}
+            if any(key not in seen and self.get(key) != value for key, value in rows.items()):
+                return True
+            seen.update(rows)
+            applied -= 1
+        return False
+
+    def _replay(self, log: SalvagedLog, applied: int) -> None:
+        """Apply the log to the entries of a state file that is complete up to ``applied``.
+
+        Each entry overwrites whole values, so applying one again is harmless, provided that the entries between it and
+        ``applied`` follow. An entry from before a hole in that range may have been superseded, and is kept only as an
+        earlier version. An entry after ``applied`` is newer than anything else, and may be a revocation, so it is
+        applied even if it follows a hole.
+        """
+        first_current = applied + 1
+        while first_current - 1 in log.entries:
+            first_current -= 1
+        staged: dict[str, bytes | None] = {}
+        staged_since = 0
+        for index, entry in log.entries.items():
+            kind, rows = _decode(entry)
+            if kind is None and index > applied:
+                self.lost_writes.append(f"entry {index} of the Raft log was unreadable")
+            elif kind is EntryKind.BATCH:
+                self._apply(rows, is_current=index >= first_current)
+            elif kind is EntryKind.STAGE and rows:
+                staged |= rows
+            elif kind in (EntryKind.STAGE, EntryKind.DROP):
+                staged, staged_since = {}, index
+            elif kind is EntryKind.RESTORE:
+                if index >= first_current:
+                    self._restore(log, staged_since, index, is_applied=index <= applied)
+                self._apply(staged, is_current=index >= first_current)
+                staged = {}
+
+    def _restore(self, log: SalvagedLog, staged_since: int, index: int, *, is_applied: bool) -> None:
+        """Discard what the restore of a snapshot at ``index`` has replaced."""
+        if all(chunk in log.entries for chunk in range(staged_since, index)):
+            self._clear()
+        elif is_applied:
+            # The state file is from after the restore, but entries from before it have just been replayed over it.
+            self._clear()
+            self._read_database(read_wal(self._location.database))
+        else:
+            self._clear()
+            self.gaps = [KeyRange()]
+
+    def _apply(self, rows: Mapping[str, bytes | None], *, is_current: bool) -> None:
+        for key, value in rows.items():
+            if is_current:
+                self.put(key, value)
+                (self.deleted.add if value is None else self.deleted.discard)(key)
+            else:
+                self._add_earlier(key, value)
+
+    def _clear(self) -> None:
+        for table in ("kv", "earlier"):
+            self._connection.execute(f"DELETE FROM {table}")  # noqa: S608 - a constant
+        self.gaps, self.unreadable, self.deleted, self.is_out_of_order = [], {}, set(), False
+
+    # Writing
+
+    def finish(self, servers: Sequence[Server]) -> None:
+        """Complete and close the new files. ``servers`` are the members of the Raft cluster."""
+        if self._location.is_raft:
+            index, term = max(self._index, INITIAL_INDEX) + 1, self._term + 1
+            self._connection.execute(
+                "UPDATE about SET position = ?, members = ?, members_index = ?",
+                (
+                    state_file.POSITION.pack(index, term),
+                    *state_file.configuration_columns(Configuration(tuple(servers))),
+                ),
+            )
+            write_log(self._directory, term, servers[0].id, [Entry(commands.NO_OP, index, term)])
+        self._connection.execute("COMMIT")
+        self._connection.execute("PRAGMA main.journal_mode = WAL")
+        self.close()
+
+    def close(self) -> None:
+        self._connection.close()
+
+
+def _decode(entry: Entry) -> tuple[EntryKind | None, dict[str, bytes | None]]:
+    """Return the kind and the rows of an entry. The kind is None if the entry is malformed."""
+    with suppress(ValueError, TypeError, IndexError):
+        kind = EntryKind(entry.command[0])
+        rows = commands.decode_batch(entry.command) if kind in (EntryKind.BATCH, EntryKind.STAGE) else {}
+        if all(isinstance(key, str) and isinstance(value, bytes | None) for key, value in rows.items()):
+            return kind, rows
+    return None, {}
+
+
+def is_text(key: str) -> bool:
+    """Return whether a key from a damaged file is valid UTF-8."""
+    return key.isascii() or not any("\ud800" <= character <= "\udfff" for character in key)
