@@ -202,6 +202,8 @@ class Core:
             )
             if ha is not None:
                 self.role.start_forwarding(ha)
+            if raft is not None:
+                self.role.healer, raft.healer.transfer_leadership = raft.healer, self.role.step_down
         else:
             self.role = role(self)
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, ExclusiveStore) else "")
@@ -348,7 +350,7 @@ class Core:
         began = perf_counter()
         if self.ha is not None:
             await self.ha.post_unseal(barrier)
-        await self.resume()
+        await (self.resume() if self.raft is None else self.raft.healer.load_or_wait(self.resume))
         self.metrics.observe("core.post_unseal", perf_counter() - began)
         _log.info("unsealed; cluster %s", self.cluster["cluster_name"])
 

@@ -74,6 +74,7 @@ class MemberHealth:
     healthy: bool
     last_index: int
     stable_since: float
+    storage_damaged: bool = False
 
 
 class Autopilot:
@@ -135,7 +136,8 @@ class Autopilot:
             peer = peers.get(server.id)
             # the clock may be set back
             first_seen = self._first_seen[server.id] = min(self._first_seen.get(server.id, now), now)
-            healthy = is_self or (peer is not None and _is_healthy(peer, status, settings))
+            damaged = status.damaged if is_self else peer is not None and peer.damaged
+            healthy = not damaged and (is_self or (peer is not None and _is_healthy(peer, status, settings)))
             before = self._health_since.get(server.id)
             if before is None or before[0] != healthy or before[1] > now:
                 before = self._health_since[server.id] = healthy, now
@@ -147,6 +149,7 @@ class Autopilot:
                     healthy,
                     status.last_index if is_self else peer.match_index if peer else 0,
                     before[1],
+                    damaged,
                 )
             )
         members = {server.id for server in status.configuration.servers}

@@ -29,6 +29,8 @@ from ...framework.errors import StoreError
 from ...framework.records import dataclass
 from ...framework.trust import load_certificate_chain
 
+CA_KEY = "core/raft/authority"
+"""The storage key of the cluster's CA."""
 CERT_TTL_SECONDS = 24 * 3600.0
 """Seconds for which a node's certificate is valid."""
 CA_OVERLAP_SECONDS = CERT_TTL_SECONDS + 3600.0

@@ -22,13 +22,14 @@ from ..config import ServerConfig
 from ..seal.unseal import SealCore
 from .admission import NODE_PREFIX, Admission
 from .autopilot import Autopilot
-from .certificates import CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials
+from .certificates import CA_KEY, CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials
 from .cluster_metrics import ClusterMetrics
+from .healing import Healer
 from .joining import Joiner
 from .local_node import MemberRecord
 from .node import ClusterNode
 from .peer_unseal import PeerUnseal, delete_peer_credentials
-from .rotation import CA_KEY, CaRotation
+from .rotation import CaRotation
 from .store import ClusterStore
 
 _log = logging.getLogger(__name__)
@@ -50,6 +51,7 @@ class Cluster(ClusterNode):
         self.rotation = CaRotation(self, self.autopilot, store.settings.authority_period)
         self.admission: Admission
         self.joining: Joiner
+        self.healer: Healer
         self.peer_unseal: PeerUnseal | None = None
         self.metrics: ClusterMetrics
         self.state_changed = asyncio.Event()
@@ -154,6 +156,7 @@ class Cluster(ClusterNode):
         metrics.gauges("autopilot", self.autopilot.gauges)
         self.admission = Admission(self, seal)
         self.joining = Joiner(self, seal)
+        self.healer = Healer(self.engine, seal)
         self.peer_unseal = PeerUnseal(self, seal, audit_unseal) if self.config.has_peer_unseal else None
 
     async def start(self) -> None:
@@ -162,6 +165,7 @@ class Cluster(ClusterNode):
         Also delete the peer unseal credentials if peer unseal is not configured.
         """
         settings = self.store.settings
+        self.healer.start()
         if self.peer_unseal is None:
             await asyncio.to_thread(delete_peer_credentials, settings.path)
         if settings.retry_join and not self.joining.is_member:
@@ -183,6 +187,7 @@ class Cluster(ClusterNode):
         connections to shut down.
         """
         await self.joining.close()
+        await self.healer.close()
         if self.peer_unseal is not None:
             await self.peer_unseal.close()
         await super().close()
@@ -209,8 +214,9 @@ class Cluster(ClusterNode):
         await tasks.cancel_and_wait(*self._tasks)
         with contextlib.suppress(CaveauError):
             await self.step_down()
-        self.port.pause()
-        await self.store.gate.lock()
+        if not self.healer.is_waiting_to_unseal:
+            self.port.pause()
+            await self.store.gate.lock()
         self.rotation.close()
         self._barrier = None
 
@@ -305,6 +311,8 @@ class Cluster(ClusterNode):
         or this node's peer unseal data for reloading if they are affected.
         """
         self.state_changed.set()
+        if keys is None:
+            self.healer.on_state_replaced()
         if keys is None or CA_KEY in keys:
             self.rotation.changed = True
         if self.peer_unseal is not None and (keys is None or NODE_PREFIX + self.node in keys):

@@ -23,6 +23,7 @@ from ...framework.errors import (
     NoActiveNode,
     NotActive,
     Sealed,
+    StorageDamaged,
     StoredByNewer,
     StoreError,
     StoreUnreachable,
@@ -44,6 +45,7 @@ if TYPE_CHECKING:
     from ..requests.request import LogicalRequest
     from ..seal.unseal import SealCore
     from .engine import ClusterEngine
+    from .healing import Healer
     from .node import ClusterNode
     from .request_forwarder import RequestForwarder
     from .standby_reloader import StandbyReloader
@@ -107,6 +109,7 @@ class Leadership(Role):
         self._cluster: ClusterNode | None = None
         self._forwarder: RequestForwarder | None = None
         self.standby_reads = standby_reads
+        self.healer: Healer | None = None  # if this node has its own copy of the data
         self.is_sole_writer = False
         self._epoch = 0  # incremented whenever the engine reports that this node is a follower or has failed
         self._loaded_epoch = 0  # the value of _epoch when the stored data was last loaded
@@ -318,6 +321,11 @@ class Leadership(Role):
             except NoActiveNode:
                 if loop.time() > deadline:
                     raise NoActiveNode(self._no_quorum_message()) from None
+            except StorageDamaged:  # a read can be repeated once a healthy node leads
+                can_repeat = incoming.op in READ_OPERATIONS and not self._server.is_node_local(incoming)
+                if not (can_repeat and loop.time() < deadline and self.healer and await self.healer.step_down()):
+                    raise
+                forwarded = False
             try:
                 await self._engine.read_index()
             except StoreError:
@@ -353,7 +361,8 @@ class Leadership(Role):
                 finally:
                     self._active_requests -= 1
             case _Routing.STANDBY:
-                with suppress(NeedsLeader, StoredByNewer):  # while a cluster is upgraded, the active node can be newer
+                # The active node can be newer while a cluster is upgraded, and its copy of the data may be intact.
+                with suppress(NeedsLeader, StoredByNewer, StorageDamaged):
                     return await self._handle_as_standby(incoming)
         return await self._forward(request, incoming)
 
@@ -384,6 +393,7 @@ class Leadership(Role):
             raise NoActiveNode if leader is not None and leader.id == self.node else NotActive
         if (
             not self.standby_reads
+            or (self.healer is not None and self.healer.is_damaged)
             or self._reloader.outdated
             or (self._cluster is not None and not self._cluster.receives_changes)
             or incoming.headers.get(_FORWARD_HEADER) == "active-node"

@@ -15,12 +15,11 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed
 from . import certificates
 from .autopilot import Autopilot
-from .certificates import ClusterCa
+from .certificates import CA_KEY, ClusterCa
 from .local_node import LocalNode
 
 _log = logging.getLogger(__name__)
 
-CA_KEY = "core/raft/authority"
 _MIN_HEALTHY_SECONDS = 60.0
 
 

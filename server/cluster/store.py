@@ -16,11 +16,15 @@ from ...storage.raft.transport.tls import ALPN, TlsTransport
 from ...storage.repair.location import Location
 from ...storage.repair.raft_files import prepare_single_node
 from ...storage.table import DATABASE_FILE_NAME
+from ..mounts.layout import TOKEN_SALT_KEY
 from ..seal.root_key import UNENCRYPTED_KEYS
-from .certificates import TlsContexts
+from .certificates import CA_KEY, TlsContexts
 from .peers import apply_peers_file
 from .port import FORWARD_ALPN, HELLO, UNSEAL_ALPN
 from .settings import Settings
+
+_CRITICAL_KEYS = UNENCRYPTED_KEYS | {CA_KEY, TOKEN_SALT_KEY}
+"""The entries with which a node can unseal, connect to its peers and forward requests, even if it has no other data."""
 
 
 class ClusterStore(RaftStore):
@@ -39,7 +43,7 @@ class ClusterStore(RaftStore):
         self.gate = GatedTransport(self.transport)
         multiplier = settings.performance_multiplier
         super().__init__(
-            Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=UNENCRYPTED_KEYS)
+            Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=_CRITICAL_KEYS)
         )
 
     @classmethod

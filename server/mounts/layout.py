@@ -91,6 +91,7 @@ class Namespace(StoredRecord):
 
 
 ROOT = Namespace()
+TOKEN_SALT_KEY = f"{ROOT.prefix}sys/token/salt"
 
 
 async def stored_namespaces(view: ReadView, exclude: Collection[str] = ()) -> list[Namespace]:

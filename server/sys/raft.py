@@ -259,6 +259,7 @@ def _format_member_state(health: MemberHealth, leader: str, term: int, version: 
         "status": "leader" if server.id == leader else kind,
         "version": version,
         "node_type": kind,
+        **({"storage_damaged": True} if health.storage_damaged else {}),
     }
 
 

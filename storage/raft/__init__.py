@@ -8,5 +8,6 @@ noted to the `dissertation <https://github.com/ongardie/dissertation>`_.
 
 ``node_loop`` runs the algorithm on the event loop, with ``group_commit`` for writes and ``node_storage`` for the disk.
 The rest of Caveau uses a node through ``driver`` and the types in ``interface``, or as a physical ``store``.
-``restore`` replicates a saved snapshot, and ``repair`` works on a stopped node.
+``restore`` replicates a saved snapshot, ``quarantine`` sets damaged files aside, and ``repair`` works on a stopped
+node.
 """

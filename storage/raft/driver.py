@@ -16,7 +16,7 @@ from pathlib import Path
 from secrets import SystemRandom
 from typing import cast
 
-from ...framework.errors import StoreError
+from ...framework.errors import StorageDamaged, StoreError
 from ...framework.storage import Batch
 from ...framework.tasks import SharedFuture
 from ..table import sqlite_store_error
@@ -36,6 +36,7 @@ from .node_loop import NodeLoop
 from .node_storage import NodeStorage
 from .state_machine.base import INITIAL_INDEX
 from .state_machine.overlay import Overlay
+from .state_machine.verification import EntryCheck
 from .transport.base import NullTransport, Transport
 
 _log = logging.getLogger(__name__)
@@ -90,6 +91,10 @@ class Driver:
         self.has_concurrent_requests: Callable[[], bool] = lambda: False
         """Set this to a function that returns whether anything besides the current write needs the event loop. If not,
         a fast disk is flushed on the event loop."""
+        self.on_damage_change: Callable[[], None] = lambda: None
+        """Called when this node has become damaged, or has been partly or fully repaired."""
+        self.on_damaged_snapshot: Callable[[StorageDamaged], object] = lambda error: None
+        """Called when a snapshot that this node was about to send has failed its verification."""
 
     # Opening and closing
 
@@ -99,7 +104,7 @@ class Driver:
 
     async def open(self) -> None:
         """Recover the data on disk and start the node. A sole voter leads when this returns, and a removed node stays
-        stopped. Raises StoreError if the data is damaged."""
+        stopped. Raises StoreError if the data is damaged and no peer can repair it."""
         self._closing.clear()
         self._failure, self._removed = "", False
         self._events.reset()
@@ -126,6 +131,11 @@ class Driver:
             random=self._random,
             timeouts=self._timeouts,
         )
+        damage = self._node_loop.raft.damage
+        damage.on_change, damage.on_damaged_snapshot = (
+            self._on_damage_change,
+            lambda error: self.on_damaged_snapshot(error),
+        )
         return self._node_loop
 
     async def close(self) -> None:
@@ -151,14 +161,15 @@ class Driver:
     # Failures
 
     async def _run(self) -> None:
-        """Run the node until it is closed or fails. After a full disk it resumes; other failures are permanent."""
+        """Run the node until it is closed or fails. It resumes after a full disk, and after damage that its peers can
+        repair. Other failures are permanent."""
         while True:
-            can_resume = False
+            can_resume, damage = False, None
             try:
                 await self._open_node_loop.run(self._closing)
                 return
             except (StoreError, OSError) as error:
-                can_resume = is_disk_full(error)
+                can_resume, damage = is_disk_full(error), error if isinstance(error, StorageDamaged) else None
                 reason = str(error if isinstance(error, StoreError) else sqlite_store_error(self._path, error))
                 self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
             except LogDiverged as error:
@@ -170,17 +181,29 @@ class Driver:
                 _log.exception("the Raft loop failed")
                 self._fail(f"{type(error).__name__}: {error}")
             await self._transport.close()
-            if not (can_resume and await self._resume()):
+            log = None
+            if damage is not None:
+                log = await self._reopen_after_damage(damage)
+            elif can_resume and (
+                log := await self._storage.reopen_when_writable(self._raft.log, self._wait_before_retry)
+            ):
+                _log.warning("disk space is available again: this node is resuming")
+            if log is None or not await self._resume(log):
                 return
 
-    async def _resume(self) -> bool:
-        """Wait until the disk accepts writes again, then restart from what is on disk. Returns False if the node is
-        closed first."""
-        log = await self._storage.reopen_when_writable(self._raft.log, self._wait_before_retry)
-        if log is None:
-            return False
+    async def _reopen_after_damage(self, damage: StorageDamaged) -> RaftLog | None:
+        """Set the damaged files aside and return an empty log, or None if the node cannot be repaired by its peers."""
+        if len(self._raft.log.configuration.servers) < 2 or not await self._wait_before_retry():
+            return None
+        try:
+            return await self._storage.reopen_after_damage(self._raft.log, damage)
+        except StoreError as error:
+            _log.error("this node cannot resume: %s", error)
+            return None
+
+    async def _resume(self, log: RaftLog) -> bool:
+        """Restart the node with a reopened ``log``. Returns False if the node is closed first."""
         self._failure = ""
-        _log.warning("disk space is available again: this node is resuming")
         node_loop = self._create_node_loop(log)
         while not await self._try_start_transport(node_loop):
             if not await self._wait_before_retry():
@@ -232,6 +255,29 @@ class Driver:
     @property
     def _raft(self) -> Raft:
         return self._open_node_loop.raft
+
+    # Damage
+
+    @property
+    def is_damaged(self) -> bool:
+        """Whether this node's state machine is damaged, or its log is incomplete."""
+        damage = self._node_loop and self._node_loop.raft.damage
+        return damage is not None and (damage.state_damaged or damage.log_incomplete)
+
+    def set_state_damaged(self, is_damaged: bool) -> None:
+        """Report whether reads have found damage in the state machine. If so, the node requests a snapshot."""
+        if self._node_loop is not None and self._raft.damage.found_in_state != is_damaged:
+            self._raft.damage.found_in_state = is_damaged
+            self._node_loop.wake()
+
+    def check_snapshots_with(self, check: EntryCheck) -> None:
+        """Verify each entry with ``check``, on a thread, before this node sends its state machine to another."""
+        self._state_machine.check_entry = check
+
+    def _on_damage_change(self) -> None:
+        if not self.is_damaged:
+            self._storage.delete_damaged_files()
+        self.on_damage_change()
 
     # The state of this node
 

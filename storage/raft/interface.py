@@ -52,6 +52,7 @@ class Peer:
     seconds_since_contact: float
     round_trip: float | None = None
     fsync: float | None = None
+    damaged: bool = False  # it reports that its state machine is damaged or that its log is incomplete
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +74,12 @@ class Status:
     connected: Collection[str] = ()  # IDs of the connected nodes
     failure: str = ""  # why this node has stopped
     removed: bool = False  # it has stopped because it was removed from the cluster
+    state_damaged: bool = False  # it is waiting for a snapshot from a healthy leader
+    log_incomplete: bool = False  # it may have lost acknowledged entries, and is recovering them from its peers
+
+    @property
+    def damaged(self) -> bool:
+        return self.state_damaged or self.log_incomplete
 
     @property
     def committed_configuration(self) -> Configuration:

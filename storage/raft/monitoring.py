@@ -69,6 +69,7 @@ def node_status(raft: Raft, failure: str, *, removed: bool) -> Status:
                 seconds_since_contact=max(now - progress.last_contact, 0.0),
                 round_trip=progress.round_trip_seconds,
                 fsync=None if progress.round_trip_seconds is None else progress.fsync_seconds,
+                damaged=raft.damage.of_peer(peer).state_damaged or raft.damage.of_peer(peer).log_incomplete,
             )
             for peer, progress in sorted(replication.progress.items())
         )
@@ -88,4 +89,6 @@ def node_status(raft: Raft, failure: str, *, removed: bool) -> Status:
         connected=frozenset(replication.connected),
         failure=failure,
         removed=removed,
+        state_damaged=raft.damage.state_damaged,
+        log_incomplete=raft.damage.log_incomplete,
     )

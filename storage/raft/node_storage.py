@@ -5,18 +5,24 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import sqlite3
+import struct
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 
 from ...framework.errors import StoreError
 from ...framework.files import sync
+from ..schema import FORMAT
+from ..table import sqlite_store_error
+from . import quarantine
 from .interface import Configuration
 from .log.disk import Disk
 from .log.raft_log import RaftLog
 from .log.wal import Wal, probe_free_space
 from .state_machine.base import INITIAL_INDEX, StateMachine
 from .state_machine.sqlite import SqliteStateMachine
+from .state_machine.unseal_copy import UnsealCopy
 from .worker import Worker
 
 _log = logging.getLogger(__name__)
@@ -56,22 +62,71 @@ class NodeStorage:
             await asyncio.to_thread(self._release_directory)
 
     async def open(self) -> RaftLog:
-        """Start the workers, lock the directory, open the state machine, and return the recovered log. Raises
-        StoreError."""
+        """Start the workers, lock the directory, open the state machine, and return the recovered log. Damaged
+        files are set aside if peers can replace them. Raises StoreError."""
         name = f"raft {self._node_id}"
         self.commit_worker, self.background_worker = Worker(name), Worker(f"{name} background")
         self.copy_worker, self.read_worker = Worker(f"{name} copies"), Worker(f"{name} reads")
 
         def open_files() -> RaftLog:
             disk = self._lock_directory()
-            self.state_machine.open()
-            return self._recover(disk)
+            try:
+                log = self._open_and_recover(disk)
+            except (StoreError, ValueError, TypeError, struct.error) as error:
+                copy = UnsealCopy.load(self._path)
+                if copy is None or not (self._has_other_voters(copy) and quarantine.is_caused_by_damage(error)):
+                    raise
+                return self._start_over(disk, copy, error)
+            if not log.wal.is_incomplete:
+                quarantine.delete_set_aside(self._path)
+            return log
 
         try:
             return await asyncio.to_thread(open_files)
         except BaseException:
             await self.stop()
             raise
+
+    def _open_and_recover(self, disk: Disk) -> RaftLog:
+        self.state_machine.open()
+        self.state_machine.compare_with_unseal_copy()
+        return self._recover(disk)
+
+    def _has_other_voters(self, copy: UnsealCopy) -> bool:
+        """Return whether ``copy`` lists a voter that could repair this node. A copy from a newer version does not
+        count, because that version's files only seem damaged."""
+        return copy.state_format <= FORMAT and any(voter.id != self._node_id for voter in copy.configuration.voters)
+
+    def _start_over(self, disk: Disk, copy: UnsealCopy, damage: Exception) -> RaftLog:
+        """Set the log and the state machine aside, and open the placeholder. Raises StoreError."""
+        self.state_machine.close()
+        try:
+            target = quarantine.set_aside(self._path, disk, copy)
+        except (OSError, sqlite3.Error) as error:
+            raise sqlite_store_error(self._path, error) from error
+        _log.error(
+            "the files of this node are damaged and were moved to %s. No action is needed: once the node is unsealed, "
+            "it gets a good copy from its peers. The damage was reported as: %s",
+            target,
+            damage,
+        )
+        return self._open_and_recover(disk)
+
+    async def reopen_after_damage(self, failed_log: RaftLog, damage: StoreError) -> RaftLog | None:
+        """Replace the files of a running node with the placeholder, and return the new log. Returns None if no peer
+        could repair the node. Raises StoreError."""
+        disk, copy = self._disk, self.state_machine.unseal_copy
+        if disk is None or copy is None or not self._has_other_voters(copy):
+            return None
+        await self.close_log(failed_log, ignore_errors=True)
+        self.state_machine.copies_allowed.clear()
+        for worker in (self.background_worker, self.copy_worker, self.read_worker):
+            await worker.submit(lambda: None)  # their earlier tasks use the files
+        return await asyncio.to_thread(self._start_over, disk, copy, damage)
+
+    def delete_damaged_files(self) -> None:
+        """Delete the files that were set aside, in the background."""
+        self.copy_worker.submit_detached(partial(quarantine.delete_set_aside, self._path))
 
     async def reopen_when_writable(
         self, failed_log: RaftLog, wait_before_retry: Callable[[], Awaitable[bool]]

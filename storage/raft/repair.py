@@ -14,7 +14,7 @@ from .log.disk import Directory
 from .log.raft_log import RaftLog
 from .log.wal import Wal
 from .node_storage import REMOVED_MARKER, recover_log
-from .state_machine.base import to_updates
+from .state_machine.base import INITIAL_INDEX, to_updates
 from .state_machine.sqlite import SqliteStateMachine
 
 
@@ -45,12 +45,18 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
     if not any(server.voter for server in servers):
         raise StoreError("a cluster needs at least one voter")
     with _open_node(path) as (log, state_machine):
+        if log.wal.is_incomplete and state_machine.index == INITIAL_INDEX:
+            raise StoreError(
+                f"{path}: this node has set its damaged files aside and has no data yet: recover from another node, "
+                'or first run "caveau operator repair"'
+            )
         unapplied = [entry for entry in log.entries if entry.index > state_machine.index]
         state_machine.apply(to_updates(unapplied))
         configuration = Configuration(tuple(servers), state_machine.index)
         state_machine.force_configuration(configuration)
         log.reset(state_machine.index, state_machine.term, configuration)
         log.wal.flush()
+        log.wal.set_incomplete(False)
         (path / REMOVED_MARKER).unlink(missing_ok=True)
         return Position(state_machine.term, state_machine.index, state_machine.index, configuration)
 

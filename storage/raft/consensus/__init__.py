@@ -6,5 +6,6 @@
 - ``proposals``, ``read_index``: writes and linearizable reads.
 - ``compaction``, ``install_snapshot``: log compaction and InstallSnapshot (§7).
 - ``membership``, ``leadership_transfer``, ``timeouts``: extensions, mostly from the dissertation.
+- ``damage``, ``log_recovery``: how a node with a damaged disk gets good data from its peers.
 - ``outputs``: the messages and disk tasks that the caller has to carry out.
 """

@@ -4,10 +4,11 @@ trailing entries stay, so that a follower that was briefly offline does not need
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 
 from ..log.raft_log import RaftLog
 from ..state_machine.base import StateMachine
-from .install_snapshot import SnapshotSender
+from .install_snapshot import SnapshotReceiver, SnapshotSender
 from .outputs import DiskTasks
 from .replication import Replication
 
@@ -38,6 +39,7 @@ class Compaction:
         state_machine: StateMachine,
         replication: Replication,
         snapshot_sender: SnapshotSender,
+        snapshot_receiver: SnapshotReceiver,
         tasks: DiskTasks,
         clock: Callable[[], float],
         max_trailing_entries: int,
@@ -46,11 +48,13 @@ class Compaction:
         self._state_machine = state_machine
         self._replication = replication
         self._snapshot_sender = snapshot_sender
+        self._snapshot_receiver = snapshot_receiver
         self._tasks = tasks
         self._clock = clock
         self._max_trailing_entries = max_trailing_entries
         self._in_progress = False
         self._flushed_at = 0.0
+        self._max_durable_index = inf
 
     def start_if_due(self) -> None:
         """Start a background checkpoint followed by compaction, or just a flush of the state machine, if one is due. If
@@ -65,11 +69,16 @@ class Compaction:
         if self._replication.progress:
             max_bytes = max(max_bytes, _MIN_GROWTH_BYTES)
         if len(log.entries) > 2 * max_entries or log.size_bytes > 2 * max_bytes or state_machine.checkpoint_due:
-            self._in_progress = True
+            self._in_progress, self._max_durable_index = True, inf
             self._tasks.run_in_background(state_machine.checkpoint, self._compact_log)
         elif buffer_fill >= 1 or (buffer_fill and self._clock() > self._flushed_at + _FLUSH_INTERVAL_SECONDS):
             self._in_progress = True
             self._tasks.run_in_background(state_machine.flush, self._on_flushed)
+
+    def on_snapshot_installed(self, index: int) -> None:
+        """Limit the result of a running checkpoint, which may describe a replaced state machine that was further
+        ahead."""
+        self._max_durable_index = min(self._max_durable_index, index)
 
     def _on_flushed(self, flushed_index: int) -> None:
         """Record the completion of a background flush, so that the next one can start."""
@@ -78,7 +87,7 @@ class Compaction:
 
     def _compact_log(self, checkpoint_index: int) -> None:
         """Drop the entries before a completed checkpoint, except for the trailing entries and those that follow a
-        snapshot that is being sent."""
+        snapshot that is being sent or received."""
         self._in_progress = False
         log = self._log
         max_entries, remaining_bytes = self._trailing_limits() if self._replication.progress else (1, 0)
@@ -86,7 +95,9 @@ class Compaction:
         while trailing < min(max_entries, len(log.entries)) and remaining_bytes >= 0:
             trailing += 1
             remaining_bytes -= len(log.entries[-trailing].command)
-        log.compact(min(checkpoint_index, log.last_index + 1 - trailing, self._snapshot_sender.first_needed_index()))
+        durable_index = int(min(checkpoint_index, self._max_durable_index))
+        needed_index = min(self._snapshot_sender.first_needed_index(), self._snapshot_receiver.first_needed_index())
+        log.compact(min(durable_index, log.last_index + 1 - trailing, needed_index))
 
     def _trailing_limits(self) -> tuple[int, int]:
         """Return the target size of the log, in entries and in bytes. Twice as much triggers a compaction."""

@@ -22,14 +22,14 @@ from ..transport.messages import (
     StaleTermResponse,
     TimeoutNow,
 )
+from .damage import Damage
 from .outputs import Outbox
 from .pysyncobj_adapter import PySyncObjAdapter
 from .timeouts import Timeouts
 
 
 class LogDiverged(Exception):
-    """The leader's log contradicts entries that are committed here, or this node has lost entries that it had
-    acknowledged. The node must stop."""
+    """The leader's log contradicts entries that are committed here. The node must stop."""
 
 
 class Election:
@@ -40,6 +40,7 @@ class Election:
         node_id: str,
         log: RaftLog,
         adapter: PySyncObjAdapter,
+        damage: Damage,
         outbox: Outbox,
         timeouts: Timeouts,
         clock: Callable[[], float],
@@ -49,6 +50,7 @@ class Election:
         self._node_id = node_id
         self._log = log
         self._adapter = adapter
+        self._damage = damage
         self._outbox = outbox
         self._timeouts = timeouts
         self._clock = clock
@@ -63,6 +65,8 @@ class Election:
         that it granted one immediately before."""
         self.last_leader_contact: dict[str, float] = {}
         """When each current or former leader was last heard from."""
+        self.min_candidate_log = 0, 0
+        """While this node's log is incomplete, the last term and index that a candidate's log must reach."""
         self._pre_vote_term = 0  # 0: this node is not a pre-candidate
         self._pre_vote_started_at = 0.0
         self._pre_votes: set[str] = set()
@@ -117,10 +121,10 @@ class Election:
 
     def become_pre_candidate(self) -> None:
         """Forget the leader, reset the election timer, and send PreVote to the other voters. The term and the reported
-        role do not change. A learner sends nothing."""
+        role do not change. A learner sends nothing, and neither does a node whose log is incomplete."""
         self.reset_timer()
         self.leader_id = None
-        if not self.is_voter:
+        if not self.is_voter or self._damage.log_incomplete:
             return
         self._pre_vote_term, self._pre_vote_started_at = self.term + 1, self._clock()
         self._pre_votes.clear()
@@ -151,7 +155,8 @@ class Election:
         """Start a pre-vote if the election timeout has elapsed, or the election itself after a successful pre-vote or a
         TimeoutNow. Must not be called on a leader."""
         if self._clock() > self.deadline:
-            if not (self._received_timeout_now or self._won_pre_vote or self.is_sole_voter):
+            may_campaign = self._received_timeout_now or self._won_pre_vote or self.is_sole_voter
+            if not may_campaign or self._damage.log_incomplete:
                 self.become_pre_candidate()
             elif has_connections or not self.other_voters:
                 self.become_candidate()
@@ -160,11 +165,18 @@ class Election:
 
     def reset_timer(self) -> None:
         """Restart the election timeout, with random jitter so that split votes are rare (§5.2)."""
-        self.deadline = self._clock() + self._timeouts.election + self._random() * self._timeouts.jitter
+        self.deadline = self._clock() + self._timeouts.election + self._random() * self._timeouts.jitter + self._delay
 
     def on_leader_disconnected(self) -> None:
         """Shorten the election timeout to just after the leader's lease expires, when other nodes can vote again."""
-        self.deadline = min(self.deadline, self.leader_lease_expiry + self._random() * self._timeouts.jitter / 2)
+        jitter = self._random() * self._timeouts.jitter / 2
+        self.deadline = min(self.deadline, self.leader_lease_expiry + jitter + self._delay)
+
+    @property
+    def _delay(self) -> float:
+        """The extra time that a node with a damaged state machine waits, so that a healthy node campaigns first. It
+        does campaign eventually, because the healthy nodes may be down or may have older logs."""
+        return self._timeouts.election + self._timeouts.jitter if self._damage.state_damaged else 0.0
 
     # The leader's lease
 
@@ -215,7 +227,8 @@ class Election:
             return
         if request.term > self.term:
             self.become_follower(request.term)
-        if self._adapter.request_vote(candidate, request):
+        may_lack_entries = (request.last_log_term, request.last_log_index) < self.min_candidate_log
+        if not may_lack_entries and self._adapter.request_vote(candidate, request):
             self.reset_timer()
             self._outbox.send_after_sync(candidate, RequestVoteResponse(request.term))
 
@@ -236,7 +249,7 @@ class Election:
         if request.term <= self.term:
             self._reject_stale_term(sender)
             return
-        own_log = self._log.last_term, self._log.last_index
+        own_log = max((self._log.last_term, self._log.last_index), self.min_candidate_log)
         sender_log = request.last_log_term, request.last_log_index
         granted = sender_log >= own_log and not (self._in_lease or self._won_pre_vote)
         started_recently = self._clock() < self._pre_vote_started_at + self._timeouts.election / 2

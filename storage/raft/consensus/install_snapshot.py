@@ -3,6 +3,9 @@
 The leader sends one chunk at a time and waits for the response, so a slow follower slows down only its own transfer.
 The follower syncs the chunks to a separate file, which replaces its state machine only when it is complete and its
 SHA-256 matches. An aborted transfer changes nothing, and restarts from the beginning.
+
+A follower whose state machine is damaged also gets a snapshot. It keeps its log and continues to replicate meanwhile,
+so the snapshot can be older than the state machine that it replaces. The follower then applies the later entries again.
 """
 
 from __future__ import annotations
@@ -13,11 +16,13 @@ from collections.abc import Callable
 from dataclasses import field
 from functools import partial
 
+from ....framework.errors import StorageDamaged
 from ....framework.records import dataclass
 from ..log import commands
 from ..log.raft_log import RaftLog
 from ..state_machine.base import SnapshotSink, SnapshotSource, StateMachine
 from ..transport.messages import InstallSnapshot, InstallSnapshotResponse
+from .damage import Damage
 from .election import Election
 from .outputs import DiskTasks, Outbox
 from .pysyncobj_adapter import PySyncObjAdapter
@@ -76,10 +81,12 @@ class SnapshotSender:
         state_machine: StateMachine,
         election: Election,
         replication: Replication,
+        damage: Damage,
         outbox: Outbox,
         tasks: DiskTasks,
         clock: Callable[[], float],
     ) -> None:
+        self._damage = damage
         self._log = log
         self._state_machine = state_machine
         self._election = election
@@ -95,7 +102,7 @@ class SnapshotSender:
         """Start a transfer for each follower that needs a snapshot, resend overdue chunks, and end the transfers that
         are no longer needed. No transfer starts during a restore, because snapshots do not include staged data."""
         replication = self._replication
-        lagging = sorted(peer for peer, progress in replication.progress.items() if progress.needs_snapshot)
+        lagging = sorted(filter(self._is_needed, replication.progress))
         for peer in [peer for peer in self._transfers if peer not in lagging]:
             self.end_transfer(peer)
         for peer in lagging:
@@ -105,16 +112,33 @@ class SnapshotSender:
                     self._send_chunk(peer, transfer)
             elif not self._creating_for and peer in replication.connected and not self._state_machine.staging_index:
                 self._creating_for = peer
-                self._tasks.run_copy(self._state_machine.create_snapshot, self._on_snapshot_created)
+                self._tasks.run_copy(self._create_snapshot, self._on_snapshot_created)
 
-    def _on_snapshot_created(self, source: SnapshotSource) -> None:
+    def _is_needed(self, peer: str) -> bool:
+        """Return whether this node leads, is not damaged itself, and ``peer`` lags too far behind or is damaged."""
+        progress = self._replication.progress.get(peer)
+        if progress is None or not self._election.is_leader or self._damage.state_damaged:
+            return False
+        return progress.needs_snapshot or self._damage.of_peer(peer).wants_snapshot
+
+    def _create_snapshot(self) -> SnapshotSource | StorageDamaged:
+        """Copy and verify the state machine. Returns the error if it is damaged. Runs on a thread."""
+        try:
+            return self._state_machine.create_snapshot()
+        except StorageDamaged as error:
+            return error
+
+    def _on_snapshot_created(self, source: SnapshotSource | StorageDamaged) -> None:
         """Start to send a new snapshot, or discard it if it has become unusable or unnecessary in the meantime."""
         peer, self._creating_for = self._creating_for, ""
+        if isinstance(source, StorageDamaged):
+            _log.error("this node does not send its state to node %s, because it is damaged: %s", peer, source)
+            self._damage.found_in_state = True
+            self._damage.on_damaged_snapshot(source)
+            return
         # If a restore began before the copy was taken, the follower would skip the entries with its first chunks.
         misses_staged_data = 0 < self._state_machine.staging_index <= source.index
-        progress = self._replication.progress.get(peer)
-        is_needed = self._election.is_leader and progress is not None and progress.needs_snapshot
-        if misses_staged_data or not is_needed or peer not in self._replication.connected:
+        if misses_staged_data or not self._is_needed(peer) or peer not in self._replication.connected:
             self._close_source(source)
             return
         self._last_transfer_id += 1
@@ -150,6 +174,7 @@ class SnapshotSender:
             return
         self._replication.record_match(peer, transfer.source.index)
         progress.needs_snapshot = False
+        self._damage.on_snapshot_sent(peer)
         self.end_transfer(peer)
 
     def first_needed_index(self) -> int:
@@ -193,9 +218,11 @@ class SnapshotReceiver:
         adapter: PySyncObjAdapter,
         election: Election,
         replication: Replication,
+        damage: Damage,
         outbox: Outbox,
         tasks: DiskTasks,
     ) -> None:
+        self._damage = damage
         self._log = log
         self._state_machine = state_machine
         self._adapter = adapter
@@ -209,12 +236,14 @@ class SnapshotReceiver:
 
     def handle_install_snapshot(self, leader: str, request: InstallSnapshot) -> None:
         """Handle InstallSnapshot (figure 13): schedule the write of the expected chunk, or respond with the offset that
-        is needed instead. A snapshot whose last entry this node already has is acknowledged without being received."""
+        is needed instead. A snapshot whose last entry this node already has is acknowledged without being received,
+        unless it can repair the state machine."""
         if not self._election.accept_leader(leader, request.term):
             return
         self._election.become_follower(request.term, leader)
         index = request.last_included_index
-        if index <= self._replication.commit_index or self._log.term_at(index) == request.last_included_term:
+        is_in_log = self._log.term_at(index) == request.last_included_term
+        if (index <= self._replication.commit_index or is_in_log) and not (is_in_log and self._damage.wants_snapshot):
             # By the Log Matching Property, the log equals the leader's up to that entry, and a snapshot contains only
             # committed entries. Installing it could only move the state machine backwards or drop later entries.
             self._adapter.learn_commit_index(request.term, index)
@@ -238,6 +267,13 @@ class SnapshotReceiver:
         transfer.next_offset += len(request.data)
         self._writing = leader, request
         self._tasks.blocking.append(partial(self._write_chunk, request))
+
+    def first_needed_index(self) -> int:
+        """Return the first entry that compaction must keep. A damaged node keeps its log, because it must be able to
+        continue after a snapshot that the leader is still creating."""
+        log = self._log
+        may_install = self._damage.state_damaged and log.size_bytes <= _MAX_RETAINED_LOG_BYTES
+        return log.first_index if may_install or self._writing is not None else log.last_index
 
     def _write_chunk(self, request: InstallSnapshot) -> None:
         """Write a chunk, and install the snapshot if it is complete and its hash matches. Runs on a thread, and leaves

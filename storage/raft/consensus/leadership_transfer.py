@@ -7,6 +7,7 @@ from collections.abc import Callable
 from ..interface import MembershipRefused
 from ..log.raft_log import RaftLog
 from ..transport.messages import TimeoutNow
+from .damage import Damage
 from .election import Election
 from .outputs import Outbox
 from .replication import Replication
@@ -24,6 +25,7 @@ class LeadershipTransfer:
         log: RaftLog,
         election: Election,
         replication: Replication,
+        damage: Damage,
         outbox: Outbox,
         timeouts: Timeouts,
         clock: Callable[[], float],
@@ -31,6 +33,7 @@ class LeadershipTransfer:
         self._log = log
         self._election = election
         self._replication = replication
+        self._damage = damage
         self._outbox = outbox
         self._timeouts = timeouts
         self._clock = clock
@@ -40,10 +43,14 @@ class LeadershipTransfer:
         self._callback: TransferCallback | None = None  # set while a transfer is in progress
 
     def start(self, target: str | None, callback: TransferCallback) -> None:
-        """Start a transfer to ``target``, or to the connected voter with the highest match index. ``callback`` gets
-        MembershipRefused immediately if the transfer is impossible."""
-        replication = self._replication
-        connected_voters = [voter for voter in self._election.other_voters if voter in replication.connected]
+        """Start a transfer to ``target``, or to the connected voter with the highest match index, preferably one that
+        is not damaged. ``callback`` gets MembershipRefused immediately if the transfer is impossible."""
+        replication, report_of = self._replication, self._damage.of_peer
+        connected_voters = [
+            voter
+            for voter in self._election.other_voters
+            if voter in replication.connected and not report_of(voter).log_incomplete
+        ]
         if not self._election.is_leader or self._callback is not None:
             callback(MembershipRefused("this node is not the leader, or a leadership transfer is already in progress"))
         elif target is not None and target not in connected_voters:
@@ -51,7 +58,10 @@ class LeadershipTransfer:
         elif not connected_voters:
             callback(MembershipRefused("no other voter is connected"))
         else:
-            self._target = target or max(connected_voters, key=lambda voter: (replication.match_index(voter), voter))
+            self._target = target or max(
+                connected_voters,
+                key=lambda voter: (not report_of(voter).state_damaged, replication.match_index(voter), voter),
+            )
             self._deadline = self._clock() + 2 * self._timeouts.election
             self._sent_timeout_now, self._callback = False, callback
             replication.transferring_leadership = True

@@ -26,9 +26,11 @@ from ..state_machine.base import StateMachine, Update, to_updates
 from ..transport import messages
 from ..transport.messages import AppendEntries, AppendEntriesResponse, Message, ReadIndex, ReadIndexResponse
 from .compaction import MAX_TRAILING_ENTRIES, Compaction
+from .damage import Damage
 from .election import Election
 from .install_snapshot import SnapshotReceiver, SnapshotSender
 from .leadership_transfer import LeadershipTransfer
+from .log_recovery import LogRecovery
 from .outputs import BackgroundRunner, DiskTasks, Outbox
 from .proposals import Proposal, Proposals
 from .pysyncobj_adapter import PySyncObjAdapter
@@ -86,15 +88,30 @@ class Raft:
         self._tasks = tasks = DiskTasks(run_in_background, run_copy or run_in_background)
         self._adapter = adapter = PySyncObjAdapter(node_id, log)
         self.outbox = outbox = Outbox(log, send)
-        self.election = election = Election(node_id, log, adapter, outbox, timeouts, clock, random, self._on_elected)
+        self.damage = damage = Damage(log, outbox, clock)
+        self.election = election = Election(
+            node_id, log, adapter, damage, outbox, timeouts, clock, random, self._on_elected
+        )
         self.replication = replication = Replication(node_id, log, adapter, election, outbox, timeouts, can_send, clock)
         self.proposals = Proposals(log, election, replication, clock)
         self.reads = Reads(log, election, replication, outbox, clock, random)
-        self.leadership_transfer = LeadershipTransfer(log, election, replication, outbox, timeouts, clock)
-        self._snapshot_sender = SnapshotSender(log, state_machine, election, replication, outbox, tasks, clock)
-        self._snapshot_receiver = SnapshotReceiver(log, state_machine, adapter, election, replication, outbox, tasks)
+        self.leadership_transfer = LeadershipTransfer(log, election, replication, damage, outbox, timeouts, clock)
+        self._snapshot_sender = SnapshotSender(log, state_machine, election, replication, damage, outbox, tasks, clock)
+        self._snapshot_receiver = SnapshotReceiver(
+            log, state_machine, adapter, election, replication, damage, outbox, tasks
+        )
         self._compaction = Compaction(
-            log, state_machine, replication, self._snapshot_sender, tasks, clock, max_trailing_entries
+            log,
+            state_machine,
+            replication,
+            self._snapshot_sender,
+            self._snapshot_receiver,
+            tasks,
+            clock,
+            max_trailing_entries,
+        )
+        self.recovery = recovery = LogRecovery(
+            node_id, log, adapter, election, replication, damage, outbox, tasks, clock, random
         )
         self._last_flush = log.wal.last_flush
         self._non_members: set[str] = set()  # connected, and not yet sent NodeRemoved
@@ -118,7 +135,10 @@ class Raft:
             messages.ReadIndex: self.reads.handle_read_index,
             messages.ReadIndexResponse: self.reads.handle_read_index_response,
             # Our own
-            messages.MatchIndexCheck: replication.handle_match_index_check,
+            messages.MatchIndexCheck: recovery.handle_match_index_check,
+            messages.RecoveryRequest: recovery.handle_recovery_request,
+            messages.RecoveryResponse: recovery.handle_recovery_response,
+            messages.DamageReport: damage.handle_damage_report,
             messages.NodeRemoved: self._handle_node_removed,
             AppendEntriesDelayed: lambda leader, delayed: replication.send_keepalive(leader, delayed.request),
         }
@@ -152,7 +172,8 @@ class Raft:
         RemovedFromCluster if this node must stop.
         """
         was_leader = self.is_leader
-        self._handlers[type(message)](sender, message)
+        if not (self.damage.log_incomplete and self.recovery.intercept(sender, message)):
+            self._handlers[type(message)](sender, message)
         if isinstance(message, SAFE_DURING_CYCLE):
             return self._requires_cycle(message)
         if self.is_leader and not was_leader:
@@ -185,6 +206,7 @@ class Raft:
             return
         self._non_members.discard(peer)
         self.timeouts.forget_peer(peer)
+        self.damage.forget_peer(peer)
         self._snapshot_sender.end_transfer(peer)
         if peer == self.election.leader_id:
             self.election.on_leader_disconnected()
@@ -228,6 +250,7 @@ class Raft:
         else:
             self.proposals.reject_queued()
             self.reads.forward_to_leader()
+            self.recovery.advance()
         self._handle_state_change()
 
     def take_blocking_tasks(self) -> list[Callable[[], object]]:
@@ -266,6 +289,7 @@ class Raft:
         self.reads.complete_confirmed()
         self.replication.schedule_commit_broadcast()
         self._compaction.start_if_due()
+        self.damage.send_reports(self.replication.connected)
 
     @property
     def has_work(self) -> bool:
@@ -285,7 +309,7 @@ class Raft:
         if self.is_leader:
             interval = self.timeouts.heartbeat / 2 if self.replication.progress else 1.0
             return min(self.clock() + interval, self.replication.commit_broadcast_at)
-        return max(self.election.deadline, self.clock()) + 0.001
+        return min(max(self.election.deadline, self.clock()) + 0.001, self.damage.next_deadline())
 
     def _on_log_durable(self) -> None:
         """Record the duration of the last flush, and send the messages that waited for it."""
@@ -318,6 +342,9 @@ class Raft:
         snapshot's last entry (§7)."""
         if self.log.term_at(index) != term:
             self.log.reset(index, term, self._state_machine.configuration)
+        self.log.mark_configuration_applied(self._state_machine.configuration)
+        self.damage.on_snapshot_installed()
+        self._compaction.on_snapshot_installed(index)
         self.replication.on_snapshot_installed(index)
         self.log.last_applied = index
         self._listener.on_applied(index, None)

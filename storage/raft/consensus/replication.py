@@ -110,8 +110,9 @@ class Replication:
         return self._log.entries_between(first_index, self.commit_index)
 
     def on_snapshot_installed(self, index: int) -> None:
-        """Treat everything up to ``index`` as committed and already passed to the state machine."""
-        self.commit_index = self._last_taken_index = index
+        """Treat everything up to ``index`` as committed and already passed to the state machine. After a repair, the
+        log may have later committed entries, which are then applied again."""
+        self.commit_index, self._last_taken_index = max(self.commit_index, index), index
 
     def load_configuration(self) -> None:
         """Update the voters and the tracked members from the log's latest configuration. Members that remain keep their
@@ -310,6 +311,11 @@ class Replication:
         progress.match_index = max(progress.match_index, index)
         progress.next_index = max(progress.next_index, index + 1)
 
+    def reset_progress(self, peer: str) -> None:
+        """Forget which entries ``peer`` has acknowledged, because it may have lost them."""
+        if (progress := self.progress.get(peer)) is not None:
+            progress.match_index, progress.next_index, progress.conflict_overlaps = 0, self._log.last_index + 1, 0
+
     def match_index(self, peer: str) -> int:
         """Return the highest index known to be on ``peer``'s disk, or 0 if it is not a member."""
         return self.progress[peer].match_index if peer in self.progress else 0
@@ -402,8 +408,8 @@ class Replication:
         self._outbox.send_after_sync(leader, response)
 
     def send_keepalive(self, leader: str, request: AppendEntries) -> None:
-        """Respond to an AppendEntries that is queued behind a slow disk, without acknowledging any entry. This resets
-        the election timer and renews the lease, so that the leader does not lose its quorum."""
+        """Respond to an AppendEntries that cannot be handled yet, without acknowledging any entry. This resets the
+        election timer and renews the lease, so that the leader does not lose its quorum."""
         election, term = self._election, self._adapter.term
         if leader != election.leader_id or request.term != term or self._log.must_sync_before_sending:
             return
@@ -419,16 +425,6 @@ class Replication:
             fsync_seconds=self._outbox.last_fsync_seconds,
         )
         self._outbox.send_now(leader, response)
-
-    def handle_match_index_check(self, leader: str, request: MatchIndexCheck) -> None:
-        """Raise LogDiverged if the log ends before an entry that this node has acknowledged to the current leader."""
-        last_index = self._log.last_index
-        if self._election.accept_leader(leader, request.term) and last_index < request.match_index:
-            raise LogDiverged(
-                f"this node acknowledged entry {request.match_index} to the leader {leader}, but its log "
-                f"ends at entry {last_index}: its data directory was replaced by an older copy. Remove "
-                "the node from the cluster, empty its data directory, and rejoin it"
-            )
 
 
 def _quorum_value(values: Sequence[_Number]) -> _Number:

@@ -74,6 +74,12 @@ class RaftLog:
         """The latest configuration that is committed and applied on this node."""
         return self._configurations[0]
 
+    @property
+    def previous_configuration(self) -> Configuration:
+        """The latest configuration that is known to be committed. A leader appends a configuration only after it has
+        committed the one before it."""
+        return self._configurations[-2:][0]
+
     def term_at(self, index: int) -> int | None:
         """Return the term of the entry at ``index``, or None if it is compacted or beyond the end of the log."""
         position = index - self.entries[0].index

@@ -42,6 +42,9 @@ _RETIRED_NAMES = ("retired", "retired2", "retired3")
 """Obsolete segments that become spares once their renaming is durable. Otherwise, a power failure could bring back an
 old name for a file that was already overwritten."""
 SEGMENT_SUFFIX = ".wal"
+INCOMPLETE_MARKER = "recovering"
+"""The file whose presence shows that the WAL may lack acknowledged records, until the node has recovered them from its
+peers."""
 
 
 class Entry(NamedTuple):
@@ -100,6 +103,8 @@ class Wal:
         self._preallocated_after = 0  # the last segment whose successor was considered
         self._write_error: OSError | None = None
         self.last_flush = FlushTimings()
+        self.is_incomplete = False
+        """Whether ``INCOMPLETE_MARKER`` exists."""
 
     @property
     def dirty(self) -> bool:
@@ -145,6 +150,15 @@ class Wal:
         """Raise StoreError if a flush has failed. Its cause shows whether the disk is merely full."""
         if (error := self._write_error) is not None:
             raise StoreError(f"the Raft log cannot be written: {error.strerror or error}") from error
+
+    def set_incomplete(self, is_incomplete: bool) -> None:
+        """Durably create or remove ``INCOMPLETE_MARKER``. Raises OSError."""
+        if is_incomplete:
+            mark_incomplete(self._disk)
+        elif INCOMPLETE_MARKER in self._disk.names():
+            self._disk.remove(INCOMPLETE_MARKER)
+            self._disk.sync()
+        self.is_incomplete = is_incomplete
 
     def compact(self, first_index: int) -> None:
         """Remove the segments that contain only entries before ``first_index``, in the background."""
@@ -325,6 +339,7 @@ class Wal:
     def _recover(self) -> Recovered:
         """Verify and replay all segments, erase a torn write at the end, and activate the last segment."""
         names = self._disk.names()
+        self.is_incomplete = INCOMPLETE_MARKER in names
         for unfinished in (_CREATING_NAME, _PREALLOCATING_NAME, *_RETIRED_NAMES):
             if unfinished in names:
                 self._disk.remove(unfinished)
@@ -410,6 +425,12 @@ class Wal:
             return
         entries.append(Entry(payload, index, term))
         self._track_record(record)
+
+
+def mark_incomplete(disk: Disk) -> None:
+    """Durably create ``INCOMPLETE_MARKER``. Raises OSError."""
+    disk.create(INCOMPLETE_MARKER, 0).close()
+    disk.sync()
 
 
 def probe_free_space(disk: Disk) -> None:

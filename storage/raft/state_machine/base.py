@@ -114,7 +114,7 @@ class StateMachine(Protocol):
         ...
 
     def create_snapshot(self) -> SnapshotSource:
-        """Copy the current state, to be sent with InstallSnapshot."""
+        """Copy the current state, to be sent with InstallSnapshot. Raises StorageDamaged if the copy is damaged."""
         ...
 
     def receive_snapshot(self) -> SnapshotSink:

@@ -20,7 +20,7 @@ from pathlib import Path
 from threading import Event, Lock, RLock
 from typing import BinaryIO
 
-from ....framework.errors import StoreError
+from ....framework.errors import DamagedFile, StorageDamaged, StoreError
 from ....framework.files import sync_data, sync_path
 from ...large_files import copy_database, remove_gradually
 from ...table import Table, connect, sqlite_store_error
@@ -31,6 +31,8 @@ from .base import INITIAL_INDEX, Update
 from .overlay import Overlay
 from .staging import StagedSnapshot
 from .state_file import POSITION, configuration_columns
+from .unseal_copy import UNSEAL_COPY, UnsealCopy, read_rows
+from .verification import EntryCheck, check_entries, check_structure
 from .writer import Rows, Statement, Writer
 
 _log = logging.getLogger(__name__)
@@ -58,6 +60,9 @@ class SqliteStateMachine:
         restart that would look as if the log had lost its end."""
         self.copies_allowed = Event()
         """Clearing this cancels the copies in progress, and prevents new ones."""
+        self.check_entry: EntryCheck = lambda key, value: None
+        """Verifies each entry of a snapshot before it is sent."""
+        self.unseal_copy: UnsealCopy | None = None
         self.table: Overlay | None = None
         self.index, self.term, self.snapshot_index = INITIAL_INDEX, 0, 0
         self.configuration = Configuration()
@@ -84,6 +89,32 @@ class SqliteStateMachine:
             self.close()
             raise sqlite_store_error(self._path, error) from error
 
+    def compare_with_unseal_copy(self) -> None:
+        """Repair a damaged critical entry from the ``UnsealCopy``, and bring the copy up to date. Raises DamagedFile if
+        the configuration is damaged or lost."""
+        copy = self.unseal_copy = UnsealCopy.load(self._path)
+        with self._translate_errors():
+            if copy is not None:
+                path, own = self._writer.path, self.configuration
+                if own != copy.configuration and (own.index == copy.configuration.index or not own.servers):
+                    raise DamagedFile(path, f"{path} was missing, or its list of cluster members is damaged")
+                if key := copy.find_damaged_key(read_rows(self._writer.connection, self._critical_keys)):
+                    _log.warning("%s: the entry %r was damaged, and is repaired from its second copy", path, key)
+                    self._writer.write({key: copy.rows[key]}, (self.index, self.term))
+            self._update_unseal_copy(read_rows(self._writer.connection, self._critical_keys))
+
+    def _update_unseal_copy(self, rows: Rows) -> None:
+        """Save the critical entries in ``rows`` and the current configuration, if they have changed. Errors are only
+        logged, because the node works without the copy."""
+        critical_rows = {key: value for key in self._critical_keys if (value := rows.get(key)) is not None}
+        copy = UnsealCopy(critical_rows, self.configuration)
+        if copy != self.unseal_copy:
+            self.unseal_copy = copy
+            try:
+                copy.save(self._path)
+            except OSError as error:
+                _log.warning("%s: failed to save the second copy of the keyring: %s", self._path, error.strerror)
+
     def bootstrap(self, configuration: Configuration) -> None:
         """Durably set the initial configuration of a new cluster. Raises StoreError if this node is not new."""
         if self.index != INITIAL_INDEX or self.configuration.servers:
@@ -100,6 +131,7 @@ class SqliteStateMachine:
         self._writer.execute([("UPDATE about SET installed = ?, members = ?, members_index = ?", [values])])
         self.configuration, self.snapshot_index = configuration, self.index
         self.checkpoint()
+        (self._path / UNSEAL_COPY).unlink(missing_ok=True)  # it has the old members; the next start writes a new one
 
     def close(self) -> None:
         """Flush the buffer if possible, so that the file is up to date even without the log, and close all files."""
@@ -118,7 +150,7 @@ class SqliteStateMachine:
 
     def _generation_path(self, generation: int) -> Path:
         """Return the path of the state file with this generation number."""
-        return self._path / f"state-{generation:016x}.sqlite3"
+        return state_file.generation_path(self._path, generation)
 
     def _switch_to(self, generation: int) -> None:
         """Open the state file of ``generation``, and load its position, configuration and restore in progress. Active
@@ -178,6 +210,16 @@ class SqliteStateMachine:
             self.configuration = update.configuration or self.configuration
         if not (buffered or all(self._critical_keys.isdisjoint(update.rows) for update in updates)):
             self.checkpoint()
+        if not buffered and self.unseal_copy is not None:
+            # The copy follows the updates instead of the file, so that it cannot pick up damage from there.
+            rows: dict[str, bytes | None] = {**self.unseal_copy.rows}
+            for update in updates:
+                rows = {**self._read_critical_rows()} if update.restore else rows | update.rows
+            self._update_unseal_copy(rows)
+
+    def _read_critical_rows(self) -> dict[str, bytes]:
+        with self._translate_errors(), self._write_lock:
+            return read_rows(self._writer.connection, self._critical_keys)
 
     def _apply_to_file(self, update: Update) -> None:
         """Apply one update directly to the file, including any restore command. The buffer must be empty."""
@@ -287,13 +329,28 @@ class SqliteStateMachine:
     # Snapshots
 
     def create_snapshot(self) -> FileSnapshotSource:
-        """Copy the state to a temporary file for InstallSnapshot, which is deleted when the source is closed."""
+        """Copy the state to a temporary file for InstallSnapshot, which is deleted when the source is closed. Raises
+        StorageDamaged if the copy fails its verification."""
         self._snapshot_count += 1
         path = self._path / f"sending-{self._snapshot_count}.part"
         state_file.remove(path)
         state_file.create_empty(path)
-        self.copy_to(path)
+        try:
+            self.copy_to(path)
+            self._verify_copy(path)
+        except StorageDamaged:
+            state_file.remove(path)
+            raise
         return FileSnapshotSource(self, path)
+
+    def _verify_copy(self, path: Path) -> None:
+        """Verify the structure and the entries of a copy of the state file. Raises StorageDamaged or StoreError."""
+        original = self._writer.path
+        with self._translate_errors(), closing(connect(path)) as state:
+            check_structure(original, state)
+            check_entries(original, state, self.check_entry, self.copies_allowed.is_set)
+            if self.unseal_copy and (key := self.unseal_copy.find_damaged_key(read_rows(state, self._critical_keys))):
+                raise DamagedFile(original, f"{original} is damaged: the entry {key!r} differs from its second copy")
 
     def copy_to(self, path: Path) -> int:
         """Copy the state, without any staged restore, to the empty file ``path``. Returns its index. Raises
@@ -328,12 +385,13 @@ class SqliteStateMachine:
         return path
 
     def install(self, partial_path: Path, index: int, term: int, configuration: Configuration) -> None:
-        """Durably replace the state with the snapshot in ``partial_path``. Raises OSError if that is not a state file
-        at this index and term."""
+        """Durably replace the state with the snapshot in ``partial_path``. Raises OSError if that is not an intact
+        state file at this index and term."""
         try:
             with closing(sqlite3.connect(partial_path, isolation_level=None)) as state:
                 state.execute("PRAGMA synchronous = FULL")
                 state_file.check(partial_path, state)
+                check_structure(partial_path, state)
                 ((position,),) = state.execute("SELECT position FROM about")
                 if POSITION.unpack(position) != (index, term):
                     raise OSError("the snapshot does not have the expected index and term")
@@ -344,6 +402,7 @@ class SqliteStateMachine:
                 self._switch_to(self._generation + 1)
                 self._remove_old_generations()
                 self._remove_staged(None)
+            self._update_unseal_copy(self._read_critical_rows())
         except (sqlite3.Error, struct.error, StoreError) as error:
             raise OSError(str(error)) from error
 

@@ -31,6 +31,11 @@ POSITION = struct.Struct(">QQ")  # index and term
 _IN_USE_POLL_INTERVAL_SECONDS = 0.5
 
 
+def generation_path(directory: Path, generation: int) -> Path:
+    """Return the path of the state file with this generation number."""
+    return directory / f"state-{generation:016x}.sqlite3"
+
+
 def create(path: Path, index: int) -> None:
     """Create an empty state machine at ``index``, replacing any file at ``path``."""
     remove(path)

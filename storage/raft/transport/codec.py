@@ -107,6 +107,24 @@ _FORMATS = (
     _WireFormat(messages.ReadIndex, "read_index", request_id="id"),
     _WireFormat(messages.ReadIndexResponse, "read_answer", request_id="id", index="index"),
     _WireFormat(messages.NodeRemoved, "removed", configuration_index="index"),
+    _WireFormat(
+        messages.DamageReport,
+        "damage_report",
+        state_damaged="state_damaged",
+        log_incomplete="log_incomplete",
+        wants_snapshot="wants_snapshot",
+    ),
+    _WireFormat(messages.RecoveryRequest, "recovery_request", request_id="id"),
+    _WireFormat(
+        messages.RecoveryResponse,
+        "recovery_response",
+        request_id="id",
+        term="term",
+        **_LAST_LOG,
+        log_incomplete="log_incomplete",
+        configuration="members",
+        previous_configuration="previous_members",
+    ),
 )
 _BY_CLASS = {wire_format.message_class: wire_format for wire_format in _FORMATS}
 _BY_WIRE_TYPE = {wire_format.wire_type: wire_format for wire_format in _FORMATS}

@@ -162,6 +162,40 @@ class NodeRemoved:
     configuration_index: int
 
 
+# Damaged nodes
+
+
+@dataclass(frozen=True, slots=True)
+class DamageReport:
+    """Tells a peer how the sender's storage is damaged. With all fields false, the sender is healthy again."""
+
+    state_damaged: bool
+    log_incomplete: bool
+    wants_snapshot: bool
+    """The leader should send a snapshot, although the sender's log may be up to date."""
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryRequest:
+    """Tells a peer that the sender may have lost entries, its term and its vote, and requests a RecoveryResponse."""
+
+    request_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class RecoveryResponse:
+    """The responder's term and the end of its log. The configurations are encoded like log entries."""
+
+    request_id: int
+    term: int
+    last_log_index: int
+    last_log_term: int
+    log_incomplete: bool
+    """The responder is recovering too, so its term and log prove nothing."""
+    configuration: bytes
+    previous_configuration: bytes
+
+
 Message = (
     RequestVote
     | RequestVoteResponse
@@ -177,4 +211,7 @@ Message = (
     | ReadIndex
     | ReadIndexResponse
     | NodeRemoved
+    | DamageReport
+    | RecoveryRequest
+    | RecoveryResponse
 )

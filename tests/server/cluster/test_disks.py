@@ -94,7 +94,7 @@ def test_a_single_server_with_a_full_disk_still_serves_reads(tmp_path: Path) -> 
         until(lambda: write(a, token, "after")[0] == 204)
 
 
-def test_corruption_is_reported_and_the_node_stays_down_until_it_rejoins(tmp_path: Path) -> None:
+def test_a_node_with_a_torn_or_damaged_log_starts_and_recovers(tmp_path: Path) -> None:
     with three_node_cluster(tmp_path) as cluster:
         enable_kv(cluster)
         a, c = cluster.nodes["a"], cluster.nodes["c"]
@@ -125,27 +125,17 @@ def test_corruption_is_reported_and_the_node_stays_down_until_it_rejoins(tmp_pat
         assert write(c, cluster.token, "torn")[0] == 204
         assert c.get("kv/torn", cluster.token)[0] == 200
 
-        damaged = "{} of the Raft log is damaged: .*"
-        # The segment before the last one may have been deleted, because it was no longer needed.
-        missing = f"{damaged}it is missing|the log of this node is empty, but entry .* entries have been lost"
-        for damage, message in (
-            (flip_bit, f"{damaged}has changed since it was written"),
-            (Path.unlink, missing),
-        ):
+        for damage in (flip_bit, Path.unlink):
             lengthen()
             kill()
-            segment = segments()[0] if damage is flip_bit else segments()[-1]
-            damage(segment)
-            with pytest.raises(RuntimeError, match=message.format(segment.name)):
-                c.start()
-            assert write(a, cluster.token, "meanwhile")[0] == 204
-            assert cluster.run("a", "operator raft remove-peer", "c", program="caveau")[0] == 0
-            c.stop()
-            c.wipe()
+            damage(segments()[0] if damage is flip_bit else segments()[-1])
             c.start()
+            assert write(a, cluster.token, "meanwhile")[0] == 204
             cluster.unseal("c")
-            until(lambda: cluster.voters("a") == {"a", "b", "c"})
             assert c.get("kv/k0", cluster.token)[0] == 200
+            until(lambda: not (c.home / "data" / "recovering").exists())
+            assert cluster.voters("a") == {"a", "b", "c"}
+        assert "the files of this node are damaged" in c.log
 
 
 def append_torn_record(path: Path) -> None:

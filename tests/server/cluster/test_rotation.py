@@ -8,9 +8,8 @@ from dataclasses import replace
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.cluster.certificates import ClusterCa, TlsContexts
+from caveau.server.cluster.certificates import CA_KEY, ClusterCa, TlsContexts
 from caveau.server.cluster.port import HELLO
-from caveau.server.cluster.rotation import CA_KEY
 from caveau.storage.raft.interface import NotLeader
 
 from .members import Member, cluster, members, until

@@ -10,8 +10,9 @@ import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import Unavailable
 from caveau.server.cluster import joining
+from caveau.server.cluster.certificates import CA_KEY
 from caveau.server.cluster.joining import Joiner
-from caveau.server.cluster.rotation import CA_KEY, CaRotation, ClusterCa
+from caveau.server.cluster.rotation import CaRotation, ClusterCa
 from caveau.server.snapshots.schedule import CONFIG_PREFIX
 from caveau.storage.barrier import KEYRING
 from caveau.tests.server.cluster.fake import Node, cluster

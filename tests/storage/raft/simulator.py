@@ -1,7 +1,8 @@
 """A deterministic simulation of a cluster in one thread, with faulty clocks, disks and links, all driven by one seed.
 
 It reports these violations: an acknowledged write that is lost or not durable on a quorum, state machines that differ
-at the same index, two leaders in one term, a stale read, and success for a command other than the proposed one.
+at the same index, two leaders in one term, a stale read, success for a command other than the proposed one, a second
+vote in a term, and damage that spreads to another node or is never repaired.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from collections import Counter, defaultdict, deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import Any
 
+from caveau.framework.errors import StorageDamaged
 from caveau.framework.storage import Batch
 from caveau.lab.simulation.disk import SimulatedDisk
 from caveau.lab.simulation.machine import State
@@ -19,15 +21,16 @@ from caveau.storage.raft.consensus import membership, raft, replication
 from caveau.storage.raft.consensus.proposals import Proposal
 from caveau.storage.raft.consensus.raft import Raft, RemovedFromCluster
 from caveau.storage.raft.consensus.timeouts import Timeouts
-from caveau.storage.raft.interface import Configuration, Server
+from caveau.storage.raft.interface import Configuration, Role, Server
 from caveau.storage.raft.log import commands
-from caveau.storage.raft.log.wal import Wal
+from caveau.storage.raft.log.wal import Wal, mark_incomplete
 from caveau.storage.raft.node_storage import recover_log
 from caveau.storage.raft.state_machine.base import Update
 from caveau.storage.raft.transport import codec, messages
 
 _to_updates = raft.to_updates
 KEYS = 20
+DAMAGED = "damaged"  # a row that stands for damage to a state machine
 
 # The probability of each fault in one step. Each run overrides some of them with one profile.
 _FAULT_PROBABILITIES = {
@@ -51,7 +54,22 @@ _FAULT_PROFILES: list[dict[str, float]] = [
     {"hang": 0.01, "crash": 0.004, "restart": 0.1, "link": 0.1, "power": 0.0, "cut": 0.001, "block": 0.001},
     {"change": 0.06, "cut": 0.02, "link": 0.06},
     {"transfer": 0.05, "block": 0.01, "pause": 0.005},
+    {"lose log": 0.01, "damage state": 0.005, "restart": 0.1, "link": 0.1},
+    {"lose log": 0.02, "block": 0.02, "pause": 0.01, "restart": 0.2, "link": 0.1, "change": 0.03},
 ]
+
+
+class VerifiedState(State):
+    """A state machine that does not create snapshots of damaged data."""
+
+    def create_snapshot(self):
+        if DAMAGED in self.rows:
+            raise StorageDamaged("damaged")
+        return super().create_snapshot()
+
+
+def new_state_machine(configuration: Configuration) -> State:
+    return VerifiedState(configuration, padding=3_000_000, room=10)  # so that sending it takes several chunks
 
 
 class Node:
@@ -60,7 +78,8 @@ class Node:
     def __init__(self, world: World, name: str, configuration: Configuration) -> None:
         self.world, self.name = world, name
         self.disk = SimulatedDisk()
-        self.state_machine = State(configuration, padding=3_000_000, room=10)  # so that sending it takes several chunks
+        self.state_machine = new_state_machine(configuration)
+        self.lost_log = False  # and has not recovered yet
         self.raft: Raft | None = None
         self.inbox: deque[tuple[str, bytes | bool]] = deque()
         self.tasks: list[tuple[Callable[[], object], Callable[[object], None]]] = []
@@ -106,12 +125,33 @@ class Node:
         self.state_machine.crash(power)
         self.raft = None
 
+    @property
+    def is_damaged(self) -> bool:
+        marked = "recovering" in self.disk.names()
+        return marked or DAMAGED in self.state_machine.rows or DAMAGED in self.state_machine._durable[-1]
+
+    def may_still_win(self, term: int) -> bool:
+        """Return whether this node has led in ``term``, or is a candidate in it with a committed membership."""
+        is_member = self.world.latest_configuration().find(self.name) is not None
+        is_candidate = self.raft is not None and (self.raft.role, self.raft.term) == (Role.CANDIDATE, term)
+        return self.world.leaders.get(term) == self.name or (is_member and is_candidate)
+
+    def lose_log(self) -> None:
+        """Discard the log, the term, the vote and the state of a stopped node, as it does when it finds damage."""
+        self.disk, self.lost_log = SimulatedDisk(), True
+        mark_incomplete(self.disk)
+        self.state_machine = new_state_machine(self.state_machine.configuration)
+
     def lacks(self, index: int, term: int | None) -> bool:
-        """Return whether this entry is certainly not on the node's disk. For a crashed node, that is unknown."""
-        log = None if self.raft is None else self.raft.log
+        """Return whether this entry is certainly not on the node's disk. For a crashed node, that is unknown. A node
+        that has lost its log may have had the entry when it acknowledged it."""
+        log = None if self.raft is None or self.lost_log else self.raft.log
         return log is not None and (log.durable_index < index or log.term_at(index) not in (None, term))
 
     def deliver(self, node: str, message: messages.Message) -> None:
+        if isinstance(message, messages.RequestVoteResponse | messages.RequestVote):
+            candidate = self.name if isinstance(message, messages.RequestVote) else node
+            self.world.check_vote(self.name, message.term, candidate)
         self.world.send(self.name, node, codec.encode(message))
 
     def run(self) -> None:
@@ -200,6 +240,7 @@ class World:
         self.slow = self.rng.choice([0.0, 0.0, 0.005, 0.05, 0.4])
         self.disk = self.rng.choice([0.02, 0.02, 0.5, 0.9])
         self.odds = _FAULT_PROBABILITIES | (self.rng.choice(_FAULT_PROFILES) if profile is None else profile)
+        self.unlimited_damage = bool(self.odds.pop("unlimited damage", False))
         replication._MAX_APPEND_BYTES = self.rng.choice([120, 1 << 20])
         self.violations: Counter[str] = Counter()
         self.counts: Counter[str] = Counter()
@@ -208,6 +249,7 @@ class World:
         self.acked: dict[int, bytes] = {}
         self.last_acked = 0
         self.leaders: dict[int, str] = {}
+        self.votes: dict[tuple[str, int], str] = {}
         self.count = 0
         self.trace = hashlib.sha256()  # of all that arrives and is applied, in order
         self.links: set[frozenset[str]] = set()
@@ -277,8 +319,23 @@ class World:
         if configuration.find(name) is not None:
             self.violations["a member got a removal notice"] += 1
 
+    def check_vote(self, voter: str, term: int, candidate: str) -> None:
+        """Check that a node votes once in a term. A vote for itself is void once the node has restarted."""
+        earlier = self.votes.get((voter, term), voter)
+        if earlier not in (voter, candidate) and self.nodes[earlier].may_still_win(term):
+            self.violations["two votes in a term"] += 1
+        self.votes[voter, term] = candidate
+
     def check_invariants(self, node: Node) -> None:
-        state = frozenset(node.state_machine.rows.items())
+        rows = node.state_machine.rows
+        if rows.get(DAMAGED, node.name.encode()) != node.name.encode():
+            self.violations["damage has spread"] += 1
+        if node.lost_log and not node.raft.damage.log_incomplete:
+            node.lost_log = False
+            self.counts["logs recovered"] += 1
+        if DAMAGED in rows and self.rng.random() < 0.05:  # a read or the scrub finds it
+            node.raft.damage.found_in_state = True
+        state = frozenset(row for row in rows.items() if row[0] != DAMAGED)
         self.trace.update(b"%r %s %d" % (self.now, node.name.encode(), node.state_machine.index))
         if self.states.setdefault(node.state_machine.index, state) != state:
             self.violations["states differ"] += 1
@@ -367,6 +424,23 @@ class World:
         node.stop(self.rng.random() < 0.6)
         self.counts["crashes"] += 1
 
+    def latest_configuration(self) -> Configuration:
+        """Return the latest configuration that any node has applied."""
+        applied = (node.state_machine.configuration for node in self.nodes.values())
+        return max(applied, key=lambda configuration: configuration.index)
+
+    def can_survive_damage(self, victim: Node) -> bool:
+        """Return whether the other voters can repair ``victim``. One damaged node at a time is always repairable,
+        unless it is or becomes the sole voter. Two of five are too, while the membership does not change."""
+        damaged = {node for node in self.nodes.values() if node.is_damaged} | {victim}
+        latest = self.latest_configuration()
+        if not self.odds["change"] and 2 * len(damaged) < len(latest.voters):
+            return True
+        pending = [node.raft.log.configuration for node in self.nodes.values() if node.raft is not None]
+        pending = [configuration for configuration in pending if configuration.index > latest.index]
+        has_three_voters = all(len(configuration.voters) >= 3 for configuration in (latest, *pending))
+        return has_three_voters and (len(damaged) == 1 or self.unlimited_damage)
+
     def restart(self, node: Node) -> None:
         if node.raft is None:
             node.start()
@@ -404,6 +478,16 @@ class World:
                 victim.raft.discount_pause(pause)
         elif kind == "hang":
             victim.disk_stalled_until = self.now + rng.choice((0.1, 1.0, 6.0))
+        elif kind == "lose log":
+            if self.can_survive_damage(victim):
+                self.crash(victim)
+                victim.lose_log()
+                if rng.random() < 0.7:  # so that its old votes and acknowledgements still count
+                    self.restart(victim)
+        elif kind == "damage state":
+            if self.can_survive_damage(victim):
+                victim.state_machine.rows[DAMAGED] = victim.name.encode()
+                self.counts["states damaged"] += 1
         elif leaders:
             self.change(rng.choice(leaders), kind)
 
@@ -423,6 +507,9 @@ class World:
                 self.put(rng.choice(leaders))
         if live and rng.random() < 0.2:
             self.read(rng.choice(leaders if leaders and rng.random() < 0.5 else live))
+        for leader in leaders:
+            if leader.raft.damage.state_damaged and rng.random() < 0.01:  # as the server's ``Healer`` does
+                leader.raft.leadership_transfer.start(None, lambda error: None)
         if faults:
             self.inject_random_faults(leaders)
 
@@ -438,6 +525,8 @@ class World:
     def run(self, steps: int) -> None:
         for _ in range(steps):
             self.step(faults=True)
+        if self.unlimited_damage:
+            return  # the cluster may have stopped for good, which is the safe outcome
         self.heal()
         for _ in range(20_000):
             self.step(faults=False)
@@ -458,7 +547,9 @@ class World:
         configuration = [self.nodes[server.id] for server in leader.log.configuration.servers]
         if not self.convergence_index:
             self.convergence_index = self.last_acked + 5
-        return all(node.state_machine.index >= self.convergence_index for node in configuration)
+        if len(leader.log.configuration.voters) == 1 and leader.damage.state_damaged:
+            return True  # no other node can repair it
+        return all(node.state_machine.index >= self.convergence_index and not node.is_damaged for node in configuration)
 
     convergence_index = 0
 

@@ -63,3 +63,18 @@ def test_a_seed_reproduces_its_run() -> None:
     ]  # fmt: skip
     assert len(traces[0]) == 4
     assert traces[0] == traces[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (4, 5)])
+def test_nodes_that_lose_their_log_or_have_a_damaged_state_recover(seed: int, nodes: int) -> None:
+    profile = {"lose log": 0.01, "damage state": 0.005, "restart": 0.1, "link": 0.1, "change": 0.0}
+    world = simulate(seed, nodes, 1500, profile)
+    assert world.counts["logs recovered"]
+    assert world.counts["states damaged"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(40))
+def test_safety_holds_however_many_nodes_lose_their_log(seed: int) -> None:
+    simulate(seed, 3 + seed % 3, profile={"lose log": 0.004, "restart": 0.2, "link": 0.1, "unlimited damage": 1})

@@ -11,7 +11,7 @@ import pytest
 from .cluster import cluster, until
 
 
-async def test_a_node_that_lost_acknowledged_entries_stops_and_reports_why(tmp_path: Path) -> None:
+async def test_a_node_that_lost_acknowledged_entries_reports_it_and_recovers(tmp_path: Path, caplog) -> None:
     async with cluster(tmp_path, "a", "b", "c", long_timeouts=True) as three:
         leader, old = three.nodes["a"], three.nodes["c"]
         await until(lambda: old.status.last_applied == leader.status.last_index)
@@ -27,9 +27,10 @@ async def test_a_node_that_lost_acknowledged_entries_stops_and_reports_why(tmp_p
         await asyncio.to_thread(shutil.copytree, tmp_path / "saved", tmp_path / "restored" / "c")
         restored = await three.create_node("c")
         await restored.open()
-        await until(lambda: bool(restored.status.failure))
-        assert f"acknowledged entry {last} to the leader a, but its log ends at entry" in restored.status.failure
-        assert "was replaced by an older copy" in restored.status.failure
+        await until(lambda: restored.last_applied == last and not restored.is_damaged)
+        assert f"acknowledged entry {last} to the leader a, but its log ends at entry" in caplog.text
+        assert "was replaced by an older copy" in caplog.text
+        assert restored.table.get("k19") == b"v"
         await leader.propose({"after": b"v"})
 
 

@@ -364,13 +364,17 @@ def test_a_follower_that_has_compacted_the_preceding_entry_asks_for_what_follows
     assert [(message.next_index, message.conflict) for _, message in node.run_cycle()] == [(4, True)]
 
 
-def test_a_follower_stops_only_if_it_has_really_lost_acknowledged_entries():
+def test_a_follower_starts_to_recover_only_if_it_has_really_lost_acknowledged_entries():
     node = follower()
     node.step("b", MatchIndexCheck(term=1, match_index=5))
     node.step("c", MatchIndexCheck(term=0, match_index=6))
     assert node.run_cycle() == [("c", StaleTermResponse(term=1))]
-    with pytest.raises(LogDiverged, match="acknowledged entry 6 to the leader b, but its log ends at entry 5"):
-        node.step("b", MatchIndexCheck(term=1, match_index=6))
+    node.step("b", MatchIndexCheck(term=1, match_index=6))
+    node.run_cycle()
+    node.restart()
+    node.now += 1
+    assert node.raft.recovery.is_querying
+    assert not node.grants_vote(last_index=99)
 
 
 def test_a_follower_that_waits_for_its_disk_sends_keepalives():

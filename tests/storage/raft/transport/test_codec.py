@@ -59,6 +59,19 @@ WIRE_FORMATS = [
     (messages.ReadIndex(request_id=7), {"type": "read_index", "id": 7}),
     (messages.ReadIndexResponse(request_id=7, index=8), {"type": "read_answer", "id": 7, "index": 8}),
     (messages.NodeRemoved(configuration_index=4), {"type": "removed", "index": 4}),
+    (
+        messages.DamageReport(state_damaged=True, log_incomplete=False, wants_snapshot=True),
+        {"type": "damage_report", "state_damaged": True, "log_incomplete": False, "wants_snapshot": True},
+    ),
+    (messages.RecoveryRequest(request_id=7), {"type": "recovery_request", "id": 7}),
+    (
+        messages.RecoveryResponse(
+            request_id=7, term=3, last_log_index=8, last_log_term=2, log_incomplete=False, configuration=b"c",
+            previous_configuration=b"p",
+        ),
+        {"type": "recovery_response", "id": 7, "term": 3, "last_log_index": 8, "last_log_term": 2,
+         "log_incomplete": False, "members": b"c", "previous_members": b"p"},
+    ),
 ]  # fmt: skip
 EVERY_MESSAGE = pytest.mark.parametrize(
     ("message", "on_wire"), WIRE_FORMATS, ids=[type(message).__name__ for message, _ in WIRE_FORMATS]

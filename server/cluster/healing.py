@@ -1,0 +1,190 @@
+"""Connects a node's storage health to Raft, which repairs a damaged node with data from its peers.
+
+Raft requests and installs the snapshot (``storage/raft/consensus/damage.py``). This module adds what needs the rest of
+the server: the keys to verify a snapshot, a leadership transfer that lets requests finish, and unsealing a node whose
+damage keeps it from loading its data.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from math import inf
+from typing import TYPE_CHECKING
+
+from ...framework import tasks
+from ...framework.errors import CaveauError, Sealed, StorageDamaged, Unavailable
+from ...storage.barrier import CorruptEntry
+from ...storage.health import Finding
+from ...storage.raft.driver import Driver
+from ...storage.raft.log.wal import INCOMPLETE_MARKER
+from ..seal.root_key import UNENCRYPTED_KEYS
+
+if TYPE_CHECKING:
+    from ..seal.unseal import SealCore
+
+_log = logging.getLogger(__name__)
+
+_POLL_INTERVAL_SECONDS = 0.1
+_TRANSFER_RETRY_SECONDS = 10.0
+"""The pause after a leadership transfer has failed, because writes wait during each attempt."""
+_MAX_CONTACT_AGE_SECONDS = 1.0
+_MAX_LAG_ENTRIES = 1000
+_RECOVERING = (
+    "this node may have lost log entries, and does not vote until it has recovered them. "
+    "It recovers automatically once all other voters are running and unsealed"
+)
+
+
+class Healer:
+    """Drives the repair of this node. It runs no task while the node is healthy."""
+
+    def __init__(self, engine: Driver, seal: SealCore) -> None:
+        self._engine, self._seal = engine, seal
+        self._health = seal.barrier.health
+        self._marker = str(engine.path / INCOMPLETE_MARKER)  # the subject of the finding for an incomplete log
+        self.transfer_leadership: Callable[[], Awaitable[None]] = engine.transfer_leadership
+        """Transfers the leadership. The server replaces it with a function that lets requests finish first."""
+        self._root_key: bytes | None = None  # while the node waits to be unsealed
+        self._transfer_lock = asyncio.Lock()
+        self._transfer_failed_at = -inf
+        self._watch_task: asyncio.Task[None] | None = None
+        self._tasks = tasks.Group()
+        self._closed = False
+        self._health.subscribe(self._on_finding)
+        engine.on_damage_change = self.start
+        engine.on_damaged_snapshot = lambda error: self._tasks.spawn(self._report(error))
+        engine.check_snapshots_with(self._check_entry)
+
+    @property
+    def is_damaged(self) -> bool:
+        return self._engine.is_damaged
+
+    def start(self) -> None:
+        """Start to watch the repair if this node is damaged."""
+        if self._watch_task is None and not self._closed and self._engine.is_damaged:
+            self._watch_task = self._tasks.spawn(self._watch())
+
+    async def close(self) -> None:
+        self._closed, self._root_key = True, None
+        await tasks.cancel_and_wait(*self._tasks)
+
+    # Damage
+
+    def _on_finding(self, finding: Finding, is_present: bool) -> None:
+        if finding.kind in ("entry", "file") and finding.subject != self._marker:
+            self._update_engine()
+            self.start()
+
+    def _update_engine(self) -> None:
+        """Tell Raft whether the storage health has findings about the state machine."""
+        health = self._health
+        findings = health.count("entry") + health.count("file") - health.has("file", self._marker)
+        self._engine.set_state_damaged(findings > 0)
+
+    def on_state_replaced(self) -> None:
+        """Clear the findings about a state machine that a snapshot has replaced."""
+        self._health.clear_damage()
+
+    def _check_entry(self, key: str, value: bytes) -> None:
+        """Decrypt an entry of a snapshot that is about to be sent, unless this node is sealed. Runs on a thread."""
+        if key not in UNENCRYPTED_KEYS:
+            with suppress(Sealed):
+                self._seal.barrier.decrypt(key, value)
+
+    async def _report(self, error: StorageDamaged) -> None:
+        """Record damage in the storage health. An entry is read again first, because the keyring may have changed."""
+        if isinstance(error, CorruptEntry):
+            with suppress(CaveauError):
+                await self._seal.barrier.check_entry(error.key)
+        else:
+            self._health.report("file", str(self._engine.table.path), str(error))
+
+    async def _watch(self) -> None:
+        """Keep the findings current and give up the leadership until the node is healthy. Then unseal it, if it is
+        waiting for that."""
+        has_peers = len(self._engine.status.configuration.servers) > 1
+        if has_peers:
+            _log.warning("the storage of this node is damaged: it forwards requests until its peers have repaired it")
+        try:
+            while self._engine.is_damaged:
+                if self._engine.status.log_incomplete:
+                    self._health.report("file", self._marker, _RECOVERING)
+                await self.step_down()
+                await asyncio.sleep(_POLL_INTERVAL_SECONDS if has_peers else _TRANSFER_RETRY_SECONDS)
+                self._update_engine()
+        finally:
+            self._watch_task = None
+        self._health.clear("file", self._marker)
+        if has_peers:
+            _log.warning("the storage of this node is healthy again")
+        await self._unseal()
+
+    # Leadership
+
+    async def step_down(self) -> bool:
+        """Transfer the leadership if this node is damaged and a healthy voter can take over. Returns whether the node
+        no longer leads. If all voters are damaged, the leader stays, so that there are no further elections."""
+        async with self._transfer_lock:
+            now = asyncio.get_running_loop().time()
+            may_retry = now > self._transfer_failed_at + _TRANSFER_RETRY_SECONDS
+            if self._engine.is_leader and self._engine.is_damaged and may_retry and self._has_healthy_successor():
+                _log.warning("transferring the leadership, because the storage of this node is damaged")
+                try:
+                    await self.transfer_leadership()
+                except CaveauError as error:
+                    _log.warning("the leadership was not transferred: %s", error)
+                    self._transfer_failed_at = now
+            return not self._engine.is_leader
+
+    def _has_healthy_successor(self) -> bool:
+        """Return whether an undamaged voter has responded to this leader recently, and can catch up from the log."""
+        status = self._engine.status
+        voters = {server.id for server in status.configuration.voters}
+        min_index = max(status.first_index, status.last_index - _MAX_LAG_ENTRIES)
+        return any(
+            peer.id in voters
+            and peer.connected
+            and not peer.damaged
+            and peer.match_index >= min_index
+            and peer.seconds_since_contact < _MAX_CONTACT_AGE_SECONDS
+            for peer in status.peers
+        )
+
+    # Unsealing
+
+    @property
+    def is_waiting_to_unseal(self) -> bool:
+        """Whether the node must stay connected to its peers although it is sealed."""
+        return self._root_key is not None
+
+    async def load_or_wait(self, load: Callable[[], Awaitable[None]]) -> None:
+        """Call ``load``, the last step of unsealing. If it fails because of damage that peers can repair, raise
+        Unavailable, and keep the root key in order to unseal after the repair."""
+        self._root_key = None
+        try:
+            await load()
+        except (StorageDamaged, Unavailable) as error:
+            if isinstance(error, StorageDamaged):
+                await self._report(error)
+            status = self._engine.status
+            if not status.damaged or all(voter.id == status.node for voter in status.configuration.voters):
+                raise
+            self._root_key = self._seal.barrier.keyring.root_key
+            raise Unavailable(
+                f"the storage of this node is damaged: {error}. The node unseals automatically after it has received "
+                "a good copy from the active node"
+            ) from None
+
+    async def _unseal(self) -> None:
+        """Unseal the node if it has been waiting for the repair."""
+        if (root_key := self._root_key) is None:
+            return
+        try:
+            await self._seal.unseal_with_root_key(root_key)
+        except CaveauError as error:
+            _log.error("this node was repaired, but is still sealed: %s", error)
+            if not self._engine.is_damaged:
+                self._root_key = None

@@ -1,0 +1,94 @@
+"""Sets the damaged files of a cluster member aside, so that it can start and get good data from its peers.
+
+The log and the state machine are always set aside together. If they contradict each other, it is unknown which of the
+two is wrong. A *placeholder* takes their place: a state machine at the first index that has only the ``UnsealCopy``.
+The old files stay in a subdirectory until the node has recovered, because the peers may turn out to be damaged too.
+"""
+
+from __future__ import annotations
+
+import errno
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+from ...framework.errors import StoredByNewer
+from ...framework.files import sync_path
+from ..table import PUT_SQL
+from .log.disk import Disk
+from .log.wal import INCOMPLETE_MARKER, SEGMENT_SUFFIX, mark_incomplete
+from .state_machine import state_file
+from .state_machine.base import INITIAL_INDEX
+from .state_machine.unseal_copy import UnsealCopy
+
+_PREFIX = "set-aside-"
+_DATA_PATTERNS = ("state-*.sqlite3", "state-*.sqlite3-*", "staged-*", f"*{SEGMENT_SUFFIX}", "spare*")
+"""The state file comes first, so that the next start finds it missing if a crash interrupts the move. A spare contains
+records of old segments, whose numbers a new log would use again."""
+_SQLITE_DAMAGE_CODES = {sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_CONSTRAINT}
+
+
+def is_caused_by_damage(error: BaseException) -> bool:
+    """Return whether a failure to read a node's files is due to their contents, rather than to permissions, a lock, a
+    full disk or a newer version."""
+    while error.__cause__ is not None:
+        error = error.__cause__
+    if isinstance(error, OSError):
+        return error.errno in (errno.EIO, errno.EBADMSG)
+    if isinstance(error, sqlite3.Error):
+        return getattr(error, "sqlite_errorcode", sqlite3.SQLITE_ERROR) & 0xFF in _SQLITE_DAMAGE_CODES
+    return not isinstance(error, StoredByNewer)
+
+
+def set_aside(directory: Path, disk: Disk, copy: UnsealCopy) -> Path:
+    """Move the closed log and state machine into a new subdirectory, and create the placeholder. Returns that
+    subdirectory. Raises OSError and sqlite3.Error."""
+    mark_incomplete(disk)
+    target = directory / f"{_PREFIX}{max(_numbers(directory), default=0) + 1}"
+    target.mkdir(mode=0o700)
+    _move_data(directory, target)
+    partial_path = directory / "state.part"
+    state_file.create(partial_path, INITIAL_INDEX)
+    with closing(sqlite3.connect(partial_path)) as state, state:
+        state.executemany(PUT_SQL, copy.rows.items())
+        state.execute(
+            "UPDATE about SET members = ?, members_index = ?", state_file.configuration_columns(copy.configuration)
+        )
+    state_file.rename_durably(partial_path, state_file.generation_path(directory, 1))
+    return target
+
+
+def take_back(directory: Path) -> None:
+    """Replace the placeholder of a stopped node with the files that were set aside first, for a repair without peers.
+    Does nothing if the node has received a snapshot since. The directory must be locked. Raises OSError."""
+    numbers = _numbers(directory)
+    has_snapshot = any(path != state_file.generation_path(directory, 1) for path in directory.glob(_DATA_PATTERNS[0]))
+    if not numbers or has_snapshot or not (directory / INCOMPLETE_MARKER).exists():
+        return
+    obsolete = directory / f"{_PREFIX}{max(numbers) + 1}"
+    obsolete.mkdir(mode=0o700)
+    _move_data(directory, obsolete)
+    _move_data(directory / f"{_PREFIX}{min(numbers)}", directory)
+    delete_set_aside(directory)
+
+
+def delete_set_aside(directory: Path) -> None:
+    """Delete the files that were set aside. Errors are ignored, because the next start tries again."""
+    for number in _numbers(directory):
+        shutil.rmtree(directory / f"{_PREFIX}{number}", ignore_errors=True)
+
+
+def _numbers(directory: Path) -> list[int]:
+    """Return the numbers of the subdirectories with files that were set aside."""
+    suffixes = (path.name.removeprefix(_PREFIX) for path in directory.glob(f"{_PREFIX}*"))
+    return [int(suffix) for suffix in suffixes if suffix.isdecimal()]
+
+
+def _move_data(source: Path, target: Path) -> None:
+    """Durably move the files of the log and of the state machine."""
+    for pattern in _DATA_PATTERNS:
+        for path in list(source.glob(pattern)):
+            path.rename(target / path.name)
+    sync_path(target)
+    sync_path(source)
