@@ -274,7 +274,7 @@ class Core:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and incoming.outcome.span is None:
             return await self._handle_traced(self.tracing, incoming)
-        if self.pipeline is None:
+        if self.pipeline is None or (incoming.path in self.sealed_api.operations and self._lacks_system_mount):
             self.check_available(incoming.op, incoming.path)
             return await self.sealed_api.handle(incoming)
         began = perf_counter()
@@ -288,6 +288,12 @@ class Core:
             raise Sealed from error  # sealing closed a resource that this request needed
         finally:
             self.record_duration(perf_counter() - began, login=incoming.outcome.login)
+
+    @property
+    def _lacks_system_mount(self) -> bool:
+        """Whether this node is unsealed without the cluster's data, because it is waiting for its peers to repair it.
+        It then reports its status as a sealed server does."""
+        return self.tenant is not None and self.tenant.router.match("sys/") is None
 
     def record_duration(self, seconds: float, *, login: bool = False) -> None:
         """Record the duration of a request in the metrics."""

@@ -68,7 +68,7 @@ def test_a_seed_reproduces_its_run() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize(("seed", "nodes"), [(0, 3), (4, 5)])
 def test_nodes_that_lose_their_log_or_have_a_damaged_state_recover(seed: int, nodes: int) -> None:
-    profile = {"lose log": 0.01, "damage state": 0.005, "restart": 0.1, "link": 0.1, "change": 0.0}
+    profile = {"lose log": 0.01, "damage state": 0.02, "restart": 0.1, "link": 0.1, "change": 0.0}
     world = simulate(seed, nodes, 1500, profile)
     assert world.counts["logs recovered"]
     assert world.counts["states damaged"]
