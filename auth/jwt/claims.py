@@ -100,6 +100,11 @@ def get_user(claims: Claims, name: str, *, pointer: bool) -> str:
     return value
 
 
+def has_claim(claims: Claims, name: str) -> bool:
+    """Return whether a claim, given by its name or by a JSON pointer, is present and not null."""
+    return claims.get(name) is not None or find_claim(claims, name) is not _MISSING
+
+
 def omits_groups(claims: Claims, name: str) -> bool:
     """Return whether the issuer left the groups out of the token because there are too many (group overage)."""
     names = claims.get("_claim_names")  # OpenID Connect Core 5.6.2

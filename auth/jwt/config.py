@@ -1,20 +1,23 @@
-"""The configuration of the token issuer: ``config``."""
+"""The stored configuration of the token issuer."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import ssl
+from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Annotated, Any
 
-from ...framework import Field, Params, Request, Response, update
+from ...framework import Field
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
-from ...framework.stored_config import KEY, ReadableConfig
+from ...framework.stored_record import later_field
+from ...framework.trust import client_context, public_keys
 from ...framework.wire import LIMITS, LINE, LIST, LOWER_NAME, OBJECT
-from .keysets import ALGORITHMS, KeyFetchError, KeySet, check_certificates, parse_keys
-from .products import redact_provider_config, unsupported_settings
+from .products import redact_provider_config
 
+ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
+"""Only asymmetric algorithms are allowed. With HMAC, anyone could sign tokens by using the public key as the secret."""
 _KEY_SOURCES = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discovery_url")
 _JWKS_PAIR_FIELDS = {"jwks_url", "jwks_ca_pem"}
 
@@ -51,6 +54,9 @@ class Config(Settings):
     oidc_response_types: Annotated[
         tuple[str, ...], Field("OAuth response types: code, or id_token, which requires form_post.")
     ] = ()
+    oidc_skip_userinfo: Annotated[
+        bool, Field("Use only the claims in the ID token, and never query the provider's userinfo endpoint.")
+    ] = later_field(False)
     namespace_in_state: Annotated[
         bool,
         Field("Accepted for older clients and ignored. The namespace is part of the callback path.", deprecated=True),
@@ -61,7 +67,10 @@ class Config(Settings):
 
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, with the secrets in ``provider_config`` redacted."""
-        return Settings.wire(self) | {
+        data = Settings.wire(self)
+        if not self.oidc_skip_userinfo:  # Vault does not have this setting.
+            del data["oidc_skip_userinfo"]
+        return data | {
             "provider_config": redact_provider_config(self.provider_config),
             "status": "valid",
         }
@@ -100,34 +109,17 @@ class Config(Settings):
             raise InvalidRequest("override_allowed_server_names accepts only one name")
 
 
-class ConfigParams(Params, fields_of=Config):
-    skip_jwks_validation: Annotated[bool, Field("Store the configuration even if no keys can be fetched now.")] = False
+def parse_keys(pem: str) -> Sequence[Any]:
+    """Parse public keys or certificates in PEM. Raises InvalidRequest."""
+    try:
+        return public_keys(pem)
+    except ValueError:
+        raise InvalidRequest("error parsing public key: data does not contain any valid public keys") from None
 
 
-class ConfigRoutes(ReadableConfig[Config]):
-    """Configuration endpoints."""
-
-    record = Config
-
-    @update("config")
-    async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
-        """Configure the token issuer. Settings that are omitted are reset to their defaults."""
-        config = Config.given(p)
-        warnings = []
-        if ignored := unsupported_settings(config.provider_config):
-            provider = config.provider_config["provider"]
-            warnings.append(f"provider_config has settings that are ignored for {provider}: {', '.join(ignored)[:200]}")
-        keys = KeySet(config, self.clock, server_credentials=self.context.server_credentials, files=self.context.files)
-        try:
-            keys.product.check_new_config()
-            await keys.fetch()
-        except KeyFetchError as error:
-            source = "oidc discovery URL" if config.oidc_discovery_url else "jwks URL"
-            problem = f"error checking {source}: {error}"
-            if not p.skip_jwks_validation:
-                raise InvalidRequest(problem) from None
-            warnings.append(problem)
-        finally:
-            await keys.close()
-        req.storage.put(KEY, config.dump())
-        return Response(warnings=warnings) if warnings else None
+def check_certificates(pem: str) -> None:
+    """Raise InvalidRequest if ``pem`` does not contain CA certificates."""
+    try:
+        client_context(pem)
+    except ssl.SSLError:
+        raise InvalidRequest("the CA certificates are not PEM") from None

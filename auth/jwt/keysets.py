@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import Mapping, Sequence
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
@@ -13,17 +12,12 @@ from ...framework.http_client import HttpClient, TransportError
 from ...framework.jsontext import parse_object
 from ...framework.offload import run_in_thread
 from ...framework.server_files import NO_FILES, ServerFiles
-from ...framework.trust import client_context, public_keys
 from ...framework.web_tokens import Jws, WebToken, key_from_jwk
 from ..refresher import Refresher
 from .claims import invalid_token
+from .config import ALGORITHMS, Config, parse_keys
 from .products import handler_class
 
-if TYPE_CHECKING:
-    from .config import Config
-
-ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
-"""Only asymmetric algorithms are allowed. With HMAC, anyone could sign tokens by using the public key as the secret."""
 _CACHE_TTL_SECONDS = 300.0  # Keys are then fetched again, so that withdrawn keys are dropped.
 _MIN_FETCH_INTERVAL_SECONDS = 10.0  # Rate limit for fetches caused by unknown keys, which anyone can trigger.
 _REFRESH_WAIT_SECONDS = 1.0  # How long a login with a cached key waits for a refresh.
@@ -60,6 +54,7 @@ class KeySet:
         self._keys_by_source: dict[int, Sequence[tuple[str, Any]]] = {}  # The last keys fetched from each JWKS URL.
         self.product = handler_class(config.provider_config)(config, ca_pem, clock, files)
         self.product.server_credentials = server_credentials
+        self.client_auth_method = ""  # How the client last authenticated successfully; see ``Provider``.
         self.document: Mapping[str, Any] = {}
         self._keys: Sequence[tuple[str, Any]] = [
             ("", key) for pem in config.jwt_validation_pubkeys for key in parse_keys(pem)
@@ -180,19 +175,3 @@ class KeySet:
         if body is None:
             raise KeyFetchError(f"status {response.status}, and no JSON object")
         return body
-
-
-def parse_keys(pem: str) -> Sequence[Any]:
-    """Parse public keys or certificates in PEM. Raises InvalidRequest."""
-    try:
-        return public_keys(pem)
-    except ValueError:
-        raise InvalidRequest("error parsing public key: data does not contain any valid public keys") from None
-
-
-def check_certificates(pem: str) -> None:
-    """Raise InvalidRequest if ``pem`` does not contain CA certificates."""
-    try:
-        client_context(pem)
-    except ssl.SSLError:
-        raise InvalidRequest("the CA certificates are not PEM") from None

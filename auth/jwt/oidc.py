@@ -129,7 +129,7 @@ class OidcLogins(LoginBase):
             return await self.callback(req, p)
         if p.id_token and "id_token" in config.oidc_response_types:
             provider = await self._get_provider(config)
-            await provider.verify_id_token({"id_token": p.id_token}, state.nonce, role.bound_audiences, role.max_age)
+            await provider.verify_id_token({"id_token": p.id_token}, state.nonce, role)
             await self._store_result(req, state, {"id_token": p.id_token})
         if not state.page:
             return pages.success_page()
@@ -210,7 +210,7 @@ class OidcLogins(LoginBase):
             tokens = {"id_token": p.id_token}
         else:
             raise InvalidRequest("Vault login failed. No code or id_token received.")
-        return await provider.verify_id_token(tokens, state.nonce, role.bound_audiences, role.max_age), tokens
+        return await provider.verify_id_token(tokens, state.nonce, role), tokens
 
     async def _redeem_device(self, state: State, config: Config, role: Role) -> _ClaimsAndTokens:
         """Redeem a device code. Return the verified claims and the provider's tokens.
@@ -224,7 +224,7 @@ class OidcLogins(LoginBase):
             if error.code in _PENDING_ERRORS:
                 raise InvalidRequest(error.code) from None
             raise
-        return await provider.verify_id_token(tokens, "", role.bound_audiences, role.max_age), tokens
+        return await provider.verify_id_token(tokens, "", role), tokens
 
     async def _handle_direct_callback(
         self, req: Request, state: State, config: Config, role: Role, p: CallbackParams

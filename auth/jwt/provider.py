@@ -7,20 +7,28 @@ import logging
 from base64 import b64encode
 from collections.abc import Mapping
 from typing import Any
-from urllib.parse import quote, urlencode
+from urllib.parse import parse_qsl, quote, urlencode
 
 from ...framework.base64text import encode_urlsafe
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, ServiceFailed
-from ...framework.http_client import TransportError
+from ...framework.http_client import Response, TransportError
 from ...framework.jsontext import parse_object
 from . import claims
 from .config import Config
 from .keysets import KeySet
+from .roles import Role
 from .states import State
 
 _log = logging.getLogger(__name__)
 DEVICE_GRANT = "urn:ietf:params:oauth:grant-type:device_code"
+_SECRET_IN_HEADER, _SECRET_IN_FORM = "client_secret_basic", "client_secret_post"
+_FORM_MEDIA_TYPE = "application/x-www-form-urlencoded"
+_CLIENT_ERRORS = ("invalid_client", "unauthorized_client", "invalid_request", "status 400", "status 401")
+"""Errors with which providers reject a client authentication method."""
+_DEVICE_FLOW_ERRORS = ("authorization_pending", "slow_down", "expired_token")
+"""Errors that providers return only after they have authenticated the client (RFC 8628 section 3.5)."""
+_ACCESS_TOKEN_REJECTED = (400, 401, 403)  # RFC 6750 section 3.1
 
 
 class ProviderError(InvalidRequest):
@@ -73,12 +81,10 @@ class Provider:
         """Exchange a grant for tokens at the token endpoint. Raises InvalidRequest on failure."""
         return await self._post("token_endpoint", grant)
 
-    async def verify_id_token(
-        self, tokens: Mapping[str, Any], nonce: str, audiences: tuple[str, ...], max_age: int
-    ) -> dict[str, Any]:
+    async def verify_id_token(self, tokens: Mapping[str, Any], nonce: str, role: Role) -> dict[str, Any]:
         """Verify the ID token in ``tokens``, and return its claims merged with those from the userinfo endpoint.
 
-        Raises InvalidRequest if the ID token is missing or invalid.
+        Raises InvalidRequest if the ID token is missing or invalid, or if the userinfo request fails.
         """
         id_token = tokens.get("id_token")
         if not isinstance(id_token, str):
@@ -86,71 +92,140 @@ class Provider:
         payload = dict(await self._keys.verify(id_token))
         if payload.get("iss") != self._keys.issuer:
             raise claims.invalid_token("invalid issuer (iss) claim")
-        claims.check_audience(payload, (self._config.oidc_client_id,))
-        claims.check_authorized_party(payload, self._config.oidc_client_id)
-        if audiences:
-            claims.check_audience(payload, audiences)
+        client_id = self._config.oidc_client_id
+        # Some providers name an API as the audience, and the client only in azp. The role must allow that audience.
+        if not (role.bound_audiences and payload.get("azp") == client_id):
+            claims.check_audience(payload, (client_id,))
+        claims.check_authorized_party(payload, client_id)
+        if role.bound_audiences:
+            claims.check_audience(payload, role.bound_audiences)
         if nonce and payload.get("nonce") != nonce:
             raise claims.invalid_token("the ID token belongs to another login")
         now = self._clock.time()
         claims.check_times(payload, now, 0, 0, 0)
-        claims.check_login_time(payload, now, max_age)
-        if isinstance(access_token := tokens.get("access_token"), str):
-            payload |= await self._fetch_userinfo(access_token, str(payload.get("sub")), payload)
+        claims.check_login_time(payload, now, role.max_age)
+        access_token = tokens.get("access_token")
+        if isinstance(access_token, str) and not self._config.oidc_skip_userinfo:
+            return {**await self._fetch_userinfo(access_token, payload, role), **payload}
         return payload
 
-    async def _fetch_userinfo(self, token: str, subject: str, id_claims: Mapping[str, Any]) -> dict[str, Any]:
-        """Fetch the claims from the userinfo endpoint that are not already in ``id_claims``."""
+    async def _fetch_userinfo(self, access_token: str, id_claims: claims.Claims, role: Role) -> claims.Claims:
+        """Fetch the user's claims from the userinfo endpoint, if there is one (OpenID Connect Core 5.3).
+
+        Raises InvalidRequest if the request fails or the response is invalid.
+        """
         url = (await self._keys.discovery_document()).get("userinfo_endpoint")
-        if not isinstance(url, str):
+        if not url or not isinstance(url, str):
             return {}
-        try:
-            userinfo = await self._request_json("GET", url, {"Authorization": f"Bearer {token}"})
-        except InvalidRequest as error:  # Some providers reject access tokens issued for another API.
-            _log.warning("ignoring the userinfo endpoint of %s: %.200r", self._keys.issuer, str(error))
+        response = await self._send("GET", url, {"Authorization": f"Bearer {access_token}"})
+        # A login replaces the user's groups and alias metadata in all their sessions, so it must not go ahead with
+        # only some of the claims. There is one exception. AD FS and Entra ID always reject an access token that they
+        # issued for another API, and Vault works with them. Claims in the ID token take precedence, so if it has all
+        # the claims that the role uses, the userinfo response could not have changed the result.
+        if response.status in _ACCESS_TOKEN_REJECTED and self._has_role_claims(id_claims, role):
+            _log.warning("ignoring status %d from the userinfo endpoint of %s", response.status, self._keys.issuer)
             return {}
-        if userinfo.get("sub") != subject:
+        if response.status != 200:
+            message = f"Vault login failed. The provider's userinfo endpoint returned status {response.status}."
+            if response.status == 429 or response.status >= 500:
+                raise ServiceFailed(message, temporary=True)
+            raise InvalidRequest(f"{message} If the ID token has all claims, set oidc_skip_userinfo.")
+        userinfo: claims.Claims | None = parse_object(response.body)
+        if userinfo is None and _media_type(response) == "application/jwt":
+            userinfo = await self._verify_signed_userinfo(response.body.decode(errors="replace").strip())
+        if userinfo is None:
+            raise InvalidRequest("Vault login failed. The provider's userinfo response is neither JSON nor a JWT.")
+        if userinfo.get("sub") is None or str(userinfo["sub"]) != str(id_claims.get("sub")):
             raise claims.invalid_token("the userinfo response is for a different user")
-        return {name: value for name, value in userinfo.items() if name not in id_claims}
+        return userinfo
+
+    @staticmethod
+    def _has_role_claims(id_claims: claims.Claims, role: Role) -> bool:
+        """Return whether the ID token has every claim that the role stores or checks.
+
+        Groups that the provider left out because there are too many count as present: userinfo has none either, and
+        the login then fetches them from the provider's API or fails.
+        """
+        names = [role.user_claim, *role.bound_claims, *role.claim_mappings]
+        if role.groups_claim and not claims.omits_groups(id_claims, role.groups_claim):
+            names.append(role.groups_claim)
+        return all(claims.has_claim(id_claims, name) for name in names)
+
+    async def _verify_signed_userinfo(self, token: str) -> claims.Claims:
+        """Verify a userinfo response that is a JWT, and return its claims. ``iss`` and ``aud`` are optional."""
+        userinfo = await self._keys.verify(token)
+        if userinfo.get("iss", self._keys.issuer) != self._keys.issuer:
+            raise claims.invalid_token("the userinfo response is from a different issuer")
+        if "aud" in userinfo:
+            claims.check_audience(userinfo, (self._config.oidc_client_id,))
+        return userinfo
 
     async def _post(self, endpoint: str, fields: Mapping[str, str]) -> Mapping[str, Any]:
-        """POST a form to the named endpoint with client authentication, and return the JSON response.
+        """POST a form to the named endpoint with client authentication, and return the response's fields.
 
         Uses the client ID and secret (RFC 6749 section 2.3.1), or the provider handler's credentials.
         """
-        config, url = self._config, await self.endpoint(endpoint)
-        name, secret = (quote(value, safe="") for value in (config.oidc_client_id, config.oidc_client_secret))
-        headers = {"Content-Type": "application/x-www-form-urlencoded"}
-        methods = (await self._keys.discovery_document()).get("token_endpoint_auth_methods_supported") or [
-            "client_secret_basic"
-        ]
-        if config.oidc_client_secret and "client_secret_basic" in methods:
-            headers["Authorization"] = "Basic " + b64encode(f"{name}:{secret}".encode()).decode()
-        else:
-            fields = {**fields, "client_id": config.oidc_client_id}
-            if config.oidc_client_secret:
-                fields["client_secret"] = config.oidc_client_secret
-            fields |= await self._keys.product.credentials(url)
+        url = await self.endpoint(endpoint)
         if endpoint == "device_authorization_endpoint":
-            fields = {**fields, "client_id": config.oidc_client_id}
-        return await self._request_json("POST", url, headers, urlencode(fields).encode())
-
-    async def _request_json(
-        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None
-    ) -> Mapping[str, Any]:
-        """Send a request and return its JSON object. Raises ProviderError for an error response."""
+            fields = {**fields, "client_id": self._config.oidc_client_id}
+        if not self._config.oidc_client_secret:
+            return await self._post_form(url, fields, _SECRET_IN_FORM)
+        # The discovery document lists the methods that the provider supports, but each client is registered for one of
+        # them, which we cannot look up. So we try both, as Vault does, starting with the one that worked last.
+        # Providers report a wrong method with all kinds of error codes, so until a method has worked, any error causes
+        # a second attempt.
+        supported = (await self._keys.discovery_document()).get("token_endpoint_auth_methods_supported")
+        known_method = self._keys.client_auth_method
+        prefers_form = isinstance(supported, list) and supported and _SECRET_IN_HEADER not in supported
+        method = known_method or (_SECRET_IN_FORM if prefers_form else _SECRET_IN_HEADER)
         try:
-            response = await self._keys.client.request(
-                method, url, headers={**headers, "Accept": "application/json"}, body=body
+            return await self._post_form(url, fields, method)
+        except ProviderError as error:
+            if error.code in _DEVICE_FLOW_ERRORS or (known_method and error.code not in _CLIENT_ERRORS):
+                raise
+            first_error = error
+        try:
+            return await self._post_form(
+                url, fields, _SECRET_IN_FORM if method != _SECRET_IN_FORM else _SECRET_IN_HEADER
             )
+        except ProviderError as error:
+            # Report the attempt that got past client authentication, if any did.
+            is_second_relevant = error.code in _DEVICE_FLOW_ERRORS or first_error.code in _CLIENT_ERRORS
+            raise error if is_second_relevant else first_error from None
+
+    async def _post_form(self, url: str, fields: Mapping[str, str], auth_method: str) -> Mapping[str, Any]:
+        """POST a form with one client authentication method. Raises ProviderError for an error response."""
+        client_id, secret = self._config.oidc_client_id, self._config.oidc_client_secret
+        headers = {"Content-Type": _FORM_MEDIA_TYPE}
+        if auth_method == _SECRET_IN_HEADER:
+            credentials = f"{quote(client_id, safe='')}:{quote(secret, safe='')}"
+            headers["Authorization"] = "Basic " + b64encode(credentials.encode()).decode()
+        else:
+            fields = {**fields, "client_id": client_id, **({"client_secret": secret} if secret else {})}
+            fields |= await self._keys.product.credentials(url)
+        response = await self._send("POST", url, headers, urlencode(fields).encode())
+        data = parse_object(response.body)
+        if data is None and _media_type(response) in (_FORM_MEDIA_TYPE, "text/plain"):  # from drafts of OAuth 2.0
+            data = dict(parse_qsl(response.body.decode(errors="replace")))
+        if not data or data.get("error") or not 200 <= response.status < 300:
+            details = data or {}
+            raise ProviderError(
+                str(details.get("error") or f"status {response.status}"), str(details.get("error_description", ""))
+            )
+        self._keys.client_auth_method = auth_method
+        return data
+
+    async def _send(self, method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> Response:
+        """Send a request to the provider. Raises ServiceFailed if there is no response."""
+        accept = "application/json" if method == "POST" else "application/json, application/jwt"
+        try:
+            return await self._keys.client.request(method, url, headers={**headers, "Accept": accept}, body=body)
         except TransportError as error:
             raise ServiceFailed(
                 f"Vault login failed. The provider cannot be reached: {error}", temporary=True
             ) from None
-        data = parse_object(response.body)
-        if data is None or response.status != 200:
-            details = data or {}
-            raise ProviderError(
-                str(details.get("error", f"status {response.status}")), str(details.get("error_description", ""))
-            )
-        return data
+
+
+def _media_type(response: Response) -> str:
+    """Return the Content-Type of a response in lower case, without its parameters."""
+    return response.headers.get("Content-Type", "").partition(";")[0].strip().lower()

@@ -13,7 +13,7 @@ from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, OBJECT, PAIRS, SECONDS, SIGNED_SECONDS
 from ..roles import RoleName, StoredRole, StoredRoles
 from .claims import check_template
-from .config import ConfigRoutes
+from .config_routes import ConfigRoutes
 
 _ROLE_TYPES = ("jwt", "oidc")
 _CALLBACK_MODES = ("client", "direct", "device")

@@ -10,6 +10,7 @@ import threading
 from collections.abc import Iterator
 from http.server import BaseHTTPRequestHandler
 from typing import Any, NamedTuple
+from urllib.parse import parse_qsl
 
 
 class RecordedRequest(NamedTuple):
@@ -61,7 +62,9 @@ def _handler(stub: Stub) -> type[BaseHTTPRequestHandler]:
             raw = self.rfile.read(length)
             stub.raw.append(raw)
             headers = {name.lower(): "\n".join(self.headers.get_all(name, [])) for name in self.headers}
-            stub.requests.append(RecordedRequest(self.command, self.path, headers, json.loads(raw) if raw else None))
+            is_form = headers.get("content-type") == "application/x-www-form-urlencoded"
+            fields = dict(parse_qsl(raw.decode())) if is_form else json.loads(raw or "null")
+            stub.requests.append(RecordedRequest(self.command, self.path, headers, fields))
             response = stub.next()
             body = (
                 b""

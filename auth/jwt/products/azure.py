@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import orjson
 
@@ -16,11 +16,7 @@ from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
 from ....framework.server_files import ServerFiles
 from ..claims import Claims, omits_groups
-from .base import ProviderHandler, Settings, with_groups
-
-if TYPE_CHECKING:
-    from ..config import Config
-    from ..roles import Role
+from .base import IssuerConfig, ProviderHandler, RoleClaims, Settings, with_groups
 
 _GRAPH_HOST = "graph.microsoft.com"
 _HOST = re.compile(r"[a-z0-9.-]+(:\d+)?", re.ASCII)
@@ -35,7 +31,7 @@ class AzureSettings(Settings):
 class Azure(ProviderHandler):
     settings = AzureSettings
 
-    def __init__(self, config: Config, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
+    def __init__(self, config: IssuerConfig, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
         super().__init__(config, ca_pem, clock, files)
         if self.options.use_workload_identity and (config.oidc_client_secret or not config.oidc_client_id):
             raise InvalidRequest("use_workload_identity needs oidc_client_id, and no oidc_client_secret")
@@ -49,7 +45,9 @@ class Azure(ProviderHandler):
         check_recipients("Azure", url, allowed=self.server_credentials)
         return await asyncio.to_thread(client_assertion)
 
-    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+    async def enrich_claims(
+        self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
+    ) -> Claims:
         """Fetch the groups from Microsoft Graph if they are a distributed claim (OpenID Connect Core 5.6.2).
 
         The endpoint named in the token is not used, because it would receive the user's access token.

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar
+from typing import Annotated, Any, ClassVar, Protocol
 
 from ....framework import Field, Params
 from ....framework.clock import Clock
@@ -14,14 +14,34 @@ from ....framework.messages import NOTHING
 from ....framework.server_files import ServerFiles
 from ..claims import Claims
 
-if TYPE_CHECKING:
-    from ..config import Config
-    from ..roles import Role
-
 _MAX_REDIRECTS = 5  # For issuers that have moved.
 ACCEPTED_MEDIA_TYPES = "application/json, application/jwk-set+json, */*;q=0.1"
 """Media types of discovery documents and JWKS (RFC 7517 section 8.5.2). Kubernetes serves keys only as the second."""
 _ERROR_PREFIX = "failed to fetch groups or user information"
+
+
+class IssuerConfig(Protocol):
+    """The settings of the auth method that a handler may read."""
+
+    @property
+    def oidc_discovery_url(self) -> str: ...
+    @property
+    def oidc_client_id(self) -> str: ...
+    @property
+    def oidc_client_secret(self) -> str: ...
+    @property
+    def provider_config(self) -> Mapping[str, Any]: ...
+
+
+class RoleClaims(Protocol):
+    """The settings of a role that name the claims for the user and the groups."""
+
+    @property
+    def user_claim(self) -> str: ...
+    @property
+    def user_claim_json_pointer(self) -> bool: ...
+    @property
+    def groups_claim(self) -> str: ...
 
 
 class Settings(Params):
@@ -35,7 +55,7 @@ class ProviderHandler:
     server_credentials = False
     """Whether the server's ambient credentials may be used; see ``Context``."""
 
-    def __init__(self, config: Config, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
+    def __init__(self, config: IssuerConfig, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
         """Parse the ``provider_config``. Raises InvalidRequest if a setting is invalid.
 
         ``ca_pem`` replaces the system's CA certificates. ``files`` restricts the server files that settings may name.
@@ -62,7 +82,9 @@ class ProviderHandler:
         """
         return NOTHING
 
-    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+    async def enrich_claims(
+        self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
+    ) -> Claims:
         """Return the user's claims, extended by those that this provider leaves out of its tokens.
 
         ``access_token`` is the user's and ``document`` is the discovery document; either may be empty. Raises
@@ -94,7 +116,7 @@ class ProviderHandler:
         return data
 
 
-def with_groups(claims: Claims, role: Role, groups: list[str]) -> Claims:
+def with_groups(claims: Claims, role: RoleClaims, groups: list[str]) -> Claims:
     """Return the claims with ``groups`` under the role's ``groups_claim``. Raises InvalidRequest if that is nested."""
     name = role.groups_claim.removeprefix("/")
     if "/" in name:

@@ -3,13 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import Any, ClassVar
 
 from ..claims import Claims, find_claim
-from .base import ProviderHandler, with_groups
-
-if TYPE_CHECKING:
-    from ..roles import Role
+from .base import ProviderHandler, RoleClaims, with_groups
 
 
 class IbmIsam(ProviderHandler):
@@ -17,7 +14,9 @@ class IbmIsam(ProviderHandler):
 
     separator: ClassVar[str | None] = None
 
-    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+    async def enrich_claims(
+        self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
+    ) -> Claims:
         """Return the claims with the role's groups claim split into a list of names. They are unchanged if that claim
         is not a string.
         """

@@ -6,7 +6,7 @@ import asyncio
 import json
 from collections.abc import Mapping
 from dataclasses import field
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import quote, urlencode
 
 from ....framework import Field
@@ -14,11 +14,7 @@ from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
 from ....framework.server_files import ServerFiles, unusable_file_error
 from ..claims import Claims, get_user
-from .base import ProviderHandler, Settings, with_groups
-
-if TYPE_CHECKING:
-    from ..config import Config
-    from ..roles import Role
+from .base import IssuerConfig, ProviderHandler, RoleClaims, Settings, with_groups
 
 _DIRECTORY_URL = "https://admin.googleapis.com/admin/directory/v1"
 _TOKEN_URL = "https://oauth2.googleapis.com/token"
@@ -50,7 +46,7 @@ class GsuiteSettings(Settings):
 class Gsuite(ProviderHandler):
     settings = GsuiteSettings
 
-    def __init__(self, config: Config, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
+    def __init__(self, config: IssuerConfig, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
         super().__init__(config, ca_pem, clock, files)
         options = self.options
         if not (options.gsuite_service_account and options.gsuite_admin_impersonate):
@@ -65,7 +61,9 @@ class Gsuite(ProviderHandler):
             raise InvalidRequest("invalid provider_config: fetch_user_info needs user_custom_schemas")
         self._token, self._refresh_at = "", 0.0
 
-    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+    async def enrich_claims(
+        self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
+    ) -> Claims:
         """Return the claims with the user's custom schema fields and groups added from the Google Directory API, if so
         configured. Custom fields never override the token's claims.
         """

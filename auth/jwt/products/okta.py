@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 from urllib.parse import urlsplit
 
 from ....framework import Field
@@ -15,11 +15,7 @@ from ....framework.wire import LINE
 from ...okta.api import ApiError, CredentialsRejected
 from ...okta.api import Okta as Api
 from ..claims import Claims, find_claim, get_user
-from .base import ProviderHandler, Settings, with_groups
-
-if TYPE_CHECKING:
-    from ..config import Config
-    from ..roles import Role
+from .base import IssuerConfig, ProviderHandler, RoleClaims, Settings, with_groups
 
 
 class OktaSettings(Settings):
@@ -38,7 +34,7 @@ class OktaSettings(Settings):
 class Okta(ProviderHandler):
     settings = OktaSettings
 
-    def __init__(self, config: Config, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
+    def __init__(self, config: IssuerConfig, ca_pem: str, clock: Clock, files: ServerFiles) -> None:
         super().__init__(config, ca_pem, clock, files)
         options = self.options
         org_url = urlsplit(options.org_url or config.oidc_discovery_url)
@@ -76,7 +72,9 @@ class Okta(ProviderHandler):
         if self._filter_problem:
             raise InvalidRequest(self._filter_problem)
 
-    async def enrich_claims(self, claims: Claims, role: Role, access_token: str, document: Mapping[str, Any]) -> Claims:
+    async def enrich_claims(
+        self, claims: Claims, role: RoleClaims, access_token: str, document: Mapping[str, Any]
+    ) -> Claims:
         """Return the claims with ``groups_filter`` applied to the groups. With ``fetch_groups``, the groups are first
         fetched from Okta if the token's list is missing or may be truncated.
         """
@@ -91,7 +89,7 @@ class Okta(ProviderHandler):
         groups = [group for group in groups if not isinstance(group, str) or self._group_matches(group)]
         return with_groups(claims, role, groups)
 
-    async def _fetch_groups(self, claims: Claims, role: Role) -> list[str]:
+    async def _fetch_groups(self, claims: Claims, role: RoleClaims) -> list[str]:
         """Fetch the names of all of the user's groups from Okta. Raises InvalidRequest on failure."""
         name = self.options.user_id_claim
         member = get_user(claims, name or role.user_claim, pointer=role.user_claim_json_pointer and not name)
