@@ -301,6 +301,7 @@ KV = Group(
             arity=ONE,
             formats=True,
         ),
+        Lazy("export", "Print a secret as a .env file", ".commands.kv_dotenv:EXPORT"),
         Command(
             "get",
             get,
@@ -313,6 +314,7 @@ KV = Group(
             field=True,
             flags=(MOUNT, Flag("version", "int", "Version of the secret to show. The default is the latest version.")),
         ),
+        Lazy("import", "Store a .env file in a secret", ".commands.kv_dotenv:IMPORT"),
         Command(
             "list",
             list_,

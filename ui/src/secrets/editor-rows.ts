@@ -8,7 +8,7 @@ export interface EditorRow {
   key: string;
   text: string;
   json: boolean;
-  /** Whether the value was loaded from the server, and is therefore masked. */
+  /** Whether the value was loaded from the server or a file, and is therefore masked. */
   stored: boolean;
   /** Whether the row was prefilled as a suggestion, and is therefore dropped if left empty. */
   suggested: boolean;
@@ -30,6 +30,13 @@ export const dataToRows = (data: Data, stored = true): EditorRow[] => [
     json: typeof value !== "string",
     stored,
   })),
+  EMPTY_ROW,
+];
+
+/** Return the rows with `values` added. They replace rows with the same key, and unused empty rows are dropped. */
+export const mergeIntoRows = (rows: EditorRow[], values: Map<string, string>): EditorRow[] => [
+  ...rows.filter(({ key, text, suggested }) => !values.has(key) && (text || (key && !suggested))),
+  ...[...values].map(([key, text]) => ({ ...EMPTY_ROW, key, text, stored: true })),
   EMPTY_ROW,
 ];
 

@@ -1,4 +1,4 @@
-import { Braces, Eye, EyeOff, GitCompareArrows, List } from "lucide-preact";
+import { Braces, Eye, EyeOff, FileUp, GitCompareArrows, List } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Data } from "../api";
@@ -10,8 +10,17 @@ import { showToast } from "../components/toast";
 import { useUnsavedChangesWarning } from "../router";
 import { diffSecrets, mergeChanges } from "./diff";
 import { DiffTable } from "./diff-table";
+import { ImportDotenvDialog } from "./dotenv-transfer";
 import { EditorRowFields } from "./editor-row";
-import { dataToRows, type EditorRow, EMPTY_ROW, parseSecretJson, rowsToData, SUGGESTED_ROWS } from "./editor-rows";
+import {
+  dataToRows,
+  type EditorRow,
+  EMPTY_ROW,
+  mergeIntoRows,
+  parseSecretJson,
+  rowsToData,
+  SUGGESTED_ROWS,
+} from "./editor-rows";
 import type { KvMount } from "./kv";
 import { PasswordGeneratorDialog } from "./password-generator";
 import { type StoredSecret, writeSecret, writeSecretWithoutReading } from "./secrets-api";
@@ -40,6 +49,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
   const [generatorRowIndex, setGeneratorRowIndex] = useState(
     rotateKey ? initialRows.findIndex(({ key }) => key === rotateKey) : -1,
   );
+  const [importing, setImporting] = useState(false);
   const [saved, setSaved] = useState(false);
   useUnsavedChangesWarning(!saved && (rows !== initialRows || json !== null));
   const updateRow = (index: number, patch: Partial<EditorRow>): void =>
@@ -113,6 +123,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
               icon: json === null ? Braces : List,
               action: toggleJson,
             },
+            ...(json === null ? [{ label: "Import .env", icon: FileUp, action: async () => setImporting(true) }] : []),
           ]}
         >
           {json === null ? (
@@ -151,6 +162,12 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
           ) : null}
         </Form>
       </div>
+      {importing ? (
+        <ImportDotenvDialog
+          onClose={() => setImporting(false)}
+          onImport={(variables) => setRows(mergeIntoRows(rows, variables))}
+        />
+      ) : null}
       {row ? (
         <PasswordGeneratorDialog
           name={row.key}

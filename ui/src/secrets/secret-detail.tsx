@@ -10,6 +10,7 @@ import { GrantAccessButton } from "../identity/grant-access";
 import { focusContent, navigate, routeHref } from "../router";
 import { EditMetadataButton } from "./custom-metadata";
 import { DeleteSecretButton } from "./delete-secret";
+import { ExportDotenvButton } from "./dotenv-transfer";
 import { SecretEditor } from "./editor";
 import { FavouriteButton } from "./favourite-button";
 import type { KvMount } from "./kv";
@@ -150,6 +151,7 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
               <VersionHistory kv={kv} name={name} secret={secret} onSelectVersion={setVersion} onChanged={refresh} />
               {secret.latestVersion ? <SecretReaders path={kv.apiPath("data", name)} /> : null}
               <div class="buttons">
+                {secret.data && !secret.hasLossyNumbers ? <ExportDotenvButton name={title} data={secret.data} /> : null}
                 <DeleteSecretButton kv={kv} name={name} secret={secret} onChanged={refresh} onDeleted={backToFolder} />
               </div>
             </>

@@ -1,0 +1,92 @@
+"""``kv import`` and ``kv export``: convert between a secret and a ``.env`` file."""
+
+from __future__ import annotations
+
+import sys
+from typing import Any
+
+from .. import dotenv, files, terminal, values
+from ..command import ONE, Arity, Command
+from ..errors import CommandError
+from ..flags import Flag
+from ..invocation import Invocation
+from .kv import print_write_response
+from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
+
+
+def import_(run: Invocation) -> int:
+    """Run ``kv import``: add the variables in a file to a secret, or with ``-replace``, make them its only fields."""
+    file = run.args[1]
+    source = "standard input" if file == "-" else file
+    try:
+        data: dict[str, Any] = dotenv.parse(files.read_verbatim(file))
+    except dotenv.DotenvError as error:
+        raise CommandError(f"Nothing was imported from {source}:\n{error}", 1) from None
+    if not data:
+        raise CommandError(f"Nothing was imported: {source} has no variables.", 1)
+    location = locate(run)
+    path = location.path("data")
+    options = {}
+    if not run.flags.get_bool("replace"):
+        current, metadata = _read(run, location, preflight=True)
+        data, options = (current or {}) | data, {"cas": metadata.get("version", 0)}
+    with run.on_error(f"Error writing data to {path}"):
+        secret = run.client.write(path, {"data": data, "options": options} if location.version == 2 else data)
+    return print_write_response(run, secret, path, location)
+
+
+def export(run: Invocation) -> int:
+    """Run ``kv export``: print a secret as a ``.env`` file. Values that are not strings are written as JSON."""
+    location = locate(run, exact=True)
+    data, _ = _read(run, location, run.flags.get_int("version"))
+    if data is None:
+        raise CommandError(f"No value found at {location.path('data')}")
+    converted = {name: values.encode_json(value) for name, value in data.items() if not isinstance(value, str)}
+    try:
+        text = dotenv.render(dict(sorted((data | converted).items())))
+    except dotenv.DotenvError as error:
+        raise CommandError(f"Cannot export {location.path('data')}: {error}", 1) from None
+    if converted:
+        terminal.warn(f"These values are not strings, and were exported as JSON text: {', '.join(sorted(converted))}")
+    sys.stdout.buffer.write(text.encode())  # UTF-8 and LF, whatever the locale and the operating system
+    return 0
+
+
+def _read(
+    run: Invocation, location: KvLocation, version: int = 0, *, preflight: bool = False
+) -> tuple[dict[str, Any] | None, dict[str, Any]]:
+    """Return the data of a secret (None if it is missing or deleted) and the metadata of that version, if any."""
+    path = location.path("data")
+    query = {"version": version} if version and location.version == 2 else None
+    with run.on_error(f"Error reading {path}"):
+        secret = run.client.read(path, query, preflight=preflight)
+    if secret is None:
+        return None, {}
+    if secret.get("wrap_info"):
+        raise CommandError(f"Cannot read {path}: reading it needs an approval, or -wrap-ttl is set")
+    return split_data_and_metadata(secret, path) if location.version == 2 else (secret.get("data"), {})
+
+
+IMPORT = Command(
+    "import",
+    import_,
+    "Stores the variables in a .env file as the fields of a secret, and keeps its other fields. The file is read\n"
+    "with the quoting rules of Docker Compose. If a line is ambiguous, nothing is stored. Use - as FILE to read\n"
+    "standard input.\n\n"
+    "    $ caveau kv import -mount=secret immich .env",
+    usage="[options] KEY FILE",
+    arity=Arity(2, 2),
+    formats=True,
+    field=True,
+    flags=(MOUNT, Flag("replace", "bool", "Remove the fields that are not in the file. Needs no read permission.")),
+)
+
+EXPORT = Command(
+    "export",
+    export,
+    "Prints a secret as a .env file, quoted so that Docker Compose reads exactly the stored values.\n\n"
+    "    $ caveau kv export -mount=secret immich > .env",
+    usage="[options] KEY",
+    arity=ONE,
+    flags=(MOUNT, Flag("version", "int", "Version of the secret to export. The default is the latest version.")),
+)

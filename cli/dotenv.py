@@ -1,0 +1,151 @@
+"""Reads and writes ``.env`` files with the quoting rules of Docker Compose.
+
+A file that `parse` accepts has the same values in Compose. A line is rejected if its value would depend on the shell's
+environment, or if Compose reads it differently than its author probably intended. ``python-dotenv`` cannot be used,
+because its rules for ``$`` and for backslashes differ from Compose's. The UI has the same code in
+``ui/src/secrets/dotenv.ts``, and both are tested with ``ui/tests/secrets/dotenv-vectors.json``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+
+_MAX_EXPANDED_CHARACTERS = 1 << 20  # References to references can grow exponentially.
+_MAX_PROBLEMS = 20
+
+_INLINE_SPACE = "\t\v\f\r \x85\xa0"
+_SPACE = _INLINE_SPACE + "\n\u1680\u2028\u2029\u202f\u205f\u3000" + "".join(map(chr, range(0x2000, 0x200B)))
+_NAME = re.compile(r"[\w.\[\]-]+")
+_BLANK_OR_COMMENT = re.compile(f"[{_SPACE}]+|#[^\n]*")
+_ASSIGNMENT = re.compile(
+    rf"(?:export[ \t]+|(?!export[ \t]))({_NAME.pattern})[{_INLINE_SPACE}]*(?:=|:(?![^{_SPACE}]))([{_INLINE_SPACE}]*)"
+)
+_QUOTED = {quote: re.compile(rf"{quote}([^{quote}\\]*(?:\\.[^{quote}\\]*)*){quote}", re.DOTALL) for quote in "'\""}
+_ESCAPE = re.compile(r"""\\([abfnrtv$"\\]|0[0-9]{0,3})""")
+_CHARACTER_BY_ESCAPE = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
+_VARIABLE = "[_A-Za-z\u017f\u212a][_A-Za-z0-9\u017f\u212a]*"  # Go's case folding adds the long s and the Kelvin sign.
+_REFERENCE = re.compile(rf"\$(?:\$|({_VARIABLE})|\{{(?:({_VARIABLE})\}})?)")
+
+_SAFE_UNQUOTED = re.compile(r"[A-Za-z0-9_./:@%+,=-]*")
+_UNSAFE_IN_SINGLE_QUOTES = re.compile(r"['\\\x00-\x1f\x7f-\x9f]")
+_UNSAFE_IN_DOUBLE_QUOTES = re.compile(r'["$\\\x00-\x1f\x7f-\x9f]')
+_ESCAPE_BY_CHARACTER = {"\n": r"\n", "\r": r"\r", "\t": r"\t", '"': r"\"", "$": r"\$", "\\": r"\\"}
+
+
+class DotenvError(ValueError):
+    """A file cannot be read or written. The message has one line for each problem, and never contains a value."""
+
+
+def parse(text: str) -> dict[str, str]:
+    """Return the variables in a ``.env`` file. Raises DotenvError with the number of each ambiguous line."""
+    return _Parser(text.removeprefix("\ufeff")).parse()
+
+
+def render(variables: Mapping[str, str]) -> str:
+    """Return a ``.env`` file with one line for each variable. Raises DotenvError if a name is not valid."""
+    if invalid := [name for name in variables if not _NAME.fullmatch(name)]:
+        raise DotenvError(
+            f"variable names can contain only letters, digits and _ . - [ ], so rename {', '.join(map(repr, invalid))}"
+        )
+    return "".join(f"{name}={_quote(value)}\n" for name, value in variables.items())
+
+
+def _quote(value: str) -> str:
+    """Quote a value in the simplest way that preserves it."""
+    if _SAFE_UNQUOTED.fullmatch(value):
+        return value
+    if not _UNSAFE_IN_SINGLE_QUOTES.search(value):
+        return f"'{value}'"
+    escaped = _UNSAFE_IN_DOUBLE_QUOTES.sub(
+        lambda match: _ESCAPE_BY_CHARACTER.get(match[0]) or f"\\0{ord(match[0]):03o}", value
+    )
+    return f'"{escaped}"'
+
+
+def _unescape(match: re.Match[str]) -> str:
+    """Return the text for an escape sequence in double quotes. Raises DotenvError for an incomplete octal one."""
+    if not match[1].startswith("0"):
+        return _CHARACTER_BY_ESCAPE[match[1]]
+    if not re.fullmatch("0[0-3][0-7][0-7]", match[1]):
+        raise DotenvError(r"\0 must be followed by three octal digits. For a backslash, write \\.")
+    return chr(int(match[1], 8))
+
+
+class _Parser:
+    def __init__(self, text: str) -> None:
+        self._text, self._position = text, 0
+        self._variables: dict[str, str] = {}
+        self._expanded_characters = 0
+
+    def parse(self) -> dict[str, str]:
+        """Read all assignments. After a problem, continue on the next line so that all problems are reported."""
+        problems: list[str] = []
+        while self._position < len(self._text) and len(problems) < _MAX_PROBLEMS:
+            start = self._position
+            if skipped := _BLANK_OR_COMMENT.match(self._text, start):
+                self._position = skipped.end()
+                continue
+            try:
+                self._read_assignment()
+            except DotenvError as error:
+                line_number = self._text.count("\n", 0, start) + 1
+                problems.append(f"line {line_number}: {error}")
+        if problems:
+            raise DotenvError("\n".join(problems))
+        return self._variables
+
+    def _read_rest_of_line(self) -> str:
+        start, end = self._position, self._text.find("\n", self._position)
+        self._position = len(self._text) if end < 0 else end
+        return self._text[start : self._position]
+
+    def _read_assignment(self) -> None:
+        """Read one assignment up to the end of its last line, and store the variable. Raises DotenvError."""
+        assignment = _ASSIGNMENT.match(self._text, self._position)
+        if assignment is None:
+            self._read_rest_of_line()
+            raise DotenvError("expected NAME=value. A value with several lines must be in quotes.")
+        name, space = assignment.groups()
+        self._position = assignment.end()
+        quote = self._text[self._position : self._position + 1]
+        value = self._read_quoted(quote) if quote in _QUOTED else self._read_unquoted(follows_space=bool(space))
+        if self._variables.setdefault(name, value) != value:
+            raise DotenvError(f"{name} already has a different value. Remove one of the two lines.")
+
+    def _read_unquoted(self, *, follows_space: bool) -> str:
+        value = self._read_rest_of_line().partition(" #")[0].rstrip(_SPACE)
+        # Compose starts a comment only at a space and a # that follow some text. In "A= # note" and after a tab, it
+        # keeps the # as part of the value, although a shell and most people see a comment.
+        if (follows_space and value.startswith("#")) or "\t#" in value:
+            raise DotenvError("# may start a comment or belong to the value. Put the value in quotes.")
+        if "\r" in value:
+            raise DotenvError("the line contains a carriage return. Save the file with LF or CRLF line endings.")
+        return _REFERENCE.sub(self._expand, value)
+
+    def _read_quoted(self, quote: str) -> str:
+        quoted = _QUOTED[quote].match(self._text, self._position)
+        if quoted is None:
+            self._position = len(self._text)
+            raise DotenvError("the closing quote is missing. A backslash before a quote escapes that quote.")
+        self._position = quoted.end()
+        if self._read_rest_of_line().lstrip(_SPACE)[:1] not in ("", "#"):
+            raise DotenvError("text follows the closing quote. Write a quote inside the value with a backslash.")
+        if quote == "'":
+            return quoted[1].replace("\\'", "'")
+        return _REFERENCE.sub(self._expand, _ESCAPE.sub(_unescape, quoted[1]))
+
+    def _expand(self, reference: re.Match[str]) -> str:
+        """Return the text for ``$$``, or for a reference to an earlier variable. Raises DotenvError for any other."""
+        if reference[0] == "$$":
+            return "$"
+        value = self._variables.get(reference[1] or reference[2] or "")
+        if value is None:
+            raise DotenvError(
+                "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. For a literal $, put the "
+                "value in single quotes."
+            )
+        self._expanded_characters += len(value)
+        if self._expanded_characters > _MAX_EXPANDED_CHARACTERS:
+            raise DotenvError("the references to other variables expand to too much text.")
+        return value

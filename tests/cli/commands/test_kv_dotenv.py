@@ -1,0 +1,48 @@
+"""``kv import`` and ``kv export``."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from caveau.tests.waiting import until
+
+
+@pytest.fixture(params=["1", "2"])
+def path(request, caveau, at_server):
+    """The path of a secret in a new KV mount of each version."""
+    assert caveau("secrets", "enable", "-path=dotenv", f"-version={request.param}", "kv").code == 0
+    until(lambda: caveau("kv", "put", "dotenv/ready", "a=b").code == 0)  # OpenBao upgrades a new v2 mount first.
+    yield "dotenv/app"
+    caveau("secrets", "disable", "dotenv")
+
+
+def test_an_import_keeps_other_fields_unless_it_replaces_the_secret(caveau, path, tmp_path):
+    file = tmp_path / ".env"
+    file.write_text("USER=ann\r\nPASSWORD='é $5'\r\n", "utf-16")
+    assert caveau("kv", "import", path, str(file)).code == 0
+    assert caveau("kv", "import", path, "-", stdin="USER=bob").code == 0
+    assert caveau("kv", "export", path).out == "PASSWORD='é $5'\nUSER=bob\n"
+    assert caveau("kv", "import", "-replace", path, "-", stdin="USER=cy").code == 0
+    assert caveau("kv", "export", path).out == "USER=cy\n"
+
+
+def test_an_exported_secret_is_imported_unchanged_after_it_was_deleted(caveau, path):
+    key = 'it\'s "$HOME"\\\r\n'
+    caveau("kv", "put", path, "-", stdin=json.dumps({"KEY": key, "PORT": 5432}))
+    exported = caveau("kv", "export", path)
+    assert "exported as JSON text: PORT" in exported.err
+    caveau("kv", "delete", path)
+    assert caveau("kv", "export", path)[:2] == (2, "")
+    assert caveau("kv", "import", path, "-", stdin=exported.out).code == 0
+    assert [caveau("kv", "get", f"-field={name}", path).out for name in ("KEY", "PORT")] == [key, "5432"]
+
+
+def test_nothing_is_stored_or_printed_if_part_of_it_would_be_wrong(caveau, path):
+    caveau("kv", "put", path, "A=1", "my name=2")
+    for text, problem in (("A=2\nB=pa$sword", "line 2: $ can only"), ("# empty", "has no variables")):
+        result = caveau("kv", "import", "-replace", path, "-", stdin=text)
+        assert (result.code, problem in result.err) == (1, True)
+    assert caveau("kv", "get", "-field=A", path).out == "1"
+    result = caveau("kv", "export", path)
+    assert (result.code, result.out, "rename 'my name'" in result.err) == (1, "", True)

@@ -1,0 +1,76 @@
+"""Reading and writing ``.env`` files. The UI's tests use the same vectors."""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import random
+import re
+import subprocess
+from pathlib import Path
+
+import caveau
+import pytest
+from caveau.cli.dotenv import DotenvError, parse, render
+from caveau.tests.tools import require
+
+VECTORS = json.loads((Path(caveau.__file__).parent / "ui/tests/secrets/dotenv-vectors.json").read_bytes())
+
+
+def random_text(generator):
+    return "".join(generator.choices(VECTORS["fragments"], k=generator.randrange(9)))
+
+
+def random_secrets(count):
+    generator = random.Random(64)
+    return [{name: random_text(generator) for name in ("A", "export", "C")} for _ in range(count)]
+
+
+@pytest.mark.parametrize("vector", VECTORS["valid"], ids=lambda vector: vector["name"])
+def test_a_file_is_read_as_compose_reads_it(vector):
+    assert parse(vector["text"]) == vector["variables"]
+
+
+@pytest.mark.parametrize("vector", VECTORS["ambiguous"], ids=lambda vector: vector["name"])
+def test_an_ambiguous_line_is_reported_with_its_number_and_without_its_value(vector):
+    with pytest.raises(DotenvError) as error:
+        parse(vector["text"])
+    assert re.fullmatch("\n".join(f"line {n}: .*{vector['reason']}.*" for n in vector["lines"]), str(error.value))
+    assert "hunter2" not in str(error.value)
+
+
+def test_values_are_quoted_only_as_much_as_needed():
+    for vector in VECTORS["rendered"]:
+        assert render({"A": vector["value"]}) == vector["text"]
+
+
+@pytest.mark.parametrize("name", ["", "a b", "A=1\nB", "A\n"])
+def test_a_name_cannot_add_lines_to_the_file(name):
+    with pytest.raises(DotenvError, match="so rename"):
+        render({name: "1"})
+
+
+def test_every_value_survives_a_round_trip():
+    for variables in random_secrets(2000):
+        assert parse(render(variables)) == variables
+
+
+@pytest.mark.long
+def test_the_parser_of_compose_agrees():
+    require("go")
+    expected = {vector["text"]: vector["variables"] for vector in VECTORS["valid"]}
+    expected |= {render(variables): variables for variables in random_secrets(20_000)}
+    generator, accepted = random.Random(6), {}
+    for _ in range(200_000):
+        start, end = generator.choice([("", ""), ("B=", ""), ("B='", "'"), ('B="', '"')])
+        text = f"A=1\n{start}{random_text(generator)}{end}\nC=2"
+        with contextlib.suppress(DotenvError):
+            accepted[text] = parse(text)
+    assert len(accepted) > 50_000
+    expected |= accepted
+    output = subprocess.run(
+        ["go", "run", "."], cwd=Path(__file__).with_name("compose_dotenv"), input=json.dumps(list(expected)).encode(),
+        stdout=subprocess.PIPE, check=True,
+    ).stdout  # fmt: skip
+    for (text, variables), compose_variables in zip(expected.items(), json.loads(output), strict=True):
+        assert variables == compose_variables, text

@@ -1,0 +1,69 @@
+// Imports a .env file into the secret editor, and exports a secret as one.
+
+import { FileDown } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import type { Data } from "../api";
+import { Button } from "../components/button";
+import { Dialog } from "../components/dialog";
+import { saveFile } from "../components/download";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { showErrorToast, showToast } from "../components/toast";
+import { parseDotenv, renderDotenv } from "./dotenv";
+
+/** Read a file in UTF-8, or in UTF-16 with a byte order mark. Throws instead of guessing, which could alter a value. */
+async function readText(file: File): Promise<string> {
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    throw new Error("This file is not UTF-8 text. Save it again as UTF-8.");
+  }
+}
+
+interface ImportProps {
+  onImport: (variables: Map<string, string>) => void;
+  onClose: () => void;
+}
+
+/** Asks for a .env file or its text, and passes the variables to `onImport` unless a line is ambiguous. */
+export function ImportDotenvDialog({ onImport, onClose }: ImportProps): JSX.Element {
+  const [pastedText, setPastedText] = useState("");
+  const importVariables = async (form: FormData): Promise<void> => {
+    const file = form.get("file") as File;
+    if (file.name && pastedText) throw new Error("Choose a file or paste its text, but not both.");
+    const variables = parseDotenv(file.name ? await readText(file) : pastedText);
+    if (!variables.size) throw new Error("No variables were found.");
+    onImport(variables);
+    onClose();
+    showToast("Variables added. Select Save to store them.");
+  };
+  return (
+    <Dialog title="Import .env" onClose={onClose}>
+      <Form action={importVariables} submitLabel="Add variables" onCancel={onClose}>
+        <p>The quoting rules of Docker Compose apply. Each variable replaces the value with the same name.</p>
+        <Field label="File" name="file" type="file" />
+        <Field label="Or paste its text" multiline size={8} value={pastedText} onValueChange={setPastedText} />
+      </Form>
+    </Dialog>
+  );
+}
+
+/** Renders a button that downloads a secret as `<name>.env`. Values that are not strings are written as JSON. */
+export function ExportDotenvButton({ name, data }: { name: string; data: Data }): JSX.Element {
+  const download = async (): Promise<void> => {
+    const keys = Object.keys(data).sort();
+    const converted = keys.filter((key) => typeof data[key] !== "string");
+    const text = renderDotenv(
+      keys.map((key) => [key, converted.includes(key) ? JSON.stringify(data[key]) : String(data[key])]),
+    );
+    saveFile(new File([text], `${name}.env`, { type: "application/octet-stream" }));
+    if (converted.length)
+      showToast(`These values are not strings, and were exported as JSON text: ${converted.join(", ")}`);
+  };
+  return (
+    <Button label="Export .env" icon={FileDown} kind="bare" onClick={() => void download().catch(showErrorToast)} />
+  );
+}

@@ -1,0 +1,143 @@
+// Reads and writes .env files with the quoting rules of Docker Compose. cli/dotenv.py has the same code for the CLI,
+// and explains which lines are rejected. Both are tested with tests/secrets/dotenv-vectors.json.
+
+const MAX_EXPANDED_CHARACTERS = 1 << 20; // references to references can grow exponentially
+const MAX_PROBLEMS = 20;
+
+const INLINE_SPACE = String.raw`[\t\v\f\r \x85\xa0]`;
+const NAME = String.raw`[\p{L}\p{N}_.\[\]\-]+`;
+const BLANK_OR_COMMENT = /\p{White_Space}+|#[^\n]*/uy;
+const ASSIGNMENT = new RegExp(
+  String.raw`(?:export[ \t]+|(?!export[ \t]))(${NAME})${INLINE_SPACE}*(?:=|:(?!\P{White_Space}))(${INLINE_SPACE}*)`,
+  "uy",
+);
+const REST_OF_LINE = /[^\n]*/y;
+const QUOTED: Record<string, RegExp> = { "'": /'([^'\\]*(?:\\.[^'\\]*)*)'/sy, '"': /"([^"\\]*(?:\\.[^"\\]*)*)"/sy };
+const ESCAPE = /\\([abfnrtv$"\\]|0\d{0,3})/g;
+const TEXT_BY_ESCAPE: Record<string, string> = {
+  a: "\x07",
+  b: "\b",
+  f: "\f",
+  n: "\n",
+  r: "\r",
+  t: "\t",
+  v: "\v",
+  $: "$$",
+};
+const REFERENCE = /\$(?:\$|([_a-z]\w*)|\{(?:([_a-z]\w*)\})?)/giu;
+const ESCAPE_BY_CHARACTER: Record<string, string> = { "\n": "n", "\r": "r", "\t": "t", '"': '"', $: "$", "\\": "\\" };
+
+/** Return the text for an escape sequence in double quotes. Throws for an incomplete octal one. */
+function unescape(_: string, code: string): string {
+  if (!code.startsWith("0")) return TEXT_BY_ESCAPE[code] ?? code;
+  if (!/^0[0-3][0-7][0-7]$/.test(code))
+    throw new Error("\\0 must be followed by three octal digits. For a backslash, write \\\\.");
+  return String.fromCharCode(parseInt(code, 8));
+}
+
+class Parser {
+  private position = 0;
+  private expandedCharacters = 0;
+  private readonly variables = new Map<string, string>();
+
+  constructor(private readonly text: string) {}
+
+  /** Read all assignments. After a problem, continue on the next line so that all problems are reported. */
+  parse(): Map<string, string> {
+    const problems: string[] = [];
+    while (this.position < this.text.length && problems.length < MAX_PROBLEMS) {
+      const start = this.position;
+      try {
+        if (!this.read(BLANK_OR_COMMENT)) this.readAssignment();
+      } catch (error) {
+        problems.push(`Line ${this.text.slice(0, start).split("\n").length}: ${(error as Error).message}`);
+      }
+    }
+    if (problems.length) throw new Error(problems.join("\n"));
+    return this.variables;
+  }
+
+  /** Match a sticky pattern at the current position, and advance past the match. */
+  private read(pattern: RegExp): RegExpExecArray | null {
+    pattern.lastIndex = this.position;
+    const match = pattern.exec(this.text);
+    if (match) this.position = pattern.lastIndex;
+    return match;
+  }
+
+  private readRestOfLine(): string {
+    return this.read(REST_OF_LINE)?.[0] ?? "";
+  }
+
+  private readAssignment(): void {
+    const [, name, space] = this.read(ASSIGNMENT) ?? [];
+    if (name === undefined) {
+      this.readRestOfLine();
+      throw new Error("expected NAME=value. A value with several lines must be in quotes.");
+    }
+    const quotedPattern = QUOTED[this.text.charAt(this.position)];
+    const value = quotedPattern ? this.readQuoted(quotedPattern) : this.readUnquoted(Boolean(space));
+    if ((this.variables.get(name) ?? value) !== value)
+      throw new Error(`${name} already has a different value. Remove one of the two lines.`);
+    this.variables.set(name, value);
+  }
+
+  private readUnquoted(followsSpace: boolean): string {
+    const [text = ""] = this.readRestOfLine().split(" #", 1);
+    const value = /^.*\P{White_Space}/su.exec(text)?.[0] ?? "";
+    if ((followsSpace && value.startsWith("#")) || value.includes("\t#"))
+      throw new Error("# may start a comment or belong to the value. Put the value in quotes.");
+    if (value.includes("\r"))
+      throw new Error("the line contains a carriage return. Save the file with LF or CRLF line endings.");
+    return this.expand(value);
+  }
+
+  private readQuoted(pattern: RegExp): string {
+    const [quoted, content = ""] = this.read(pattern) ?? [];
+    if (quoted === undefined) {
+      this.position = this.text.length;
+      throw new Error("the closing quote is missing. A backslash before a quote escapes that quote.");
+    }
+    if (!/^\p{White_Space}*(#|$)/u.test(this.readRestOfLine()))
+      throw new Error("text follows the closing quote. Write a quote inside the value with a backslash.");
+    return quoted.startsWith("'") ? content.replaceAll("\\'", "'") : this.expand(content.replace(ESCAPE, unescape));
+  }
+
+  /** Replace `$$` and the references to earlier variables. Throws for any other reference. */
+  private expand(text: string): string {
+    return text.replace(REFERENCE, (reference, bare?: string, braced?: string) => {
+      if (reference === "$$") return "$";
+      const value = this.variables.get(bare ?? braced ?? "");
+      if (value === undefined) {
+        throw new Error(
+          "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. For a literal $, put the value in single quotes.",
+        );
+      }
+      this.expandedCharacters += value.length;
+      if (this.expandedCharacters > MAX_EXPANDED_CHARACTERS)
+        throw new Error("the references to other variables expand to too much text.");
+      return value;
+    });
+  }
+}
+
+/** Return the variables in a .env file. Throws with one line of text for each ambiguous line, without its value. */
+export const parseDotenv = (text: string): Map<string, string> => new Parser(text.replace(/^\ufeff/, "")).parse();
+
+/** Quote a value in the simplest way that preserves it. */
+function quote(value: string): string {
+  if (/^[\w./:@%+,=-]*$/.test(value)) return value;
+  if (!/['\\\p{Cc}]/u.test(value)) return `'${value}'`;
+  const escape = (character: string): string =>
+    `\\${ESCAPE_BY_CHARACTER[character] ?? character.charCodeAt(0).toString(8).padStart(4, "0")}`;
+  return `"${value.replace(/["$\\\p{Cc}]/gu, escape)}"`;
+}
+
+/** Return a .env file with one line for each variable. Throws if a name is not valid. */
+export function renderDotenv(variables: [name: string, value: string][]): string {
+  const validName = new RegExp(`^${NAME}$`, "u");
+  const invalid = variables.flatMap(([name]) => (validName.test(name) ? [] : [`“${name}”`]));
+  if (invalid.length)
+    throw new Error(`Variable names can contain only letters, digits and _ . - [ ], so rename ${invalid.join(", ")}.`);
+  return variables.map(([name, value]) => `${name}=${quote(value)}\n`).join("");
+}

@@ -1,0 +1,39 @@
+import { expect, test } from "vitest";
+import { parseDotenv, renderDotenv } from "../../src/secrets/dotenv";
+import vectors from "./dotenv-vectors.json?raw";
+
+// The CLI's tests use the same vectors, and compare them with Compose's parser.
+const { valid, ambiguous, rendered, fragments } = JSON.parse(vectors) as {
+  valid: { name: string; text: string; variables: Record<string, string> }[];
+  ambiguous: { name: string; text: string; lines: number[]; reason: string }[];
+  rendered: { value: string; text: string }[];
+  fragments: string[];
+};
+
+test.each(valid)("reads $name", ({ text, variables }) => {
+  expect(parseDotenv(text)).toEqual(new Map(Object.entries(variables)));
+});
+
+test.each(ambiguous)("reports $name with its line number, and without the value", ({ text, lines, reason }) => {
+  expect(() => parseDotenv(text)).toThrow(new RegExp(`^${lines.map((n) => `Line ${n}: .*${reason}.*`).join("\n")}$`));
+  expect(() => parseDotenv(text)).not.toThrow("hunter2");
+});
+
+test.each(rendered)("writes $text", ({ value, text }) => {
+  expect(renderDotenv([["A", value]])).toBe(text);
+});
+
+test.each(["", "a b", "A=1\nB", "A\n"])("does not write the name %j", (name) => {
+  expect(() => renderDotenv([[name, "1"]])).toThrow("so rename");
+});
+
+test("every value survives a round trip", () => {
+  let seed = 64;
+  const random = (limit: number): number => (seed = (seed * 48271) % 0x7fffffff) % limit;
+  const randomValue = (): string =>
+    Array.from({ length: random(9) }, () => fragments[random(fragments.length)]).join("");
+  for (let round = 0; round < 2000; round++) {
+    const variables = ["A", "export", "C"].map((name): [string, string] => [name, randomValue()]);
+    expect([...parseDotenv(renderDotenv(variables))]).toEqual(variables);
+  }
+});
