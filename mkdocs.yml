@@ -46,6 +46,7 @@ nav:
       - installation.md
       - home.md
       - server.md
+      - login-proxy.md
       - web.md
       - cli.md
       - moving.md

@@ -83,7 +83,8 @@ def generate(run: Invocation) -> int:
     except (ClientError, SecretNotFound) as error:
         raise CommandError(f"Error: could not generate templates: {error}") from None
     token = str(Path.home() / ".vault-token")
-    text = _HEADER_TEMPLATE.format(address=json.dumps(run.client.settings.address.text), token=json.dumps(token))
+    address = run.client.settings.address
+    text = _HEADER_TEMPLATE.format(address=json.dumps(address.text + address.prefix), token=json.dumps(token))
     text += "".join(
         _VARIABLE_TEMPLATE.format(name=name, contents=json.dumps(template)) for name, template in variables.items()
     )

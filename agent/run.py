@@ -13,6 +13,7 @@ from threading import Thread
 from typing import TYPE_CHECKING, Protocol
 
 from ..cli.client import Client, Settings
+from ..cli.reverse_proxy import proxy_headers
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
 from ..server.config import ConfigError
 from ..server.logs import logs
@@ -59,12 +60,15 @@ def create_client(vault: VaultConfig, namespace: str) -> Client:
     )
     try:
         address = parse_address(vault.address or DEFAULT_ADDRESS)
+        headers = proxy_headers(address, {})
         if address.scheme == "https":
             tls.create_context()
     except TransportError as error:
         raise ConfigError(f"vault: {error}") from None
     namespace = namespace.strip("/")
-    return Client(Settings(address, tls, namespace=f"{namespace}/" if namespace else "", timeout=vault.timeout))
+    return Client(
+        Settings(address, tls, namespace=f"{namespace}/" if namespace else "", headers=headers, timeout=vault.timeout)
+    )
 
 
 def run(config: AgentConfig, namespace: str, name: str, reload: Callable[[], AgentConfig]) -> int:

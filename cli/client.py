@@ -18,6 +18,7 @@ from .errors import DryRunOutput, SetupError
 from .files import NOT_TEXT_MESSAGE
 from .flags import Flags
 from .proxy import proxy_for
+from .reverse_proxy import HEADER_NAME, LOGIN_HINT, is_login_redirect, proxy_headers
 from .transport import Headers, Response, TransportError
 
 if TYPE_CHECKING:
@@ -28,7 +29,6 @@ DEFAULT_TIMEOUT_SECONDS = 60.0  # seconds
 
 _LOGIN_PATH = re.compile(r"/v1/(.+/)?auth/(?!token/)")
 _PATH_WITH_SPECIAL_CHARACTERS = re.compile(r"/v1/[\w./-]*[^\w./?-]", re.ASCII)
-_HEADER_NAME = re.compile(r"[!#$%&'*+.^_`|~0-9A-Za-z-]+")
 
 
 class ClientError(Exception):
@@ -65,6 +65,11 @@ class Settings(NamedTuple):
     dry_run_format: str = ""  # "curl" or "policy": print the request instead of sending it
     connections: ConnectionPool | None = None  # connection pool for reuse across requests
 
+    @property
+    def proxy_headers(self) -> Headers:
+        """The headers that are meant for a reverse proxy, and not for the server."""
+        return {name: value for name, value in self.headers.items() if not name.startswith("X-Vault-")}
+
     @classmethod
     def from_flags(cls, flags: Flags) -> Settings:
         """Read the settings from the command's flags and the environment. Raises SetupError."""
@@ -72,9 +77,9 @@ class Settings(NamedTuple):
             address_text = flags.get_string("agent-address") or flags.get_string("address")
             address = transport.parse_address(address_text or transport.DEFAULT_ADDRESS)
             token = token_store.current_token()
+            headers = proxy_headers(address, flags.get_pairs("header"))
         except (TransportError, token_store.TokenStoreError) as e:
             raise SetupError(f"failed to create client: {e}") from e
-        headers = flags.get_pairs("header")
         for name in headers:
             if name.lower().startswith("x-vault-"):
                 raise SetupError(f"failed to setup Headers[{name}]: names that start with X-Vault- are reserved")
@@ -187,7 +192,7 @@ class Client:
         if method in ("PUT", "POST") and normalize_path(path) == "/sys/wrapping/wrap":
             request_headers.setdefault("X-Vault-Wrap-TTL", "5m")  # this endpoint requires a wrap TTL
         for name, value in request_headers.items():
-            if not (_HEADER_NAME.fullmatch(name) and "".join(value).isprintable()):
+            if not (HEADER_NAME.fullmatch(name) and "".join(value).isprintable()):
                 raise ClientError(f'invalid header "{name}"')
         try:
             url = f"{settings.address.text}{quote(target, safe='/$&+,:;=@')}"
@@ -250,6 +255,8 @@ class Client:
             location = response.headers.get("location")
             if response.status not in (301, 302, 307, 308) or not location:
                 return response
+            if is_login_redirect(response.status, current_url, location):
+                raise TransportError(f"redirect to {location.partition('?')[0]} not followed\n{LOGIN_HINT}")
             current_url = urljoin(current_url, location)
             if not settings.follow_redirects:
                 raise TransportError(f"redirect to {current_url} not followed (-disable-redirects)")
@@ -290,7 +297,8 @@ class Client:
         if secret is not None:
             return APIError(f"{preamble}Errors:\n\n", response.status, secret)
         raw = response.body.decode(errors="replace")
-        return APIError(f"{preamble}Raw Message:\n\n{raw}", response.status)
+        hint = f"\n\n{LOGIN_HINT}" if response.status in (401, 403) else ""  # the server's own errors are JSON
+        return APIError(f"{preamble}Raw Message:\n\n{raw}{hint}", response.status)
 
     def _is_api_not_found(self, body: Any) -> bool:
         """Return whether a 404 with this body came from the Vault API, and so means that the path has no value.
@@ -302,8 +310,9 @@ class Client:
         if looks_like_vault and not address.prefix:
             return True
         probe_client = self.with_settings(retries=0, connections=None)
+        url = f"{address.text}{address.prefix}/v1/sys/health"
         try:
-            health = probe_client._send_with_retries("GET", f"{address.text}{address.prefix}/v1/sys/health", {}, None)
+            health = probe_client._send_with_retries("GET", url, self.settings.proxy_headers, None)
             health_body = values.loads(health.body)
         except (ClientError, ValueError):
             return looks_like_vault

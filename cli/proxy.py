@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import os
-from base64 import b64encode
-from urllib.parse import unquote, urlsplit
+from urllib.parse import urlsplit
 
 from . import environment
-from .transport import Address, Proxy, TransportError
+from .transport import Address, Proxy, TransportError, basic_credentials
 
 
 def proxy_for(address: Address) -> Proxy | None:
@@ -38,10 +37,8 @@ def _parse_proxy(url: str) -> Proxy:
         host, port = None, 0
     if parts.scheme != "http" or not host:
         raise TransportError("the proxy in the environment is not supported: use the form http://HOST:PORT")
-    headers = {}
-    if parts.username is not None:
-        user = f"{unquote(parts.username)}:{unquote(parts.password or '')}"
-        headers["Proxy-Authorization"] = f"Basic {b64encode(user.encode()).decode()}"
+    credentials = basic_credentials(parts)
+    headers = {"Proxy-Authorization": credentials} if credentials else {}
     return Proxy(Address("http", host, port, "", f"http://{host}:{port}"), headers)
 
 

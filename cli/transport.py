@@ -4,14 +4,16 @@ from __future__ import annotations
 
 import http.client
 import os
+import re
 import select
 import socket
 import ssl
 import sys
+from base64 import b64encode
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from typing import IO, NamedTuple, TypeAlias, cast
-from urllib.parse import unquote, urlsplit
+from urllib.parse import SplitResult, unquote, unquote_to_bytes, urlsplit
 
 MAX_BODY_BYTES = 1 << 28
 """The maximum size of a response body."""
@@ -28,13 +30,18 @@ class TransportError(Exception):
 
 
 class Address(NamedTuple):
-    """The address of the server. ``scheme`` is http, https or unix. ``prefix`` is a path before ``/v1``."""
+    """The address of the server. ``scheme`` is http, https or unix. ``prefix`` is a path before ``/v1``.
+
+    ``text`` is the scheme, host and port, and is safe to print. If the URL has a username and password for a reverse
+    proxy, they are only in ``authorization``, as the value of that header.
+    """
 
     scheme: str
     host: str
     port: int
     prefix: str
     text: str
+    authorization: str = ""
 
     @property
     def is_loopback(self) -> bool:
@@ -111,20 +118,32 @@ def parse_address(text: str) -> Address:
         )
     if text.startswith("unix://"):
         return Address("unix", unquote(text.removeprefix("unix://")), 0, "", "http://localhost")
+    shown = re.sub(r"(?s)^(\w+://)?.*@", r"\1***@", text)  # without the password
     try:
         parts = urlsplit(text)
         port = parts.port
     except ValueError as e:
-        raise TransportError(f'parse "{text}": {e}') from e
+        reason = e if shown == text else "invalid URL; percent-encode special characters in the password"
+        raise TransportError(f'parse "{shown}": {reason}') from None
     if not parts.scheme or "://" not in text:
-        raise TransportError(f'parse "{text}": the address must start with http://, https:// or unix://')
+        raise TransportError(f'parse "{shown}": the address must start with http://, https:// or unix://')
     if parts.scheme not in ("http", "https"):
         raise TransportError(f'unsupported protocol scheme "{parts.scheme}"')
     if not parts.hostname:
-        raise TransportError(f'parse "{text}": no host')
+        raise TransportError(f'parse "{shown}": no host')
     default = 443 if parts.scheme == "https" else 80
-    base = f"{parts.scheme}://{parts.netloc}"
-    return Address(parts.scheme, parts.hostname, port or default, parts.path.rstrip("/"), base)
+    base = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
+    return Address(
+        parts.scheme, parts.hostname, port or default, parts.path.rstrip("/"), base, basic_credentials(parts)
+    )
+
+
+def basic_credentials(url: SplitResult) -> str:
+    """Return the username and password of a URL as HTTP Basic credentials (RFC 7617), or "" if it has none."""
+    if url.username is None:
+        return ""
+    user_and_password = unquote_to_bytes(os.fsencode(f"{url.username}:{url.password or ''}"))
+    return f"Basic {b64encode(user_and_password).decode()}"
 
 
 class _UnixConnection(http.client.HTTPConnection):

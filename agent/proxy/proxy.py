@@ -69,7 +69,12 @@ class Proxy:
         self._last_denial = float("-inf")  # when a denial was last reported
         self._last_timeout = float("-inf")  # when a request to the server last timed out
         self._upstream = Upstream(
-            settings.address, settings.tls, config.vault.attempts, config.keeps_connections, settings.timeout
+            settings.address,
+            settings.tls,
+            config.vault.attempts,
+            config.keeps_connections,
+            settings.timeout,
+            settings.proxy_headers,
         )
         self._send_once = partial(self._upstream.send, attempts=1)
         self._cache: LeaseCache | None = None

@@ -12,7 +12,8 @@ from multidict import CIMultiDict
 
 from ...cli.client import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
-from ...cli.transport import TLS, Address, Proxy, TransportError, parse_address
+from ...cli.reverse_proxy import is_login_redirect
+from ...cli.transport import TLS, Address, Headers, Proxy, TransportError, parse_address
 from ...framework.trust import accept_short_wildcards
 from ..lifetimes import add_jitter
 
@@ -120,7 +121,8 @@ class Upstream:
     """The proxy's HTTP client for the server.
 
     A request is tried up to ``attempts`` times while the server is sealed or unreachable. ``timeout`` is how many
-    seconds to wait for the next part of a response.
+    seconds to wait for the next part of a response. ``proxy_headers`` are for a reverse proxy in front of the
+    server, and replace the headers of the same name in each request.
     """
 
     def __init__(
@@ -130,7 +132,9 @@ class Upstream:
         attempts: int,
         keep_alive: bool = True,
         timeout: float = DEFAULT_TIMEOUT_SECONDS,
+        proxy_headers: Headers | None = None,
     ) -> None:
+        self._proxy_headers = {name: "".join(value) for name, value in (proxy_headers or {}).items()}
         self._read_timeout = timeout or None
         self._address, self._tls, self._attempts, self._keep_alive = address, tls, attempts, keep_alive
         self._session: ClientSession | None = None
@@ -176,6 +180,7 @@ class Upstream:
         request_headers = CIMultiDict(
             (name, value) for name, value in headers.items() if name.lower() not in _DROPPED_REQUEST_HEADERS
         )
+        request_headers.update(self._proxy_headers)
         request_headers.setdefault("X-Vault-Request", "true")
         if token:
             request_headers["X-Vault-Token"] = token
@@ -244,6 +249,7 @@ class Upstream:
             redirects
             and response.status in _REDIRECTS
             and is_complete
+            and not is_login_redirect(response.status, address, location)
             and location.startswith((f"{url.scheme}://", "https://"))
         ):
             return await self._send_once(method, location, headers, body, redirects - 1)

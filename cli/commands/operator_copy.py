@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 def copy(run: Invocation) -> int:
     """Copy from the server in ``-from`` to the current one. Returns exit code 2 if anything was not copied."""
     from ..client import Client, Settings
+    from ..reverse_proxy import address_headers
     from ..transport import TransportError, parse_address
 
     target_settings = run.client.settings
@@ -32,10 +33,14 @@ def copy(run: Invocation) -> int:
         address = parse_address(source_address)
     except TransportError as e:
         raise CommandError(f"-from: {e}", 1) from e
-    if address == target_settings.address:
+    if address._replace(authorization="") == target_settings.address._replace(authorization=""):
         raise CommandError("-from is the same as the address of the new server. Set VAULT_ADDR to the new server.", 1)
     tls = target_settings.tls._replace(server_name="")
-    source = Client(Settings(address, tls, token, target_settings.namespace, timeout=target_settings.timeout))
+    source = Client(
+        Settings(
+            address, tls, token, target_settings.namespace, address_headers(address), timeout=target_settings.timeout
+        )
+    )
     with run.on_error("Error copying"):
         for client in (source, run.client):
             client.read_entries("sys/mounts")  # fail early on a wrong address or token, which retries would not fix

@@ -230,7 +230,8 @@ def _print_user_result(run: Invocation, user: dict[str, Any], success_message: s
     """Print the result of adding a user or resetting a password, with the link to the invitation if there is one."""
     if invitation := user["invitation"]:
         fragment = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
-        invitation["link"] = f"{run.client.settings.address.text}{_INVITATION_PAGE}{fragment}"
+        address = run.client.settings.address
+        invitation["link"] = f"{address.text}{address.prefix}{_INVITATION_PAGE}{fragment}"
     if not run.is_table:
         return run.print_data(user)
     run.print_success(success_message)

@@ -40,6 +40,14 @@ test.each([
   });
 });
 
+test("explains a proxy's redirect to a login page on another site", async () => {
+  vi.stubGlobal("fetch", async (_: string, { redirect }: RequestInit) => {
+    if (redirect === "manual") return { type: "opaqueredirect" };
+    throw new TypeError("Failed to fetch");
+  });
+  await expect(post("secret/data/app")).rejects.toThrow("requires a login");
+});
+
 test("keeps the status and the message of the server's own 502", async () => {
   vi.stubGlobal("fetch", async () => Response.json({ errors: ["the database is down"] }, { status: 502 }));
   await expect(get("database/creds/app")).rejects.toMatchObject({ status: 502, message: "the database is down" });
