@@ -52,10 +52,8 @@ class ClientRoutes(KeyRoutes):
             raise InvalidRequest(f'invalid client_type "{client.client_type[:32]}"')
         if client.client_credentials and client.client_type == PUBLIC:
             raise InvalidRequest("client_credentials=true is only allowed for client_type=confidential")
-        if client.refresh_token_ttl < 0:
-            raise InvalidRequest("refresh_token_ttl must not be negative")
-        if not 0 <= client.refresh_token_reuse_interval <= _MAX_REUSE_INTERVAL_SECONDS:
-            raise InvalidRequest(f"refresh_token_reuse_interval must be 0 to {_MAX_REUSE_INTERVAL_SECONDS} seconds")
+        if client.refresh_token_reuse_interval > _MAX_REUSE_INTERVAL_SECONDS:
+            raise InvalidRequest(f"refresh_token_reuse_interval must be at most {_MAX_REUSE_INTERVAL_SECONDS} seconds")
         for assignment in client.assignments:
             if await self.oidc.assignments.get(req.storage, assignment) is None:
                 raise InvalidRequest(f'assignment "{assignment}" does not exist')

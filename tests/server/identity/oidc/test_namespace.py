@@ -76,3 +76,27 @@ async def test_keys_rotate_in_a_namespace_that_was_not_accessed_since_unseal(ser
     await server.core.unsealed().namespaces.reaper.reap()
     signing, _, retired = await kids(server)
     assert (signing, retired) == (next_key, first)
+
+
+@pytest.mark.parametrize("revocation", ["log out", "delete alias"])
+async def test_refresh_tokens_are_revoked_within_a_namespace(server, revocation):
+    await server.call("update", "ns1/sys/auth/userpass", {"type": "userpass"})
+    await server.call("update", "ns1/auth/userpass/users/ada", {"password": "pw"})
+    ada = (await server.call("update", "ns1/auth/userpass/login/ada", {"password": "pw"}, "")).auth["client_token"]
+    await server.call("update", "ns1/identity/oidc/client/app", {"refresh_token_ttl": "1h"})
+    client = (await server.call("read", "ns1/identity/oidc/client/app")).data
+    request = {"client_id": client["client_id"], "redirect_uri": CALLBACK, "scope": "openid", "response_type": "code"}
+
+    async def exchange(grant_type, **params):
+        params |= {"grant_type": grant_type, "client_secret": client["client_secret"]}
+        return (await server.call("update", f"{PROVIDER}/token", request | params, "")).data
+
+    code = (await server.call("update", f"{PROVIDER}/authorize", request, ada)).data["code"]
+    tokens = await exchange("authorization_code", code=code)
+    tokens = await exchange("refresh_token", refresh_token=tokens["refresh_token"])
+    if revocation == "log out":
+        await server.call("update", "ns1/auth/token/revoke-self", token=ada)
+    else:
+        (alias,) = (await server.call("list", "ns1/identity/entity-alias/id/")).data["keys"]
+        await server.call("delete", f"ns1/identity/entity-alias/id/{alias}")
+    assert (await exchange("refresh_token", refresh_token=tokens["refresh_token"]))["error"] == "invalid_grant"
