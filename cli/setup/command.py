@@ -15,7 +15,7 @@ from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from . import configuration, installation, plan, recovery, report
+from . import configuration, damaged_data, installation, plan, recovery, report
 from .first_login import LocalServer
 from .service import Service, select_service
 from .site import Site
@@ -43,7 +43,8 @@ _FLAGS = (
         "restore",
         "string",
         'Restore the server from this snapshot file. The command prompts for the unseal key that "caveau '
-        'setup" printed for the original server (the auto-unseal key, not the recovery key).',
+        'setup" printed for the original server (the auto-unseal key, not the recovery key). '
+        "If this machine already has a server, the command replaces its data only if that data is damaged.",
         placeholder="file",
     ),
     Flag(
@@ -102,14 +103,15 @@ def _setup(run: Invocation, site: Site) -> int:
     if data_lost and not snapshot:
         raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
                            "-restore=FILE", 1)  # fmt: skip
-    if complete and snapshot and not data_lost:
-        raise CommandError("Caveau is already set up on this machine. Log in, and restore with: caveau operator raft "
-                           "snapshot restore -force FILE\n"
-                           "If nobody can log in, run: caveau setup -new-password", 1)  # fmt: skip
+    replaces_data = complete and snapshot is not None and not data_lost
     if snapshot and not snapshot.is_file():
         raise CommandError(f"-restore: file not found: {snapshot}", 1)
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, snapshot), flush=True)
+    if replaces_data:
+        print("\nThis stops the server. If its data is damaged, it is moved aside and replaced with the snapshot.\n"
+              f"To keep the newer writes that are still readable, run this instead: caveau operator repair "
+              f"-config={site.config_file}", flush=True)  # fmt: skip
     if run.flags.get_bool("new-password"):
         print("\nThis resets the password of the admin user, removes their authenticator, and revokes their "
               "sessions.",
@@ -120,6 +122,11 @@ def _setup(run: Invocation, site: Site) -> int:
         _ask_unseal_key(run, site)
     changed = installation.install() if site.system else False
     configuration.write_missing_files(site)
+    if snapshot and replaces_data:
+        _verify_unseal_key(site, snapshot)
+        damaged_data.stop_if_damaged(site, runner)
+        print(f"\nThe damaged data was moved to {damaged_data.move_aside(site)}")
+        data_lost = True
     if data_lost:  # the configuration and the key were restored from a backup
         configuration.write_secret(site, site.password_file, configuration.generate_password())
     if snapshot and site.password_file.exists():

@@ -32,12 +32,13 @@ def parse_seal_config(raw: bytes) -> dict[str, Any] | None:
     return None
 
 
+def is_known_seal_type(seal_type: str) -> bool:
+    return seal_type in (ShamirSeal.type, MULTISEAL_TYPE) or plugins.find("seal", seal_type) is not None
+
+
 def _is_garbled(seal_type: str) -> bool:
     """Return whether a type is one bit away from a known one. Any other may be that of a plugin that was removed."""
-    known = {ShamirSeal.type, MULTISEAL_TYPE}
-    if seal_type in known or plugins.find("seal", seal_type) is not None:
-        return False
-    return not known.union(plugins.installed("seal")).isdisjoint(text_variants(seal_type))
+    return not is_known_seal_type(seal_type) and any(map(is_known_seal_type, text_variants(seal_type)))
 
 
 async def check_seal_entries(physical: Physical, location: Location) -> None:

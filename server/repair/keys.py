@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from itertools import chain
+from typing import Any
 
 import orjson
 
@@ -19,8 +19,8 @@ from ...storage.repair.salvage import Salvage
 from ...storage.seals import WrongSealKey
 from ...storage.seals.group import ServerSeal
 from ...storage.seals.shamir import ShamirSeal
-from ..process.seal_entries import REQUIRED_KEYS, parse_seal_config
-from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
+from ..process.seal_entries import REQUIRED_KEYS, is_known_seal_type, parse_seal_config
+from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ..seal.shares import decode_share
 from .outcome import Fate, Outcome
 from .snapshots import FallbackSnapshot
@@ -45,18 +45,18 @@ class KeyRecovery:
 
     def __init__(self, salvage: Salvage, snapshot: FallbackSnapshot, outcome: Outcome) -> None:
         self._salvage, self._snapshot, self._outcome = salvage, snapshot, outcome
+        self._runner = asyncio.Runner()  # for the seals and the barrier; everything else here blocks
 
     def run(self, credentials: Credentials) -> Barrier | None:
         """Return the unsealed barrier, or None without credentials. Raises CaveauError for wrong or lost keys."""
-        for key in (*REQUIRED_KEYS, RECOVERY_KEY):
+        for key in sorted(UNENCRYPTED_KEYS):
             self._recover_if_missing(key)
         if lost := [key for key in (KEYRING, STORED_ROOT) if self._salvage.get(key) is None]:
             raise StoreError(
                 f"the data cannot be decrypted, because neither the files nor a snapshot contain {' and '.join(lost)}. "
                 "If you have a snapshot elsewhere, name it with -snapshot"
             )
-        configs = chain(self._versions(SEAL_CONFIG), self._versions(SEAL_CONFIG, flips=True))
-        config = next(filter(None, (parse_seal_config(value) for value, _ in configs)), None)
+        config = self._seal_config()
         seals, shares = credentials.seals, []
         if config["type"] == ShamirSeal.type if config else not seals:
             shares = [*map(decode_share, credentials.read_shares(config["threshold"] if config else 0))]
@@ -64,13 +64,13 @@ class KeyRecovery:
         if not seals:
             self._store_seal_config(config)
             return None
-        with asyncio.Runner() as runner:
+        with self._runner:
             try:
-                barrier, seal = runner.run(self._unseal(seals))
-                runner.run(self._repair_copies(barrier, seal, shares))
+                barrier, seal = self._unseal(seals)
+                self._repair_copies(barrier, seal, shares)
             finally:
                 for configured in credentials.seals:
-                    runner.run(configured.close())
+                    self._runner.run(configured.close())
         config = {"version": 1, "type": seal.type, "shares": len(shares), "threshold": len(shares), **(config or {})}
         if shares:  # the threshold is the smallest number of shares that produces the key
             secret = _combine(shares)
@@ -79,15 +79,22 @@ class KeyRecovery:
         self._store_seal_config(config)
         return barrier
 
+    def _seal_config(self) -> dict[str, Any] | None:
+        """Return the best seal configuration that is valid. It is not encrypted, so it cannot be authenticated."""
+        for value, _ in self._versions(SEAL_CONFIG):
+            if config := parse_seal_config(value):
+                return config
+        variants = map(parse_seal_config, single_bit_variants(self._salvage.get(SEAL_CONFIG) or b""))
+        return next((config for config in variants if config and is_known_seal_type(config["type"])), None)
+
     def _recover_if_missing(self, key: str) -> None:
         salvage = self._salvage
-        if salvage.get(key) is not None:
-            return
         for damaged_key in text_variants(key):
             if (value := salvage.get(damaged_key)) is not None:
                 salvage.put(damaged_key, None)
-                self._use(key, (value, Fate.REPAIRED))
-                return
+                self._use(key, (salvage.get(key) or value, Fate.REPAIRED))
+        if salvage.get(key) is not None:
+            return
         is_lost = key in REQUIRED_KEYS or key in salvage.unreadable or salvage.may_be_missing(key)
         if is_lost and (version := next(self._versions(key), None)):
             self._use(key, version)
@@ -114,21 +121,23 @@ class KeyRecovery:
         if config != parse_seal_config(self._salvage.get(SEAL_CONFIG) or b""):
             self._use(SEAL_CONFIG, (orjson.dumps(config), Fate.REPAIRED))
 
-    async def _unseal(self, seals: Sequence[ServerSeal]) -> tuple[Barrier, ServerSeal]:
+    def _unseal(self, seals: Sequence[ServerSeal]) -> tuple[Barrier, ServerSeal]:
         """Find the best root key and keyring that fit together, and store them."""
         unreachable: StoreError | None = None
         for seal in seals:
             for stored_root in self._versions(STORED_ROOT, flips=seal.type in _LOCAL_SEAL_TYPES):
                 try:
-                    root_key = await seal.unwrap(stored_root[0])
+                    root_key = self._runner.run(seal.unwrap(stored_root[0]))
                 except (CaveauError, ValueError, KeyError, TypeError) as error:
                     if stored_root[1] is None and isinstance(error, StoreError) and not isinstance(error, WrongSealKey):
                         unreachable = error
                     continue
                 for keyring in self._versions(KEYRING, flips=True):
-                    if barrier := await _open_barrier(keyring[0], root_key):
-                        if keyring[1] not in (None, Fate.REPAIRED) and (newer := await self._follow_rotation(barrier)):
-                            self._use(STORED_ROOT, (await seal.wrap(newer.keyring.root_key), stored_root[1]))
+                    if barrier := self._runner.run(_open_barrier(keyring[0], root_key)):
+                        if keyring[1] not in (None, Fate.REPAIRED) and (newer := self._follow_rotation(barrier)):
+                            self._use(
+                                STORED_ROOT, (self._runner.run(seal.wrap(newer.keyring.root_key)), stored_root[1])
+                            )
                             return newer, seal
                         self._use(STORED_ROOT, stored_root)
                         self._use(KEYRING, keyring)
@@ -138,14 +147,14 @@ class KeyRecovery:
             "name a snapshot with -snapshot"
         )
 
-    async def _follow_rotation(self, older: Barrier) -> Barrier | None:
+    def _follow_rotation(self, older: Barrier) -> Barrier | None:
         """Open the stored keyring with the help of an older one, if the root key was rotated in between."""
         with suppress(CorruptEntry):
             root_key = older.decrypt(ROOT, self._salvage.get(ROOT) or b"")
-            return await _open_barrier(self._salvage.get(KEYRING) or b"", root_key)
+            return self._runner.run(_open_barrier(self._salvage.get(KEYRING) or b"", root_key))
         return None
 
-    async def _repair_copies(self, barrier: Barrier, seal: ServerSeal, shares: Sequence[bytes]) -> None:
+    def _repair_copies(self, barrier: Barrier, seal: ServerSeal, shares: Sequence[bytes]) -> None:
         """Write the encrypted copies of the root key and the unseal key again, and check the recovery key."""
         copies = {ROOT: barrier.keyring.root_key} | ({SHAMIR_KEY: _combine(shares)} if shares else {})
         for key, plaintext in copies.items():
@@ -157,7 +166,7 @@ class KeyRecovery:
             return
         for version in self._versions(RECOVERY_KEY, flips=seal.type in _LOCAL_SEAL_TYPES):
             try:
-                await seal.unwrap(version[0])
+                self._runner.run(seal.unwrap(version[0]))
             except (CaveauError, ValueError, KeyError, TypeError) as error:
                 if seal.type in _LOCAL_SEAL_TYPES or isinstance(error, WrongSealKey):
                     continue

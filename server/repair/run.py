@@ -15,7 +15,11 @@ from ...framework.errors import InvalidRequest, StoreError
 from ...framework.files import write_private
 from ...framework.records import dataclass
 from ...storage.barrier import Barrier
+from ...storage.raft import quarantine
 from ...storage.raft.interface import Server
+from ...storage.raft.log.wal import INCOMPLETE_MARKER
+from ...storage.raft.node_storage import REMOVED_MARKER
+from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY
 from ...storage.repair.check import check_location
 from ...storage.repair.header import is_from_later_version
 from ...storage.repair.location import Location
@@ -35,7 +39,7 @@ from .outcome import Outcome, format_sections
 from .snapshots import FallbackSnapshot
 
 _NAMING_KEY = re.compile(r"core/namespaces/|namespaces/[^/]+/core/(mounts|auth)/")
-_CLUSTER_FILE_PATTERNS = ("spare*", "removed", "unseal-copy", "recovering")
+_CLUSTER_FILE_PATTERNS = ("spare*", REMOVED_MARKER, UNSEAL_COPY, INCOMPLETE_MARKER)
 """Files that belong to the old log or to the old membership."""
 
 
@@ -62,6 +66,8 @@ def repair(request: Request) -> Outcome:
     try:
         with location.locked():
             finish_replacement(location)
+            if request.without_peers and location.is_raft and not request.dry_run:
+                quarantine.take_back(location.directory)
             _reject_later_version(location)
             with work_directory(location) as work, closing(Salvage(location, work)) as salvage:
                 return _repair(request, salvage, work)
@@ -87,7 +93,8 @@ def _repair(request: Request, salvage: Salvage, work: Path) -> Outcome:
         barrier = KeyRecovery(salvage, snapshot, outcome).run(request.credentials)
         recovery = EntryRecovery(salvage, snapshot, barrier, outcome)
         recovery.run()
-    outcome.gaps, outcome.lost_writes, outcome.was_decrypted = salvage.gaps, salvage.lost_writes, barrier is not None
+    outcome.gaps, outcome.was_decrypted = salvage.gaps, barrier is not None
+    outcome.lost_writes += salvage.lost_writes
     if salvage.is_out_of_order and not recovery.has_corrected_key:
         outcome.lost_writes.append(f"the keys in {location.database.name} were out of order")
     _count_and_name(salvage, barrier, outcome)

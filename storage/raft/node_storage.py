@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 
-from ...framework.errors import StoreError
+from ...framework.errors import StorageDamaged, StoreError
 from ...framework.files import sync
 from ..schema import FORMAT
 from ..table import sqlite_store_error
@@ -19,7 +19,7 @@ from . import quarantine
 from .interface import Configuration
 from .log.disk import Disk
 from .log.raft_log import RaftLog
-from .log.wal import Wal, probe_free_space
+from .log.wal import REPAIR_HINT, Wal, probe_free_space
 from .state_machine.base import INITIAL_INDEX, StateMachine
 from .state_machine.sqlite import SqliteStateMachine
 from .state_machine.unseal_copy import UnsealCopy
@@ -229,10 +229,9 @@ def recover_log(wal: Wal, state_machine: StateMachine) -> RaftLog:
     if entries and log.term_at(state_machine.index) == state_machine.term:
         return log
     if entries and log.first_index > state_machine.index:
-        raise StoreError(
+        raise StorageDamaged(
             f"the state of this node ends at entry {state_machine.index}, but its log begins at "
-            f"{log.first_index}: one of them is an old copy. Remove this node from the cluster, empty "
-            "its data directory and rejoin it"
+            f"{log.first_index}: one of them is an old copy. {REPAIR_HINT}"
         )
     # The state machine may be ahead of the log in two cases: the node is new, or it crashed between installing a
     # snapshot and resetting the log.
@@ -240,8 +239,7 @@ def recover_log(wal: Wal, state_machine: StateMachine) -> RaftLog:
         log.reset(state_machine.index, state_machine.term, state_machine.configuration)
         return log
     log_end = f"ends at entry {log.last_index}" if entries else "is empty"
-    raise StoreError(
+    raise StorageDamaged(
         f"the log of this node {log_end}, but entry {state_machine.index} was applied: acknowledged "
-        "entries have been lost. Remove this node from the cluster, empty its data directory and rejoin "
-        "it"
+        f"entries have been lost. {REPAIR_HINT}"
     )

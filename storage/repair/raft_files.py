@@ -18,8 +18,9 @@ from ..raft.log.salvage import SalvagedLog, salvage_log
 from ..raft.log.wal import SEGMENT_SUFFIX, Entry, Wal
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID, POSITION
+from ..raft.state_machine.unseal_copy import UnsealCopy
 from ..sqlite_wal import has_wal, read_only, wal_path
-from ..table import is_corruption
+from ..table import is_corruption, sqlite_store_error
 from .header import has_damaged_header
 from .location import Location, RepairNeeded
 from .replacement import finish_replacement, replace_files, work_directory
@@ -131,8 +132,12 @@ def prepare_single_node(location: Location, node_id: str, *, is_configured_id: b
         with location.locked():
             finish_replacement(location)
             _prepare(location, node_id, is_configured_id)
-    except (OSError, sqlite3.Error) as error:  # opening the node reports it, with advice about permissions
-        _log.debug("failed to check the files in %s: %s", location.directory, error)
+    except PermissionError as error:
+        raise StoreError(
+            f"{error.filename}: {error.strerror}; the server must run as the user that owns its data"
+        ) from error
+    except (OSError, sqlite3.Error) as error:
+        raise sqlite_store_error(location.directory, error) from error
 
 
 def _has_other_voters(configuration: Configuration, node_id: str) -> bool:
@@ -140,6 +145,9 @@ def _has_other_voters(configuration: Configuration, node_id: str) -> bool:
 
 
 def _prepare(location: Location, node_id: str, is_configured_id: bool) -> None:
+    copy = UnsealCopy.load(location.directory)
+    if copy is not None and _has_other_voters(copy.configuration, node_id):
+        return  # the node gets good data from its peers
     database = location.database
     position = read_position(database)
     if position is not None and _has_other_voters(position.configuration, node_id):

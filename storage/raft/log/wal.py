@@ -16,7 +16,7 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import NamedTuple
 
-from ....framework.errors import StoreError
+from ....framework.errors import StorageDamaged, StoreError
 from ....framework.records import dataclass
 from .disk import Disk, File
 from .segment import (
@@ -33,6 +33,8 @@ _log = logging.getLogger(__name__)
 
 SEGMENT_BYTES = 8 << 20
 """A larger entry gets a segment of its own."""
+
+REPAIR_HINT = "`caveau operator repair` salvages a single node, and has advice for a member of a cluster"
 
 _SPARE_NAMES = ("spare", "spare2", "spare3")
 """Files for the next segments. Overwriting an obsolete segment is cheaper than filling a new file with zeros."""
@@ -445,8 +447,4 @@ def segment_name(number: int) -> str:
 
 def _corruption_error(name: str, problem: str) -> StoreError:
     """Build the error for a damaged segment, with instructions for the operator."""
-    return StoreError(
-        f"{name} of the Raft log is damaged: {problem}. This node cannot start, because it may have lost "
-        "entries that it acknowledged: remove it from the cluster, empty its data directory and rejoin "
-        "it, or restore a snapshot"
-    )
+    return StorageDamaged(f"{name} of the Raft log is damaged: {problem}. {REPAIR_HINT}")

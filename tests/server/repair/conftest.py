@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import io
 import json
+import shutil
 import tarfile
 from dataclasses import dataclass
 from pathlib import Path
@@ -134,3 +135,20 @@ def write_snapshot(path, rows):
 @pytest.fixture(scope="session")
 def history(tmp_path_factory):
     return record_history(tmp_path_factory.mktemp("snapshots"))
+
+
+@pytest.fixture(scope="session")
+def originals():
+    return {}
+
+
+@pytest.fixture
+def files(history, originals, tmp_path, tmp_path_factory):
+    """Return a function that copies the files of a server, which are written only once, and returns their location."""
+
+    def copy(kind, crashed=False):
+        if (kind, crashed) not in originals:
+            originals[kind, crashed] = history.write(kind, tmp_path_factory.mktemp(kind) / "data", crashed).directory
+        return Location.find(shutil.copytree(originals[kind, crashed], tmp_path / "data"))
+
+    return copy

@@ -1,0 +1,61 @@
+"""Makes room for ``caveau setup -restore`` on a machine whose server has damaged storage."""
+
+from __future__ import annotations
+
+import time
+from pathlib import Path
+
+from ...framework.errors import CaveauError, StoreInUse
+from ...framework.files import sync_path
+from ..errors import CommandError
+from .service import Service
+from .site import Site
+
+ALREADY_SET_UP = (
+    "Caveau is already set up on this machine, and its data is intact. Log in, and restore with: caveau operator raft "
+    "snapshot restore -force FILE\nIf nobody can log in, run: caveau setup -new-password"
+)
+
+
+def stop_if_damaged(site: Site, runner: Service) -> None:
+    """Stop the server. If its data turns out to be intact, start it again and raise CommandError."""
+    was_running = runner.is_running()
+    try:
+        runner.stop()  # systemd may be about to restart a server that has failed
+    except CommandError:
+        if was_running:  # otherwise the service is not installed
+            raise
+    if not _is_damaged(site):
+        if was_running:
+            runner.start(restart=False)
+        raise CommandError(ALREADY_SET_UP, 1)
+
+
+def _is_damaged(site: Site) -> bool:
+    """Return whether the data needs a repair, or has lost writes in an earlier one."""
+    from ...server.config import load
+    from ...server.lost_writes import Alarm
+    from ...server.process.parts import make_seal
+    from ...server.repair.keys import Credentials
+    from ...server.repair.run import HasPeers, Request, repair
+    from ...storage.repair.location import Location
+
+    location = Location(site.data, is_raft=True)
+    credentials = Credentials([make_seal(load([str(site.config_file)]))], lambda threshold: ())
+    try:
+        request = Request(
+            location=location, credentials=credentials, should_revoke_tokens=lambda _: False, dry_run=True
+        )
+        return repair(request).has_damage or Alarm.load(location) is not None
+    except (StoreInUse, HasPeers) as error:
+        raise CommandError(f"Cannot restore the snapshot: {error}", 1) from None
+    except CaveauError:  # not even the keyring is left
+        return True
+
+
+def move_aside(site: Site) -> Path:
+    """Rename the data directory, and return its new path. Raises OSError."""
+    saved = site.data.with_name(time.strftime(f"{site.data.name}.damaged-%Y%m%dT%H%M%SZ", time.gmtime()))
+    site.data.rename(saved)
+    sync_path(saved.parent)
+    return saved

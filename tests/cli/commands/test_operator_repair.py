@@ -1,0 +1,52 @@
+"""``operator repair`` with a real server. What it recovers is tested in ``tests/server/repair``."""
+
+import shlex
+import subprocess
+
+import hvac
+import pytest
+from caveau.tests.peers import CAVEAU, free_port, server_at
+from caveau.tests.storage.repair.stores import overwrite
+from caveau.tests.waiting import until
+
+CONFIG = """
+storage "%s" { path = "$HOME/data" }
+seal "static" {
+  current_key_id = "1"
+  current_key    = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
+}
+listener "tcp" {
+  address     = "127.0.0.1:$PORT"
+  tls_disable = true
+}
+api_addr      = "http://127.0.0.1:$PORT"
+disable_mlock = true
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["raft", "sqlite"])
+def test_the_command_that_the_error_names_gets_the_server_running(tmp_path, caveau, kind):
+    port = free_port()
+    client = hvac.Client(f"http://127.0.0.1:{port}", token="", timeout=120)
+
+    def is_active():
+        return client.sys.read_health_status(method="HEAD").status_code == 200
+
+    with client.session:
+        with server_at(tmp_path, CAVEAU, CONFIG % kind, port):
+            client.token = client.sys.initialize(recovery_shares=1, recovery_threshold=1)["root_token"]
+            until(is_active)
+            client.sys.enable_secrets_engine("kv")
+            client.write("kv/wifi", password="correct-horse")
+            assert "in use by another process" in caveau("operator", "repair", str(tmp_path / "data")).err
+        (database,) = (tmp_path / "data").glob("*.sqlite3")
+        overwrite(database, 0, bytes(4096))
+        command = [*CAVEAU, "server", f"-config={tmp_path / 'server.hcl'}"]
+        error = subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
+        repaired = caveau(*shlex.split(error.rpartition("run: caveau ")[2]))
+        assert "nothing was lost" in " ".join(repaired.out.split()), (error, repaired)
+        with server_at(tmp_path, CAVEAU, CONFIG % kind, port):
+            until(is_active)
+            assert client.read("kv/wifi")["data"] == {"password": "correct-horse"}
+            client.write("kv/new", a="b")

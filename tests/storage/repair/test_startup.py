@@ -1,0 +1,134 @@
+"""What a single node does about its damaged files before it opens them."""
+
+import asyncio
+import shutil
+import sqlite3
+from contextlib import closing
+
+import pytest
+from caveau.storage import checkpoint_scheduler
+from caveau.storage.raft.log.wal import Wal
+from caveau.storage.raft.repair import force
+from caveau.storage.repair.location import Location, RepairNeeded
+from caveau.storage.repair.raft_files import prepare_single_node
+from caveau.storage.sqlite import SqliteStore
+from caveau.storage.sqlite_wal import has_wal, read_only
+from caveau.tests.waiting import until
+
+from .stores import ALONE, batches, contents, flip, overwrite, write_raft, write_sqlite
+
+SEGMENT, STATE = f"{1:016x}.wal", f"state-{1:016x}.sqlite3"
+ALL_ROWS = {key: value for batch in batches(20) for key, value in batch.items()}
+
+
+def start(path, node_id="one"):
+    """Check the files, apply the whole log as a single node does, and return the entries."""
+    prepare_single_node(Location(path, is_raft=True), node_id, is_configured_id=False)
+    force(path, ALONE)
+    with read_only(path / STATE) as state:
+        return dict(state.execute("SELECT k, v FROM entries"))
+
+
+def truncate(file, at):
+    data = file.read_bytes()
+    file.write_bytes(data[: data.index(at)])
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda log: overwrite(log, b"value 0003", bytes(400)),
+        lambda log: overwrite(log, 0, bytes(400)),  # the segment's header and the vote
+        lambda log: flip(log, b"value 0015"),
+        lambda log: flip(log, b"key/0015", -20),  # the record's header
+    ],
+)
+def test_a_node_starts_if_the_damage_in_its_log_loses_nothing(tmp_path, caplog, damage):
+    damage(write_raft(tmp_path, batches(20), applied=10) / SEGMENT)
+    damaged = (tmp_path / SEGMENT).read_bytes()
+    assert start(tmp_path) == ALL_ROWS
+    assert "No data was lost" in caplog.text
+    assert [file.read_bytes() for file in tmp_path.glob("damaged-*/*.wal")] == [damaged]
+
+
+@pytest.mark.parametrize("offset", [-20, 20])
+def test_a_flipped_bit_in_the_last_record_is_not_taken_for_a_torn_write(tmp_path, monkeypatch, offset):
+    with monkeypatch.context() as patch:  # a killed server writes no END record
+        patch.setattr(Wal, "close", lambda wal: wal._file.close())
+        write_raft(tmp_path, batches(20), applied=10)
+    flip(tmp_path / SEGMENT, b"key/0019", offset)
+    assert start(tmp_path) == ALL_ROWS
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda path: overwrite(path / SEGMENT, b"value 0015", bytes(400)),
+        lambda path: truncate(path / SEGMENT, b"value 0015"),
+        lambda path: overwrite(path / SEGMENT, b"value 0003", bytes(9000)),
+        lambda path: (path / SEGMENT).unlink(),
+        lambda path: (path / STATE).unlink(),
+        lambda path: (path / STATE).write_bytes(b""),
+        lambda path: flip(path / STATE, 61),  # the format number
+    ],
+)
+def test_a_node_that_has_lost_data_names_the_repair_and_changes_nothing(tmp_path, damage):
+    damage(write_raft(tmp_path, batches(20), applied=10))
+    before = contents(tmp_path)
+    with pytest.raises(RepairNeeded, match=f"caveau operator repair {tmp_path}$"):
+        start(tmp_path)
+    assert contents(tmp_path) == before
+
+
+def test_a_node_does_not_start_under_a_new_random_id(tmp_path):
+    with pytest.raises(RepairNeeded, match="the ID of this node"):
+        start(write_raft(tmp_path, batches(2)), "generated")
+
+
+def open_sqlite(path):
+    asyncio.run(write_sqlite(path, []))
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        lambda wal: flip(wal, 2000),
+        lambda wal: flip(wal, 9),
+        lambda wal: flip(wal, b"value 0019"),
+        lambda wal: truncate(wal, b"value 0010"),
+        lambda wal: wal.unlink(),
+        lambda wal: [wal.unlink(), wal.with_name("caveau.sqlite3").unlink()],
+        lambda wal: [flip(wal, 2000), wal.with_name("caveau.sqlite3.lock").unlink()],
+    ],
+)
+def test_sqlite_detects_lost_commits(tmp_path, damage):
+    path = asyncio.run(write_sqlite(tmp_path / "data", batches(20), crashed=True))
+    damage(path / "caveau.sqlite3-wal")
+    for _ in range(2):  # the first attempt must not destroy the evidence
+        with pytest.raises(RepairNeeded):
+            open_sqlite(path)
+
+
+def test_a_crash_followed_by_a_downgrade_raises_no_alarm(tmp_path):
+    path = asyncio.run(write_sqlite(tmp_path / "data", batches(20), crashed=True))
+    open_sqlite(shutil.copytree(path, tmp_path / "copy"))
+    with closing(sqlite3.connect(path / "caveau.sqlite3")) as earlier_release, earlier_release:
+        earlier_release.execute("INSERT INTO entries VALUES ('other', x'01')")
+    open_sqlite(path)
+
+
+def test_an_idle_store_empties_its_wal(tmp_path, monkeypatch):
+    monkeypatch.setattr(checkpoint_scheduler, "IDLE_SECONDS", 0.01)
+
+    async def write_and_wait():
+        store = SqliteStore(tmp_path)
+        await store.open()
+        for batch in batches(2):
+            await store.commit(batch)
+            await asyncio.to_thread(until, lambda: not has_wal(store.file))
+        await asyncio.to_thread(shutil.copy, store.file, tmp_path / "copy")
+        await store.close()
+
+    asyncio.run(write_and_wait())
+    with read_only(tmp_path / "copy") as copy:
+        assert copy.execute("SELECT count(*) FROM entries").fetchone() == (2,)
