@@ -69,6 +69,7 @@ nav:
       - Authentication:
           - logins.md
           - mfa.md
+          - passkeys.md
           - sso.md
           - ldap.md
           - kubernetes.md

@@ -25,7 +25,7 @@ def validate(run: Invocation, secret: Secret) -> Secret | None:
     constraints = list((requirement.get("mfa_constraints") or {}).values())
     if any(_needs_passkey(method) for constraint in constraints for method in constraint.get("any") or []):
         terminal.warn(terminal.wrap(
-            "Your second factor is a passkey, which works only in a browser. Log in to the web UI, select Copy token "
+            "This login requires a passkey, which works only in a browser. Log in to the web UI, select Copy token "
             "on your account page, and pass the token to: caveau login"
         ))  # fmt: skip
     methods = constraints[0].get("any") or [] if len(constraints) == 1 else []

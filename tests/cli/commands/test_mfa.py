@@ -11,6 +11,7 @@ import pytest
 from caveau.cli import mfa_prompt, terminal
 from caveau.framework.totp import Totp
 from caveau.tests.peers import caveau_server_sealed
+from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
 
 pytestmark = pytest.mark.slow
 
@@ -125,3 +126,22 @@ def test_an_administrator_without_password_and_phone_recovers_with_a_key_share(
     assert caveau("token", "lookup").code == 2, "the old session is revoked"
     assert caveau("login", "-method=userpass", "username=admin", "password=new").code == 0
     assert "is off" in caveau("mfa", "status").out
+
+
+def test_a_user_whose_second_factor_is_a_passkey_learns_how_to_log_in(caveau, root, phone):
+    root.write("identity/passkey/config", origins=[ORIGIN])
+    root.auth.userpass.create_or_update_user("dan", password="p")
+    dan, device, own = hvac.Client(url=root.url), Authenticator(), "identity/mfa/self/passkeys"
+    entity_id = dan.auth.userpass.login("dan", "p")["auth"]["entity_id"]
+    dan.write(f"{own}/add", credential=device.create(dan.write(f"{own}/options", password="p")["data"]))
+    proof = device.sign(dan.write(f"{own}/challenge")["data"])
+    phone.append(dan.write(f"{own}/require", current_passkey=proof)["data"]["recovery_codes"][0])
+    login = "login", "-method=userpass", "username=dan", "password=p"
+    result = caveau(*login, typed="")
+    assert "This login requires a passkey" in result.err
+    assert "hvs." in result.out
+
+    root.write("identity/mfa/login-enforcement/dan", mfa_method_ids=["passkey"], identity_entity_ids=[entity_id])
+    result = caveau(*login, typed="")
+    assert "This login requires a passkey" in result.err
+    assert "hvs." not in result.out

@@ -150,6 +150,7 @@ identity/mfa/method/totp:
 identity/mfa/login-enforcement/people:
   mfa_method_ids: ["${identity/mfa/method/totp/phone.id}"]
   auth_method_types: [userpass]
+identity/passkey/config: {origins: ["https://vault.example.com"]}
 identity/oidc/config: {issuer: "https://vault.example.com"}
 identity/oidc/key/web: {allowed_client_ids: "*", rotation_period: 24h, verification_ttl: 24h}
 identity/oidc/role/web: {key: web, ttl: 1h}

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.server.identity.passkeys import challenges
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, log_in
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator, encode
@@ -54,7 +55,7 @@ async def test_the_quota_of_the_auth_mount_applies(server):
     device = await server.add_passkey()
     await server.call("update", "sys/quotas/rate-limit/one", {"path": "auth/userpass/", "rate": 1, "interval": "1h"})
     await server.passkey_login(device)
-    with pytest.raises(Exception, match="rate limit"):
+    with pytest.raises(RateLimited):
         await server.passkey_login(device)
 
 
@@ -152,7 +153,7 @@ async def test_account_recovery_and_offboarding_remove_passkeys(server, action):
     device = await server.add_passkey()
     await server.call("update", f"identity/entity/id/{server.ann}/{action}")
     await assert_rejected(server.passkey_login(device))
-    assert not [key for key in await server.plain() if "identity/passkey/" in key]
+    assert await server.tenant.identity.passkeys.of(server.tenant.store, server.ann) == ()
 
 
 async def test_a_passkey_follows_a_merge_but_not_an_alias_for_another_account(server):
@@ -220,3 +221,14 @@ async def test_a_passkey_cannot_log_in_as_another_user(server):
     device = await server.add_passkey()
     device.user_handle = encode((await add_user(server, "bob")).encode())
     await assert_rejected(server.passkey_login(device))
+
+
+async def test_the_audit_log_names_the_account_but_not_the_token(server, tmp_path):
+    device, log = await server.add_passkey(), tmp_path / "audit.log"
+    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
+    token = (await server.passkey_login(device))["client_token"]
+    text = await asyncio.to_thread(log.read_text)
+    responses = [entry for entry in map(json.loads, text.splitlines()) if entry["type"] == "response"]
+    logins = {entry["request"]["path"]: entry["response"]["auth"]["entity_id"] for entry in responses[-2:]}
+    assert logins == {"auth/userpass/login/ann": server.ann, "identity/passkey/login": server.ann}
+    assert token not in text

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import jwt
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, log_in
 from caveau.tests.server.identity.passkeys.authenticator import Authenticator
 from caveau.tests.server.identity.passkeys.conftest import OWN
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 
 def methods(auth):
@@ -118,3 +121,29 @@ async def test_lost_phone_lets_the_user_start_again_with_the_password(server):
     with pytest.raises(InvalidRequest, match="invalid request ID"):
         await server.validate_with(pending, device)
     assert await server.passkeys(await log_in(server, "ann", PASSWORD)) == []
+
+
+async def test_for_other_auth_methods_a_passkey_is_only_a_second_factor(server):
+    key = ec.generate_private_key(ec.SECP256R1())
+    public_key = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    await server.post("sys/auth/jwt", server.root, type="jwt")
+    await server.post("auth/jwt/config", server.root, jwt_validation_pubkeys=[public_key], default_role="all")
+    await server.post("auth/jwt/role/all", server.root, role_type="jwt", user_claim="sub", bound_subject="eve")
+    signed = jwt.encode({"sub": "eve", "nbf": int(server.clock.time()), "exp": int(server.clock.time()) + 3600}, key, "ES256")
+
+    async def jwt_login():
+        return (await server.call("update", "auth/jwt/login", {"jwt": signed}, "")).auth
+
+    old_token = (await jwt_login())["client_token"]
+    with pytest.raises(InvalidRequest, match="not used for logins through auth/jwt/"):
+        await server.add_passkey(token=old_token)
+    server.clock.advance(301)
+    new_token = (await jwt_login())["client_token"]
+    accessor = (await server.call("read", "sys/auth")).data["jwt/"]["accessor"]
+    await server.post("identity/mfa/require", server.root, mount_accessor=accessor)
+    with pytest.raises(InvalidRequest, match="log in again"):
+        await server.add_passkey(token=old_token)
+    device = await server.add_passkey(token=new_token)
+    assert await server.validate_with(await jwt_login(), device)
+    with pytest.raises(InvalidRequest, match="invalid passkey"):
+        await server.passkey_login(device)
