@@ -288,7 +288,7 @@ async def provision(req: CoreRequest) -> str:
 
 
 def proof_purpose(req: CoreRequest) -> str:
-    """Return the purpose of the challenges that ``current_passkey`` answers. They are valid for one token."""
+    """Return the purpose of the challenges that ``current_passkey`` signs. They are valid for one token."""
     return f"proof {req.caller.key}"
 
 

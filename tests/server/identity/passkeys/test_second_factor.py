@@ -43,7 +43,7 @@ async def test_a_passkey_is_an_alternative_to_the_app_and_clients_still_see_one_
     assert await server.validate_with(login, device)
 
 
-async def test_only_the_users_own_answer_to_this_login_is_accepted(server):
+async def test_only_the_users_own_signature_for_this_login_is_accepted(server):
     device = await server.add_passkey()
     await server.require_passkey(device)
     await add_user(server, "bob")
@@ -51,12 +51,12 @@ async def test_only_the_users_own_answer_to_this_login_is_accepted(server):
     first, second = await server.password_login(), await server.password_login()
     with pytest.raises(PermissionDenied, match="not registered"):
         await server.validate_with(first, bobs_device)
-    answer = device.sign(first["mfa_requirement"]["passkey"]["options"])
+    signed = device.sign(first["mfa_requirement"]["passkey"]["options"])
     with pytest.raises(PermissionDenied, match="challenge"):
-        await server.validate(second, passkey=[answer])
-    assert await server.validate(first, passkey=[answer])
+        await server.validate(second, passkey=[signed])
+    assert await server.validate(first, passkey=[signed])
     with pytest.raises(InvalidRequest, match="invalid request ID"):
-        await server.validate(first, passkey=[answer])
+        await server.validate(first, passkey=[signed])
 
 
 async def test_a_passkey_does_not_satisfy_an_enforcement_that_does_not_list_it(server):
