@@ -159,14 +159,15 @@ class Client:
         except TransportError as e:
             raise ClientError(f'Get "{url}": {e}') from e
 
-    def upload(self, path: str, content: IO[bytes]) -> None:
+    def upload(self, path: str, content: IO[bytes], query: dict[str, Any] | None = None) -> None:
         """POST the content of a file. There is no timeout. Raises the same exceptions as ``request``."""
-        url, request_headers, _ = self._prepare_request("POST", path, None, None, {}, preflight=False)
+        url, request_headers, _ = self._prepare_request("POST", path, None, query, {}, preflight=False)
         request_headers["Content-Type"] = "application/gzip"
         if content.seekable():  # a pipe is sent in chunks
             request_headers["Content-Length"] = str(content.seek(0, 2))
             content.seek(0)
-        address, target = self.settings.address, urlsplit(url).path
+        address, parts = self.settings.address, urlsplit(url)
+        target = f"{parts.path}?{parts.query}" if parts.query else parts.path
         try:
             proxy = proxy_for(address)
             response = transport.exchange(

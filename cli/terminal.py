@@ -10,6 +10,8 @@ from . import environment
 
 WIDTH = 78
 
+_BAR_WIDTH = 30
+
 
 def supports_colour(stream: TextIO | None = None) -> bool:
     """Return whether ``stream`` (by default standard error) is a terminal on which colours are not disabled."""
@@ -57,6 +59,14 @@ def wrap(text: str, indent: str = "") -> str:
                 line = f"{line} {word}" if line else word
         lines.append((indent + line).rstrip())
     return "\n".join(lines)
+
+
+def show_progress(done: int, total: int) -> None:
+    """Draw a progress bar in place of the previous one, if standard error is a terminal. A total of 0 erases it."""
+    if sys.stderr.isatty():
+        filled = _BAR_WIDTH * min(done, total) // (total or 1)
+        bar = f"[{'#' * filled:<{_BAR_WIDTH}}] {done:,} of {total:,}" if total else ""
+        print(f"\r{bar}\x1b[K", end="", file=sys.stderr, flush=True)
 
 
 def confirm(question: str) -> bool:

@@ -179,6 +179,9 @@ class Engine:
     path_fields: ClassVar[frozenset[str]] = frozenset()  # names of the ``path_field`` of all routes
     lease_kinds: ClassVar[Mapping[str, LeaseKind]] = {}
     help: ClassVar[str] = ""  # path-help for the mount itself
+    replaces_damaged_entries: ClassVar[bool] = True
+    """Whether a write or delete request may treat the damaged entry that it names as absent. See
+    ``server/pipeline/damage.py``."""
     client_certificates: ClassVar[bool] = False
     """Whether the engine uses ``Request.peer_certificates``. Servers request client certificates only if a mount
     does.

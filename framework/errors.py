@@ -188,6 +188,21 @@ class StorageDamaged(StoreError):
     """Stored data has changed since it was written. The message names the command that repairs it."""
 
 
+class CorruptEntry(StorageDamaged):
+    """The entry at the storage key ``key`` does not decrypt. On a standby, its encryption key may not be loaded yet."""
+
+    def __init__(self, key: str) -> None:
+        super().__init__(
+            f"the entry at {key!r} failed authentication: it is damaged, or was changed outside the server; "
+            "run `caveau operator verify -repair`"
+        )
+        self.key = key
+
+
+class DamagedEntry(CorruptEntry):
+    """The entry does not decrypt although the current keys are loaded, so its value is lost on this node."""
+
+
 class DamagedFile(StorageDamaged):
     """The structure of the file at ``path`` is damaged, so that it is unknown which entries are affected."""
 

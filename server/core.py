@@ -20,6 +20,7 @@ from .. import VAULT_VERSION
 from ..framework import Context, Engine, Response, tasks
 from ..framework.clock import Clock, SystemClock, rfc3339
 from ..framework.errors import (
+    DamagedEntry,
     NotActive,
     NotFound,
     Sealed,
@@ -41,8 +42,10 @@ from .clients.config import CONFIG_KEY, ClientCounting
 from .cluster.role import Role
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
+from .integrity.monitor import StorageMonitor
 from .logins.lockout import Lockout
 from .lost_writes import LostWrites
+from .mounts.layout import restricts_access
 from .namespaces.server import IntentHolder, ServerHooks
 from .requests.quotas import QUOTA_KEYS, Quotas
 from .requests.request import InFlightRequest, LogicalRequest, new_request_id
@@ -181,6 +184,7 @@ class Core:
             ha.attach(self.seal, self.metrics, self._audit_peer_unseal)
         self.snapshots = ServerSnapshots(self, self.seal, lambda: self.role.is_leader)
         self.schedules = Schedules(self.snapshots, self.seal, self.metrics)
+        self.storage_monitor = StorageMonitor(self, self.seal, self.metrics)
         self._requests = self.metrics.timing("core.handle_request")
         self._logins = self.metrics.timing("core.handle_login_request")
         self._observed = 0  # requests since the metrics were last aggregated
@@ -356,6 +360,7 @@ class Core:
         began = perf_counter()
         if self.ha is not None:
             await self.ha.post_unseal(barrier)
+        await self.storage_monitor.start()
         await (self.resume() if self.raft is None else self.raft.healer.load_or_wait(self.resume))
         self.metrics.observe("core.post_unseal", perf_counter() - began)
         _log.info("unsealed; cluster %s", self.cluster["cluster_name"])
@@ -377,6 +382,7 @@ class Core:
         self.core_engines.setdefault("token", TokenAuth)
         cache = 0 if self.config.disable_cache else self.config.cache_size * 128  # 16 MiB by default
         store = Store(self.physical, self.seal.barrier, cache, self.metrics, follows=not active)
+        store.restricts_access = restricts_access
         namespaces = Namespaces(
             self.seal.barrier,
             store,
@@ -396,8 +402,9 @@ class Core:
         try:
             await namespaces.open()
             if active:
-                await _upgrade(store, namespaces)  # first, so that it runs again if it is interrupted
-                await store.run(self._store_cluster_info)
+                with contextlib.suppress(DamagedEntry):  # both steps are repeated after the repair
+                    await _upgrade(store, namespaces)  # first, so that it runs again if it is interrupted
+                    await store.run(self._store_cluster_info)
                 await self.lost_writes.revoke_tokens_if_requested(namespaces)
             for setting in self.settings:
                 await setting.load(self, store)
@@ -475,6 +482,7 @@ class Core:
     async def _pre_seal(self) -> None:
         """Release the unsealed state before the barrier is sealed."""
         was_open = self.namespaces is not None
+        await self.storage_monitor.stop()
         await self.suspend()
         if was_open:
             _log.info("sealed")

@@ -99,9 +99,9 @@ class LostWrites:
             for key in keys:
                 await namespaces.tokens.trees.revoke(txn, key)
 
-        for namespace in (namespaces.root.namespace, *namespaces.live.values()):
+        for folder in await namespaces.store.list("namespaces/"):  # including those whose record is damaged
             after = ""
-            while keys := list(await namespaces.store.list(f"{namespace.prefix}sys/token/id/", after, _BATCH_SIZE)):
+            while keys := list(await namespaces.store.list(f"namespaces/{folder}sys/token/id/", after, _BATCH_SIZE)):
                 await namespaces.store.run(partial(revoke, keys))
                 after = keys[-1]
         await self._store(replace(self._alarm, revoke_tokens=False))

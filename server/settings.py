@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
-from ..framework.storage import ReadView
+from ..framework.storage import IntactView, ReadView
 from ..framework.stored_record import StoredRecord
 
 T = TypeVar("T")
@@ -57,8 +57,8 @@ class Setting(Generic[T]):
         return value
 
     async def load(self, server: object, view: ReadView) -> None:
-        """Replace the value of ``server`` by the stored one."""
-        vars(server)[self._name] = await self._load(view, getattr(server, self._name))
+        """Replace the value of ``server`` by the stored one. A damaged entry has no effect until it is repaired."""
+        vars(server)[self._name] = await self._load(IntactView(view), getattr(server, self._name))
 
     def discard(self, server: object) -> None:
         """Drop the cached value on sealing, unless it remains available while sealed."""

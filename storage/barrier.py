@@ -24,6 +24,7 @@ from __future__ import annotations
 import asyncio
 import os
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from operator import countOf
 from types import MappingProxyType
@@ -32,7 +33,8 @@ from typing import cast
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ..framework.errors import Sealed, StorageDamaged, StoreError
+from ..framework.errors import CorruptEntry as CorruptEntry
+from ..framework.errors import Sealed, StoreError
 from ..framework.storage import Batch, Physical, SharedDatabase
 from .health import health_of
 from .keyring import Keyring, RotationConfig
@@ -45,14 +47,6 @@ _VERSION = b"\x01"
 _NONCE_SIZE = 12
 _MAX_COPY_BYTES = 1 << 20
 _EMPTY: Mapping[str, bytes] = MappingProxyType({})
-
-
-class CorruptEntry(StorageDamaged):
-    """An entry that was changed, moved or truncated since the barrier wrote it."""
-
-    def __init__(self, key: str) -> None:
-        super().__init__(f"the entry at {key!r} failed authentication: it was changed outside the server")
-        self.key = key
 
 
 class WrongRootKey(StoreError):
@@ -187,12 +181,32 @@ class Barrier:
         self.health.clear("entry", key)
         return False
 
+    async def check_keyring(self) -> bool:
+        """Update the finding for the stored keyring in ``health``, and return whether the keyring is damaged."""
+        root_key = self.keyring.root_key
+        try:
+            await self._read_keyring(root_key)
+        except WrongRootKey:
+            # Another node may have replaced the root key. It has then replaced ``ROOT`` in the same commit.
+            with suppress(CorruptEntry):
+                if self.decrypt(ROOT, await self.physical.get(ROOT) or b"") == root_key:
+                    self.health.report("entry", KEYRING, str(CorruptEntry(KEYRING)))
+                    return True
+            return False
+        self.health.clear("entry", KEYRING)
+        return False
+
+    async def rewrite_keys(self) -> None:
+        """Store the keyring and the root key again from memory, to replace damaged copies."""
+        async with self._keyring_lock:
+            await self._store_keyring(self.keyring, _EMPTY, {ROOT: self.keyring.root_key})
+
     async def _keyring_is_current(self) -> bool:
-        """Return whether the stored keyring has the same encryption keys as the one in use."""
+        """Return whether no other node has changed the encryption keys since this node loaded them."""
         try:
             stored = await self._read_keyring(self.keyring.root_key)
         except WrongRootKey:
-            return False
+            return await self.check_keyring()
         return stored.active == self.keyring.active and stored.active_term.key == self.keyring.active_term.key
 
     async def initialized(self) -> bool:
@@ -305,6 +319,7 @@ class Barrier:
             await commit_and_verify(self.physical, batch, ROOT)
         else:
             await self.physical.commit(batch)
+        self.health.clear_entries(batch)
         if self.on_change is not None:
             self.on_change(batch)
         if self._keyring is previous:  # still unsealed

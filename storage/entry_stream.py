@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable, Iterator
 
 from ..framework.protobuf import Message, field
@@ -17,31 +16,26 @@ class StorageEntry(Message):
     value: bytes = field(2)
 
 
-def _varint_size_sql(number: str) -> str:
-    """Return an SQL expression for the size in bytes of ``number`` as a protobuf varint."""
-    return f"(1 + ({number} >> 7 > 0) + ({number} >> 14 > 0) + ({number} >> 21 > 0) + ({number} >> 28 > 0))"
+def entry_size(key: bytes, value: bytes) -> int:
+    """Return the number of bytes that ``encode_entries`` produces for one entry."""
+    size = _field_size(len(key)) + _field_size(len(value))
+    return _varint_size(size) + size
 
 
-_STREAM_SIZE_SQL = (  # the LIMITs keep SQLite from computing the same lengths repeatedly
-    f"SELECT sum(size + {_varint_size_sql('size')}) FROM"  # noqa: S608 - only constants
-    f" (SELECT 2 + k + {_varint_size_sql('k')} + v + {_varint_size_sql('v')} AS size FROM"
-    " (SELECT length(CAST(k AS BLOB)) AS k, CASE typeof(v) WHEN 'integer'"
-    " THEN (SELECT length(v) FROM large WHERE id = kv.v) ELSE length(v) END AS v FROM kv LIMIT -1) LIMIT -1)"
-)
+def _field_size(length: int) -> int:
+    return length and 1 + _varint_size(length) + length  # an empty field is omitted
 
 
-def stream_size(state: sqlite3.Connection) -> int:
-    """Return the size in bytes of the stream that ``encode_entries`` produces."""
-    ((size,),) = state.execute(_STREAM_SIZE_SQL)
-    return int(size or 0)
+def _varint_size(number: int) -> int:
+    return (number.bit_length() + 6) // 7 or 1
 
 
-def encode_entries(state: sqlite3.Connection) -> Iterator[bytes]:
-    """Yield all entries of a store as a stream, in chunks of about a megabyte."""
+def encode_entries(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[bytes]:
+    """Yield keys and values as a stream, in chunks of about a megabyte."""
     buffer: list[bytes] = []
     size = 0
-    for key, value in state.execute("SELECT k, v FROM entries ORDER BY k"):
-        entry = StorageEntry(key=key.encode(), value=value).encode()
+    for key, value in entries:
+        entry = StorageEntry(key=key, value=value).encode()
         buffer += (encode_varint(len(entry)), entry)
         size += len(entry)
         if size >= _CHUNK_BYTES:

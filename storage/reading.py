@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
 from ..framework.cooperative_yield import LoopIterationBudget
-from ..framework.errors import DamagedFile, ReadOnlyStorage, StorageDamaged
+from ..framework.errors import CorruptEntry, DamagedEntry, DamagedFile, ReadOnlyStorage
 from ..framework.listing import list_recursive
 from ..framework.metrics import Metrics
 from ..framework.storage import Batch, ListsKeys, Physical, ReadsAhead
-from .barrier import Barrier, CorruptEntry
+from .barrier import Barrier
 from .cache import MISSING, Cache, Watch
+from .damaged_keys import find_hidden_entry
+from .data_file import HasDataFile
 from .health import health_of
-from .listing import merge_changes
+from .listing import merge_changes, prefix_end
 from .pending_commit import PendingKey, PendingListing, PendingRead
 from .transaction import LARGE_VALUE_BYTES, Names, validate_key
 
@@ -43,6 +45,11 @@ class DurableView:
         self._physical = physical
         self._cipher = cipher
         self.health = health_of(physical)
+        # A snapshot can be read with the server's barrier, but its damage is not the server's.
+        self._barrier = cipher if isinstance(cipher, Barrier) and cipher.physical is physical else None
+        self._file_store = physical if isinstance(physical, HasDataFile) else None
+        self.restricts_access: Callable[[str], bool] = lambda key: False
+        """Whether the entries at a key or prefix can restrict access, so that it is unsafe to overlook one."""
         self.cache = Cache(cache_bytes)
         self._pending: dict[str, PendingKey] = {}
         self._loads: dict[str, PendingRead] = {}
@@ -82,8 +89,9 @@ class DurableView:
             if not load.stale:
                 try:
                     value = None if ciphertext is None else self._cipher.decrypt(key, ciphertext)
-                except CorruptEntry as error:
-                    await self._report_damage(error)
+                except CorruptEntry:
+                    if self._barrier is not None and await self._barrier.check_entry(key):
+                        raise DamagedEntry(key) from None
                     raise
                 self.cache.put(key, value)
                 self._gets.observe(perf_counter() - started)
@@ -144,7 +152,7 @@ class DurableView:
         try:
             return await self._physical.keys(prefix, after, limit)
         except DamagedFile as error:
-            await self._report_damage(error)
+            self.health.report("file", error.path, str(error))
             raise
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
@@ -160,19 +168,45 @@ class DurableView:
         if not key.isascii():
             validate_key(key)
         try:
-            return await self._physical.get(key)
+            entry = await self._physical.get(key)
+            if entry is None:
+                await self._check_absence(key)
         except DamagedFile as error:
-            await self._report_damage(error)
-            raise
-
-    async def _report_damage(self, error: StorageDamaged) -> None:
-        """Record the damage that a read has found in the storage health."""
-        if isinstance(error, DamagedFile):
             self.health.report("file", error.path, str(error))
-        # A snapshot can be read with the server's barrier, but its damage is not the server's.
-        barrier = self._cipher
-        if isinstance(error, CorruptEntry) and isinstance(barrier, Barrier) and barrier.physical is self._physical:
-            await barrier.check_entry(error.key)
+            raise
+        return entry
+
+    async def _check_absence(self, key: str) -> None:
+        """Raise StorageDamaged if ``key`` may have been missed because of damage."""
+        if self._file_store is None:
+            return
+        await self._check_position(key, key, exact=True)
+        if self.restricts_access(key):
+            self.require_intact_file()
+
+    def require_intact_file(self) -> None:
+        """Raise DamagedFile if the store's file is known to be damaged, so that the absence of an entry proves nothing.
+
+        A damaged page header can hide rows without a trace next to them. Only the check of the whole file notices that.
+        """
+        if self._file_store is not None and self.health.count("file"):
+            for finding in self.health.findings("file"):
+                if finding.subject == str(self._file_store.data_file()):
+                    raise DamagedFile(finding.subject, finding.detail)
+
+    async def _check_listing(self, prefix: str, names: Names) -> None:
+        """Raise StorageDamaged if a damaged key may have made a listing start too late or end too early."""
+        await self._check_position(prefix, prefix, exact=False)
+        if names:
+            last = prefix + names[-1]
+            await self._check_position(prefix, prefix_end(last) if last.endswith("/") else last + "\0", exact=False)
+
+    async def _check_position(self, prefix: str, position: str, *, exact: bool) -> None:
+        """Raise StorageDamaged if ``find_hidden_entry`` finds an entry with a damaged key."""
+        barrier, store = self._barrier, self._file_store
+        if barrier and store and (hidden := await find_hidden_entry(barrier, store, prefix, position, exact=exact)):
+            await barrier.check_entry(hidden)
+            raise CorruptEntry(hidden)  # not DamagedEntry, because the value is intact and must not be skipped
 
     async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names:
         """List the children of ``prefix``, retrying if a concurrent commit invalidates the result.
@@ -197,8 +231,13 @@ class DurableView:
             try:
                 names = await self._physical.list(prefix, after, limit + extra if limit else 0)
                 self._lists.observe(perf_counter() - started)
+                if self.restricts_access(prefix):
+                    await self._check_listing(prefix, names)
                 if txn is None:
                     await self._wait_for_blind_writes(prefix)
+            except DamagedFile as error:
+                self.health.report("file", error.path, str(error))
+                raise
             finally:
                 self._scans.discard(scan)
             if not scan.stale and (not limit or len(scan.present) + len(txn_writes) <= extra):

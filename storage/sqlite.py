@@ -14,12 +14,12 @@ import asyncio
 import fcntl
 import os
 import sqlite3
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 from pathlib import Path
 from threading import Thread
 from time import perf_counter
-from typing import Self, cast
+from typing import Self
 
 import aiosqlite
 import orjson
@@ -29,6 +29,7 @@ from ..framework.files import sync_path
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
 from .checkpoint_scheduler import CheckpointScheduler
+from .data_file import StoredRows, begin_reading
 from .group_commit import MAX_GROUP_BYTES, CommitGroup, GroupCommitter, failed_commit
 from .large_files import copy_database
 from .repair.commit_counter import CREATE_COUNTER, READ_COUNTER, CommitCounter, find_loss
@@ -43,6 +44,7 @@ from .table import (
     PUT_SQL,
     SECURE_DELETE_PRAGMA,
     Table,
+    as_ciphertext,
     build_insert,
     connect,
     sqlite_store_error,
@@ -148,7 +150,16 @@ class SqliteStore:
             rows = await prefetch_reader.execute_fetchall(_GET_MANY_SQL, (orjson.dumps(keys).decode(),))
         except (sqlite3.Error, ValueError) as error:  # ValueError: it was closed in the meantime
             raise sqlite_store_error(self._path, error) from error
-        return dict(cast("Iterable[tuple[str, bytes]]", rows))
+        return {key: as_ciphertext(value) for key, value in rows}
+
+    def data_file(self) -> Path:
+        return self._require_table().path
+
+    def neighbors(self, key: str) -> Sequence[str]:
+        return self._require_table().neighbors(key)
+
+    def stored_rows(self) -> StoredRows:
+        return StoredRows(begin_reading(self.data_file()))
 
     async def _open_prefetch_reader(self) -> aiosqlite.Connection:
         """Open the connection for reads in a worker thread, unless it is already open."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from collections.abc import Sequence
-from itertools import chain
+from itertools import chain, pairwise
 from pathlib import Path
 
 from ..framework.errors import DamagedFile, StoreError
@@ -34,16 +34,19 @@ _GET_OR_LENGTH = (  # the length instead of a long value
 )
 _RANGE = "SELECT k FROM kv WHERE k >= ? AND k < ? ORDER BY k"
 _KEYS = "SELECT k FROM kv WHERE k > ? AND k >= ? AND k < ? ORDER BY k LIMIT ?"
+_BEFORE = "SELECT k FROM kv WHERE k < ? ORDER BY k DESC LIMIT 2"
+_FROM = "SELECT k FROM kv WHERE k >= ? ORDER BY k LIMIT 2"
 _MAX_KEY = b""  # SQLite sorts every blob after every text
 _NAMES_PER_YIELD = 500  # names listed before yielding to other tasks
 
+_REPAIR_ADVICE = "stop the server and run `caveau operator repair`"
 _MESSAGES_BY_ERROR = {
     "SQLITE_FULL": "the disk is full",
     "SQLITE_READONLY": "the file or its directory is read-only",
     "SQLITE_IOERR": "the disk reports an I/O error",
     "SQLITE_IOERR_SHMSIZE": "the disk is full",
-    "SQLITE_CORRUPT": "the file is damaged: restore a snapshot",
-    "SQLITE_NOTADB": "the file is damaged or is not a database: restore a snapshot",
+    "SQLITE_CORRUPT": f"the file is damaged: {_REPAIR_ADVICE}",
+    "SQLITE_NOTADB": f"the file is damaged or is not a database: {_REPAIR_ADVICE}",
     "SQLITE_CANTOPEN": "the file cannot be opened: check that it and its directory are writable",
     "SQLITE_BUSY": "another process holds a lock on the file",
     "SQLITE_LOCKED": "another process holds a lock on the file",
@@ -99,7 +102,21 @@ class Table:
             row = self.reader.execute(_GET_OR_LENGTH, (key,)).fetchone()
         except sqlite3.Error as error:
             raise sqlite_store_error(self.path, error) from error
-        return None if row is None else row[0]
+        return None if row is None else row[0] if type(row[0]) is int else as_ciphertext(row[0])
+
+    def neighbors(self, key: str) -> Sequence[str]:
+        """Return the stored keys on both sides of the position of ``key``. Raises DamagedFile if the keys around that
+        position are out of order, because a search may then miss an entry.
+        """
+        try:
+            before = [stored for (stored,) in self.reader.execute(_BEFORE, (key,))]
+            after = [stored for (stored,) in self.reader.execute(_FROM, (key,))]
+        except sqlite3.Error as error:
+            raise sqlite_store_error(self.path, error) from error
+        keys = [*reversed(before), key, *after]
+        if not all(type(stored) is str for stored in keys) or any(low > high for low, high in pairwise(keys)):
+            raise damaged_file(self.path, "its keys are out of order")
+        return before[:1] + after[:1]
 
     def get_in_thread(self, key: str) -> bytes | None:
         """Return the value at ``key``, whatever its size. Call this in a worker thread. Raises StoreError on failure.
@@ -112,7 +129,7 @@ class Table:
             row = self._thread_reader.execute(_GET, (key,)).fetchone()
         except sqlite3.Error as error:
             raise sqlite_store_error(self.path, error) from error
-        return None if row is None else row[0]
+        return None if row is None else as_ciphertext(row[0])
 
     def close(self) -> None:
         """Close the SQLite read connections of the event loop and of the worker thread."""
@@ -157,11 +174,26 @@ class Table:
                 await asyncio.sleep(0)
 
 
+def as_ciphertext(value: object) -> bytes:
+    """Return the value of an existing row. If damage has changed its type, return bytes that do not decrypt.
+
+    In particular, a reference to a missing row of ``large`` yields NULL, which must not look like an absent entry.
+    """
+    return value if type(value) is bytes else b""
+
+
+def damaged_file(path: Path, problem: str) -> DamagedFile:
+    """Create the error for damage that SQLite's own reads do not report."""
+    return DamagedFile(path, f"{path}: {_MESSAGES_BY_ERROR['SQLITE_CORRUPT']} ({problem})")
+
+
 def sqlite_store_error(path: Path, error: BaseException) -> StoreError:
     """Convert an SQLite or OS error to a StoreError that names the file and suggests a remedy."""
     if isinstance(error, OSError):
         return StoreError(f"{path}: {error.strerror}")
     name = getattr(error, "sqlite_errorname", "")
+    if not name and isinstance(error, sqlite3.OperationalError) and str(error).startswith("Could not decode"):
+        return damaged_file(path, "it contains text that is not UTF-8")  # Python has no error code for this
     general = _MESSAGES_BY_ERROR.get("_".join(name.split("_")[:2]), str(error) or type(error).__name__)
     cause = _MESSAGES_BY_ERROR.get(name, general)
     message = f"{path}: {cause} ({name})" if name else f"{path}: {cause}"

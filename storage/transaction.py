@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Protocol
 
-from ..framework.errors import InvalidRequest
+from ..framework.errors import DamagedEntry, InvalidRequest
 from .cache import MISSING, Cache
 from .history import History, ListingWindow
 from .pending_commit import PendingCommit, PendingKey
@@ -41,7 +41,7 @@ class Transaction:
     Reads raise Conflict if that state no longer exists; see ``Store.run``.
     """
 
-    __slots__ = ("_callbacks", "_depends", "_large", "_reads", "_start", "_store", "_windows", "_writes")
+    __slots__ = ("_callbacks", "_depends", "_large", "_reads", "_start", "_store", "_windows", "_writes", "replacing")
 
     def __init__(self, store: TransactionSource, start: int) -> None:
         self._store = store
@@ -52,6 +52,8 @@ class Transaction:
         self._callbacks: list[Callable[[], object]] = []
         self._large = False  # whether it has written a large value
         self._depends: PendingCommit | None = None  # the last batch in progress from which it has read
+        self.replacing = ""
+        """The key of a damaged entry that reads as absent, so that this transaction can overwrite or delete it."""
 
     async def get(self, key: str) -> bytes | None:
         """Return the value of ``key``, or None, and add it to the read set. Raises Conflict if earlier reads are
@@ -59,7 +61,7 @@ class Transaction:
         """
         if key in self._writes:
             return self._writes[key]
-        if key in self._reads:
+        if key in self._reads and self._reads[key] is not MISSING:
             return self._reads[key]
         store = self._store
         while True:
@@ -67,7 +69,14 @@ class Transaction:
             if entry is None:
                 value = store.cache.get(key)
                 if value is MISSING:
-                    value = await store.get(key)
+                    try:
+                        value = await store.get(key)
+                    except DamagedEntry:
+                        # The caller may go on without the value. It must then conflict with a write that replaces it.
+                        self._reads[key] = MISSING
+                        if key == self.replacing:
+                            return None
+                        raise
             else:
                 value = entry.new
                 self._depends_on(entry.pending_commit)
@@ -127,6 +136,10 @@ class Transaction:
     def writes(self) -> bool:
         """Whether there is anything to commit."""
         return bool(self._writes or self._callbacks)
+
+    def has_written(self, key: str) -> bool:
+        """Return whether this transaction sets or deletes ``key``."""
+        return key in self._writes
 
     def _depends_on(self, pending_commit: PendingCommit) -> None:
         """Record that this transaction has read from a commit in flight, and so must wait for it to be durable."""

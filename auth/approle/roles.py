@@ -117,6 +117,8 @@ class Roles(Engine):
                 return role
         name = await storage.get(f"role-id/{self.hash(role_id)}")
         role = None if name is None else await self.get_role(storage, name.decode())
+        if role is not None and role.role_id != role_id:  # the index entry of a damaged role that was replaced
+            role = None
         if role is not None:
             if len(self._names_by_role_id) >= _ROLE_CACHE_SIZE:
                 self._names_by_role_id.clear()
@@ -133,7 +135,7 @@ class Roles(Engine):
         role.check()
         if old is None or role.role_id != old.role_id:
             index = f"role-id/{self.hash(role.role_id)}"
-            if await storage.get(index) is not None:
+            if await storage.get(index) not in (None, role.name.encode()):
                 raise MultipleErrors("role_id already in use")
             storage.put(index, role.name.encode())
             if old is not None:
@@ -181,9 +183,9 @@ class Roles(Engine):
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role and all its secret IDs. Existing tokens remain valid, but cannot be renewed."""
         role = await self.get_role(req.storage, p.role_name)
+        req.storage.delete(f"role/{p.role_name}")  # a damaged role reads as absent, and must be deleted too
         if role is None:
             return
-        req.storage.delete(f"role/{role.name}")
         req.storage.delete(f"role-id/{self.hash(role.role_id)}")
         req.storage.put(f"gone/{role.uid}", b"", new=True)
 

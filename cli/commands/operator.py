@@ -129,5 +129,6 @@ OPERATOR = Group(
             "Validate a server configuration without starting the server",
             ".commands.operator_diagnose:VALIDATE",
         ),
+        Lazy("verify", "Check the storage or a snapshot for damage", ".commands.operator_verify:VERIFY"),
     ),
 )

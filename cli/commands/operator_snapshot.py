@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 _PATH = "sys/storage/raft/snapshot"
 _VAULT_MOUNT_KEY_DEPTH = 2
 """The number of path segments that identify the mount in a key of Vault's storage."""
-_UNSEAL_FLAGS = (
+UNSEAL_FLAGS = (
     Flag(
         "config",
         "strings",
@@ -39,8 +39,8 @@ T = TypeVar("T")
 
 
 def save(run: Invocation) -> int:
-    """Download a snapshot to a file, and verify it by unpacking it."""
-    from ...storage.snapshots import unpack
+    """Download a snapshot to a file, and verify it by unpacking it. Exit with 2 if it is incomplete."""
+    from ...storage.snapshots.archive import incomplete_reason, unpack
 
     target = run.args[0]
     if not target:
@@ -50,7 +50,11 @@ def save(run: Invocation) -> int:
             file.writelines(chunks)
         file.flush()
         with tempfile.TemporaryDirectory(dir=os.path.dirname(file.name)) as directory:
-            unpack(Path(file.name), Path(directory), allow_vault=True)
+            archive = unpack(Path(file.name), Path(directory), allow_vault=True)
+    if reason := incomplete_reason(archive.meta):
+        raise CommandError(
+            f"The file was saved, but {reason}. Keep your last complete snapshot, and run `caveau operator verify`.", 2
+        )
     return 0
 
 
@@ -65,7 +69,8 @@ def restore(run: Invocation) -> int:
         run.on_error("Error installing the snapshot"),
     ):
         try:
-            run.client.upload(f"{_PATH}-force" if run.flags.get_bool("force") else _PATH, content)
+            query = {"allow_incomplete": "true"} if run.flags.get_bool("allow-incomplete") else None
+            run.client.upload(f"{_PATH}-force" if run.flags.get_bool("force") else _PATH, content, query)
         except APIError as e:
             if e.status == 503 and not run.client.request_data("GET", "sys/init").get("initialized", True):
                 raise ClientError(
@@ -81,8 +86,14 @@ def restore(run: Invocation) -> int:
 
 
 def inspect(run: Invocation) -> int:
-    """Verify a snapshot file, and print its metadata and the number and size of its entries by area."""
-    shares = _read_shares(run)
+    """Verify a snapshot file, and print its metadata and the number and size of its entries by area.
+
+    Exit with 2 if it is incomplete or has damaged entries.
+    """
+    from ...storage.snapshots.archive import incomplete_reason
+
+    shares = read_shares(run)
+    damaged: dict[str, str] = {}
     depth = run.flags.get_int("depth") if run.flags.is_set("depth") else None
     if depth is not None and depth < 0:
         raise CommandError("-depth must not be negative", 1)
@@ -94,11 +105,21 @@ def inspect(run: Invocation) -> int:
         async with open_snapshot(
             _snapshot_path(run.args[0]), allow_vault=not (shares or run.flags.get_strings("config"))
         ) as snapshot:
-            await _unseal(run, snapshot, shares)
+            await unseal_snapshot(run, snapshot, shares)
+            if not snapshot.sealed:
+                damaged.update((await snapshot.find_damage())[1])
             parts = _VAULT_MOUNT_KEY_DEPTH if depth is None and "caveau" not in snapshot.meta else depth
             return dict(snapshot.meta), await asyncio.to_thread(snapshot.areas, run.flags.get_string("filter"), parts)
 
     meta, areas = _run_async(run, read_snapshot)
+    _print_contents(run, meta, areas)
+    if reason := incomplete_reason(meta) or (damaged and "the snapshot has damaged entries"):
+        raise CommandError("\n  ".join([f"{run.args[0]}: {reason}", *damaged.values()]), 2)
+    return 0
+
+
+def _print_contents(run: Invocation, meta: dict[str, Any], areas: dict[str, Any]) -> int:
+    """Print the metadata of a snapshot and, with ``-details``, the size of each area."""
     entries, size = sum(area.entries for area in areas.values()), sum(area.size for area in areas.values())
     details = run.flags.get_bool("details")
     if not run.is_table:
@@ -117,15 +138,15 @@ def inspect(run: Invocation) -> int:
 
 def diff(run: Invocation) -> int:
     """Print how many entries were added, removed and changed between two snapshot files, by area."""
-    shares = _read_shares(run)
+    shares = read_shares(run)
 
     async def compare() -> dict[str, Any]:
         from ...server.snapshots.reader import diff_snapshots, open_snapshot
 
         older, newer = map(_snapshot_path, run.args)
         async with open_snapshot(older) as before, open_snapshot(newer) as after:
-            await _unseal(run, before, shares)
-            await _unseal(run, after, shares)
+            await unseal_snapshot(run, before, shares)
+            await unseal_snapshot(run, after, shares)
             return await asyncio.to_thread(diff_snapshots, before, after)
 
     changes = _run_async(run, compare)
@@ -150,14 +171,14 @@ def recover(run: Invocation) -> int:
     write_back, version = run.flags.get_bool("write"), run.flags.get_int("version")
     if version and path.endswith("/"):
         raise CommandError("-version cannot be used with a folder", 1)
-    shares = _read_shares(run)
+    shares = read_shares(run)
 
     async def read() -> tuple[list[str], list[tuple[str, str, dict[str, Any]]]]:
         from ...server.snapshots.reader import SecretDeleted, open_snapshot
 
         namespace_path = f"{namespace}/" if namespace else ""
         async with open_snapshot(_snapshot_path(file)) as snapshot:
-            await _unseal(run, snapshot, shares, required=True)
+            await unseal_snapshot(run, snapshot, shares, required=True)
             if not path.endswith("/"):
                 return [], [await snapshot.read(namespace_path, path, version)]
             names, recovered = await snapshot.list_secrets(namespace_path, path), []
@@ -201,7 +222,7 @@ def _snapshot_path(argument: str) -> Path:
     return Path("/dev/stdin" if argument == "-" else argument)
 
 
-def _read_shares(run: Invocation) -> list[str]:
+def read_shares(run: Invocation) -> list[str]:
     """Read the unseal keys from ``-keys-file``, one per line. Returns an empty list if the flag is not set."""
     source = run.flags.get_string("keys-file")
     if not source:
@@ -212,7 +233,9 @@ def _read_shares(run: Invocation) -> list[str]:
         raise CommandError(str(error), 1) from error
 
 
-async def _unseal(run: Invocation, snapshot: SnapshotReader, shares: list[str], *, required: bool = False) -> None:
+async def unseal_snapshot(
+    run: Invocation, snapshot: SnapshotReader, shares: list[str], *, required: bool = False
+) -> None:
     """Unseal a snapshot with the seal in ``-config`` or with ``shares``. Prompt for missing keys only if
     ``required``.
     """
@@ -279,7 +302,7 @@ SNAPSHOT = Group(
             summary="Compare two snapshots",
             usage="[options] <older_file> <newer_file>",
             arity=Arity(2, 2),
-            flags=_UNSEAL_FLAGS,
+            flags=UNSEAL_FLAGS,
             http=False,
             formats=True,
         ),
@@ -288,13 +311,14 @@ SNAPSHOT = Group(
             inspect,
             "Verifies a snapshot, and shows the number and size of its entries. If you provide the "
             "unseal keys, mounts are\n"
-            "identified by their paths. The command also accepts Vault and OpenBao snapshots.\n\n"
+            "identified by their paths, and all entries are decrypted. The exit code is 2 if the snapshot is\n"
+            "incomplete or has damaged entries. The command also accepts Vault and OpenBao snapshots.\n\n"
             "    $ caveau operator raft snapshot inspect vault.snap",
             summary="Show what is in a snapshot",
             usage=f"[options] {_SNAPSHOT}",
             arity=ONE,
             flags=(
-                *_UNSEAL_FLAGS,
+                *UNSEAL_FLAGS,
                 Flag("details", "bool", "Show the number and size of the entries. The default is true.", default=True),
                 Flag(
                     "depth",
@@ -323,7 +347,7 @@ SNAPSHOT = Group(
             formats=True,
             field=True,
             flags=(
-                *_UNSEAL_FLAGS,
+                *UNSEAL_FLAGS,
                 Flag("version", "int", "Version of the secret to recover. The default is the latest version."),
                 Flag("write", "bool", "Write the secret to the server instead of printing it."),
             ),
@@ -346,6 +370,7 @@ SNAPSHOT = Group(
                     "Restore even if the snapshot uses different unseal keys. The snapshot's unseal keys "
                     "then replace the server's current unseal keys.",
                 ),
+                Flag("allow-incomplete", "bool", "Restore even if the snapshot was taken of damaged storage."),
             ),
         ),
         Command(
@@ -353,7 +378,8 @@ SNAPSHOT = Group(
             save,
             'Saves all data of a server to a snapshot file, and verifies the snapshot. Use "-" as the '
             "file name to write\n"
-            "to standard output.\n\n"
+            "to standard output. If the server's storage is damaged, the snapshot is saved, but it is marked as\n"
+            "incomplete and the exit code is 2.\n\n"
             "    $ caveau operator raft snapshot save vault.snap",
             summary="Save a snapshot",
             usage=_SNAPSHOT,

@@ -15,6 +15,12 @@ from ..invocation import Invocation
 _SEAL_KEYS = ("type", "initialized", "sealed", "t", "n", "progress", "nonce", "version")
 _OPTIONAL_KEYS = ("commit_date", "migration", "cluster_name", "cluster_id", "recovery_seal", "storage_type",
                   "build_date", "removed_from_cluster", "caveau_version")  # fmt: skip
+_STORAGE_PROBLEMS = {
+    "storage_damaged": "Storage Damaged",
+    "storage_writes_failing": "Storage Writes Failing",
+    "storage_writes_lost": "Storage Writes Lost",
+    "backup_failing": "Backup Failing",
+}
 _LEADER_KEYS = ("is_self", "active_time", "leader_address", "leader_cluster_address", "performance_standby",
                 "performance_standby_last_remote_wal", "last_wal", "raft_committed_index",
                 "raft_applied_index")  # fmt: skip
@@ -39,6 +45,8 @@ def status(run: Invocation) -> int:
         show_seal_status(run, seal, leader, field)
     except CommandError as e:
         raise CommandError(str(e), code) from e
+    if any(map(seal.get, _STORAGE_PROBLEMS)):
+        terminal.warn("\nThis server has a storage problem. Run `caveau operator verify` to see how to fix it.")
     if code and sys.stdout.isatty():
         from ..hints import hint_for_seal_status
 
@@ -49,7 +57,7 @@ def status(run: Invocation) -> int:
 def show_seal_status(run: Invocation, seal: dict[str, Any], leader: dict[str, Any], field: str = "") -> int:
     """Print ``sys/seal-status``, combined with ``sys/leader``."""
     output = {key: seal.get(key) for key in _SEAL_KEYS}
-    output |= {key: seal[key] for key in _OPTIONAL_KEYS if key in seal}
+    output |= {key: seal[key] for key in (*_OPTIONAL_KEYS, *_STORAGE_PROBLEMS) if key in seal}
     output.setdefault("build_date", "")
     output["ha_enabled"] = _is_ha_enabled(seal, leader)
     output |= {key: leader[key] for key in _LEADER_KEYS if leader.get(key)}
@@ -95,6 +103,7 @@ def _status_rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str
                            ("Cluster ID", "cluster_id"))
         if seal.get(key)
     ]  # fmt: skip
+    rows += [(title, True) for key, title in _STORAGE_PROBLEMS.items() if seal.get(key)]
     if "version" in seal:
         rows.append(("HA Enabled", _is_ha_enabled(seal, leader)))
     if leader.get("ha_enabled"):

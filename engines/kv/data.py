@@ -9,8 +9,9 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework.clock import rfc3339
-from ...framework.errors import CaveauError, InvalidRequest, NotFound
+from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, NotFound, PermissionDenied
 from ...framework.jsontext import MAX_DEPTH, loads
+from ...framework.kv_backend import noop_handler
 from ...framework.messages import NOT_ASKED, Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, patch, read, update
@@ -22,6 +23,10 @@ from .secrets import SecretPath, SecretStore, version_key
 from .serialization import serialize_data
 
 NULLABLE_MAP = Wire("map", MAP.schema, MAP.parse, lambda: None)
+_REBUILT_WARNING = (
+    "The metadata of this secret was damaged, so its settings and custom metadata were reset. Its earlier versions "
+    "are marked as deleted, and can be undeleted."
+)
 
 
 class ReadVersion(SecretPath):
@@ -62,7 +67,7 @@ class DataRoutes(SecretStore):
         return {"metadata": metadata, "subkeys": data and _subkeys(data, p.depth or MAX_DEPTH)}
 
     @update("data/{path:path}", exists="existing")
-    async def write_data(self, req: Request, p: WriteData) -> dict[str, Any]:
+    async def write_data(self, req: Request, p: WriteData) -> dict[str, Any] | Response:
         """Write a new version of a secret.
 
         Versions beyond the limit of the secret or of the mount (10 by default) are removed, oldest first.
@@ -71,6 +76,8 @@ class DataRoutes(SecretStore):
         if "data" not in p.given:
             raise InvalidRequest("no data provided")
         config = await self.config(req.storage)
+        if isinstance(req.existing, DamagedEntry):
+            return await self._overwrite_damaged(req, p, config, req.existing)
         secret: Secret | None = req.existing
         if req.existing is NOT_ASKED or self._upgrade_time:
             secret = await self.load_for_update(req.storage, p.path)
@@ -78,6 +85,21 @@ class DataRoutes(SecretStore):
             secret = Secret(created_time=rfc3339(self.clock.time()))
         _check_cas(p.options, secret, config)
         return self._add_version(req, p.path, secret, config, await serialize_data(req, p.data))
+
+    async def _overwrite_damaged(self, req: Request, p: WriteData, config: Config, error: DamagedEntry) -> Response:
+        """Write a new version of a secret whose metadata is damaged.
+
+        This drops the secret's settings, such as ``cas_required``. The caller must therefore be allowed to delete the
+        secret with its metadata, which has the same effect.
+        """
+        try:
+            await req.further().ask("delete", self.metadata_path(p.path), handler=noop_handler)
+        except PermissionDenied:
+            raise error from None
+        secret = await self.rebuild_secret(req.storage, p.path)
+        _check_cas(p.options, secret, config)
+        version = self._add_version(req, p.path, secret, config, await serialize_data(req, p.data))
+        return Response(data=version, warnings=[_REBUILT_WARNING])
 
     @patch("data/{path:path}")
     async def patch_data(self, req: Request, p: WriteData) -> Response | dict[str, Any]:

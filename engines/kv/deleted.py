@@ -16,7 +16,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from ...framework.clock import rfc3339
-from ...framework.errors import NotFound, PermissionDenied, existing
+from ...framework.errors import DamagedEntry, NotFound, PermissionDenied, existing
 from ...framework.kv_backend import ExportedSecret, noop_handler
 from ...framework.messages import Request
 from ...framework.routes import delete, list_, read, update
@@ -158,7 +158,14 @@ class DeletedRoutes(SecretTransfer):
 
     async def _purge(self, storage: View, path: str) -> bool:
         """Purge a retained secret and cancel its scheduled purge. Return whether there was one."""
-        raw = await storage.get(_RECORD_PREFIX + path)
+        try:
+            raw = await storage.get(_RECORD_PREFIX + path)
+        except DamagedEntry:
+            for name in await storage.list(f"{_VERSION_PREFIX}{path}/"):
+                if name.isdecimal():
+                    storage.delete(f"{_VERSION_PREFIX}{path}/{name}")
+            storage.delete(_RECORD_PREFIX + path)
+            return True
         if raw is None:
             return False
         until, secret = _decode_record(raw)

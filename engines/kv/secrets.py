@@ -23,13 +23,23 @@ from typing import Annotated
 
 from ...framework.clock import parse_rfc3339, rfc3339
 from ...framework.engine import Context
+from ...framework.errors import DamagedEntry
 from ...framework.kv_backend import KvBackend
 from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
-from ...framework.storage import ReadView, View
+from ...framework.storage import IntactView, ReadView, View, get_intact
 from . import reminders, v1
-from .records import Config, Secret, SecretWithHistory, Version, decode_custom_metadata, is_readable, unpack_version
+from .records import (
+    Config,
+    Secret,
+    SecretWithHistory,
+    Version,
+    decode_custom_metadata,
+    is_readable,
+    make_version,
+    unpack_version,
+)
 from .search_cache import SearchTextCache
 
 CONFIG = "config"
@@ -57,6 +67,7 @@ class SecretStore(KvBackend):
     """Loads, lists and stores the secrets of a KV version 2 mount."""
 
     family = "kv"
+    replaces_damaged_entries = False  # see ``rebuild_secret``
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
@@ -125,13 +136,42 @@ class SecretStore(KvBackend):
             keys = keys[:limit] if limit else keys
         return keys
 
-    async def existing(self, req: Request, p: SecretPath) -> Secret | None:
-        """Return the secret at the request's path, or None. This is the existence check of the write routes."""
-        return await self.load_secret(req.storage, p.path)
+    async def existing(self, req: Request, p: SecretPath) -> Secret | DamagedEntry | None:
+        """Return the secret at the request's path, or None. This is the existence check of the write routes.
+
+        A damaged secret exists too, so that ``create`` does not allow overwriting it. The error is returned for it.
+        """
+        try:
+            return await self.load_secret(req.storage, p.path)
+        except DamagedEntry as error:
+            return error
+
+    async def rebuild_secret(self, storage: View, path: str) -> Secret:
+        """Return new metadata for a secret whose metadata, or whose entry from version 1, is damaged.
+
+        It lists the versions whose data is still stored. They are all marked as deleted, because some may have been.
+        """
+        storage.delete(v1.PREFIX + path)
+        now = rfc3339(self.clock.time())
+        numbers = sorted(int(name) for name in await storage.list(f"versions/{path}/") if name.isdecimal())
+        oldest, current = (numbers[0], numbers[-1]) if numbers else (0, 0)
+        secret = Secret(
+            created_time=now,
+            current_version=current,
+            oldest_version=oldest,
+            versions={str(number): make_version(now, now) for number in numbers},
+        )
+        # The lost metadata may have raised the limit on versions, so the default limit must not prune these.
+        if (span := current - oldest + 1) > secret.effective_max_versions(await self.config(storage)):
+            return secret.copy_with(max_versions=span)
+        return secret
 
     async def remove_secret(self, storage: View, path: str) -> SecretWithHistory | None:
         """Delete a secret with its history from storage, and return what was deleted, or None if it did not exist."""
-        secret = await self.load_for_update(storage, path)
+        try:
+            secret = await self.load_for_update(storage, path)
+        except DamagedEntry:
+            secret = await self.rebuild_secret(storage, path)
         if secret is None:
             return None
         history = await self._load_history(storage, path, secret)
@@ -141,8 +181,8 @@ class SecretStore(KvBackend):
         return history
 
     async def _load_history(self, storage: View, path: str, secret: Secret) -> SecretWithHistory:
-        """Load the data of all remaining versions of ``secret``, and return it together with the metadata."""
-        data = {number: await self.load_data(storage, path, int(number)) for number in secret.versions}
+        """Load the data of all intact versions of ``secret``, and return it together with the metadata."""
+        data = {number: await self.load_data(IntactView(storage), path, int(number)) for number in secret.versions}
         return SecretWithHistory(secret, {number: text for number, text in data.items() if text is not None})
 
     def put_with_history(self, storage: View, path: str, history: SecretWithHistory) -> None:
@@ -162,11 +202,12 @@ class SecretStore(KvBackend):
 
     async def get_custom_metadata(self, storage: ReadView, name: str) -> Mapping[str, str]:
         """Return the custom metadata of a secret, for searching."""
-        raw = await storage.get(metadata_key(name))
+        raw = await get_intact(storage, metadata_key(name))
         return {} if raw is None else decode_custom_metadata(raw)  # a version 1 secret has none
 
     async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in the latest version of a secret, using the cache."""
+        storage = IntactView(storage)
         state = await storage.get(metadata_key(name)) or b""  # a version 1 secret has none, and does not change
         now = self.clock.time()
         if (text := self._search_cache.get(name, state, now)) is not None:

@@ -15,13 +15,13 @@ import orjson
 
 from ...framework.clock import rfc3339
 from ...framework.engine import Context
-from ...framework.errors import InvalidRequest, NotFound, Unavailable, existing
+from ...framework.errors import DamagedEntry, InvalidRequest, NotFound, Unavailable, existing
 from ...framework.jsontext import loads
 from ...framework.kv_backend import ExportedSecret, KvBackend
 from ...framework.messages import Caller, Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import delete, list_, read, scan, update
-from ...framework.storage import ReadView, View
+from ...framework.storage import ReadView, View, get_intact
 from ...framework.wire import parse_duration
 from . import paths
 from .records import Secret, SecretWithHistory
@@ -105,7 +105,10 @@ class KvV1(KvBackend):
             req.notify("kv-v1/delete")
 
     async def secret_exists(self, req: Request, p: SecretPath) -> bool:
-        return paths.is_secret(p.path) and await req.storage.get(PREFIX + p.path) is not None
+        try:
+            return paths.is_secret(p.path) and await req.storage.get(PREFIX + p.path) is not None
+        except DamagedEntry:
+            return True  # a write replaces the whole secret, so it does not need the old value
 
     def _default_ttl(self) -> int:
         return self.context.system.default_ttl() if self.context.system else _DEFAULT_TTL_SECONDS
@@ -122,7 +125,7 @@ class KvV1(KvBackend):
 
     async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in a secret, using the cache."""
-        entry = await storage.get(PREFIX + name)
+        entry = await get_intact(storage, PREFIX + name)
         if entry is None:
             return ""
         cached = self._search_cache.get(name, entry, 0)

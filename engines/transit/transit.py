@@ -23,3 +23,7 @@ class Transit(
 
     Keys have versions. After a rotation, the newest version encrypts, and the older versions can still decrypt.
     """
+
+    # Applications often create their key whenever they start. That must not replace a damaged key, which a snapshot
+    # could have restored.
+    replaces_damaged_entries = False

@@ -19,6 +19,7 @@ from ...framework.clock import Clock
 from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import CaveauError
 from ...framework.metrics import Metrics, value
+from ...framework.storage import get_intact
 from ...storage.store import Store, Transaction
 from ..config.model import AnomalyDetectionConfig
 from ..logs.logs import values
@@ -122,7 +123,7 @@ class AnomalyWatcher:
     async def _load(self, store: Store) -> None:
         """Load the baselines that this node or another one stored. If that fails, they are learned again."""
         try:
-            chunks = [await store.get(_STORAGE_PREFIX + name) for name in await store.list(_STORAGE_PREFIX)]
+            chunks = [await get_intact(store, _STORAGE_PREFIX + name) for name in await store.list(_STORAGE_PREFIX)]
             detector = Detector(self._limits)
             for chunk in chunks:
                 detector.restore(orjson.loads(chunk or b"{}"))

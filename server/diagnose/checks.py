@@ -58,7 +58,7 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
     if "storage" in skip:
         root.add("Check Storage", SKIPPED, "skipped with -skip")
     else:
-        storage.check(root.add("Check Storage"), config)
+        storage.check(root.add("Check Storage"), config, use_seal="autounseal" not in skip)
     _check_seal(root, config, skip)
     _check_unauthenticated_access(root.add("Check Unauthenticated Access"), config)
     _check_output_files(root.add("Check Log Files"), config)

@@ -8,30 +8,36 @@ import shutil
 import stat
 import tempfile
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 from statistics import median
 
-from ...framework.errors import CaveauError, StoreInUse
+from ...framework.errors import CaveauError, InvalidRequest, StoreInUse
 from ...framework.files import sync
 from ...framework.storage import Physical
 from ...storage.sqlite import SqliteStore
 from ...storage.table import Table
 from ..config import ConfigError, ServerConfig
 from ..expiry.lease_index import unescape
+from ..integrity.offline import verify_directory
 from ..policy.upgrade import ADVICE, ambiguous_policies
-from ..process.parts import make_store
-from .report import ERROR, OK, WARNING, Check
+from ..process.parts import make_seal, make_store
+from ..snapshots.reader import SnapshotReader
+from .report import ERROR, OK, SKIPPED, WARNING, Check
 
 _PROBE_KEY = "diagnose/probe"
 _SLOW_SECONDS = 0.1
 _ROUNDS = 5
+_MAX_LISTED_PROBLEMS = 10
 _WRONG_USER_ADVICE = "Run this command as the same user as the server."
 _MIN_FREE_FRACTION, _MIN_FREE_BYTES = 0.05, 1 << 30
 
 
-def check(result: Check, config: ServerConfig) -> None:
-    """Check the configured storage backend, and add the findings to ``result``."""
+def check(result: Check, config: ServerConfig, *, use_seal: bool = True) -> None:
+    """Check the configured storage backend, and add the findings to ``result``.
+
+    With ``use_seal`` and auto-unseal, the stored entries are decrypted too.
+    """
     try:
         physical = make_store(config.storage, waits=False)
     except (ConfigError, CaveauError) as error:
@@ -42,7 +48,7 @@ def check(result: Check, config: ServerConfig) -> None:
     path = config.storage.options.get("path")
     file = physical.file if isinstance(physical, SqliteStore) else None
     try:
-        if path and not _check_directory(result, Path(path), file):
+        if path and not _check_directory(result, Path(path), file, config if use_seal else None):
             return
     except PermissionError as error:
         result.add("Check Storage Directory", ERROR, f"{error.filename}: {error.strerror}", _WRONG_USER_ADVICE)
@@ -73,7 +79,7 @@ def _check_raft_state(result: Check, state: Path) -> None:
         result.add("Check Stored Policies", WARNING, str(error))
 
 
-def _check_directory(result: Check, path: Path, file: Path | None) -> bool:
+def _check_directory(result: Check, path: Path, file: Path | None, seal_config: ServerConfig | None) -> bool:
     """Check the permissions, free space and latency of a storage path, and return whether to open the store.
 
     A missing store is not opened, because that would create it. Neither is another user's, because the server could not
@@ -103,6 +109,9 @@ def _check_directory(result: Check, path: Path, file: Path | None) -> bool:
         message = f"{path} belongs to user {owner}, so the store was not opened."
         result.add("Check Storage Access", WARNING, message, _WRONG_USER_ADVICE)
         return False
+    has_data = any(directory.glob("state-*.sqlite3")) or any(directory.glob("*.wal")) or (file and file.exists())
+    if has_data and not _check_integrity(result, file or directory, seal_config):
+        return False
     if state := max(directory.glob("state-*.sqlite3"), default=None):
         result.add(
             "Check Storage Access",
@@ -114,6 +123,39 @@ def _check_directory(result: Check, path: Path, file: Path | None) -> bool:
         result.add("Check Storage Access", message="The store does not exist yet. The server will create it.")
         return False
     return True
+
+
+def _check_integrity(result: Check, path: Path, seal_config: ServerConfig | None) -> bool:
+    """Verify the stored data as ``operator verify`` does. Return False if it is damaged, so that it is not opened."""
+    name = "Check Storage Integrity"
+
+    async def unseal(state: SnapshotReader) -> None:
+        assert seal_config is not None
+        with suppress(ConfigError, InvalidRequest):  # the check of the seal reports why it does not work
+            await state.unseal(await asyncio.to_thread(make_seal, seal_config), [])
+
+    has_seal = seal_config is not None and bool(seal_config.seals)
+    try:
+        verification = asyncio.run(verify_directory(path, unseal if has_seal else None, lambda *_: None))
+    except StoreInUse:
+        result.add(name, SKIPPED, "The server is running. To verify its storage, run `caveau operator verify`.")
+        return True
+    except CaveauError as error:
+        result.add(name, WARNING, str(error))
+        return True
+    if verification.problems:
+        names = [
+            f"{problem['name']} is damaged" if problem["kind"] == "entry" else problem["detail"]
+            for problem in verification.problems[:_MAX_LISTED_PROBLEMS]
+        ]
+        result.add(name, ERROR, "; ".join(names), "Run `caveau operator repair`.")
+    elif verification.notes:
+        result.add(name, WARNING, f"Data that is no longer needed is damaged: {'; '.join(verification.notes)}")
+    elif verification.decrypted:
+        result.add(name, message=f"The files and all {verification.entries:,} entries are intact.")
+    else:
+        result.add(name, message="The files are intact. `caveau operator verify` also decrypts the entries.")
+    return not verification.problems
 
 
 def _measure_fsync(directory: Path) -> float:

@@ -127,6 +127,10 @@ class Events:
         """Publish an event for a difference between a namespace and its declarative configuration."""
         self._publish_server_event(f"applied/{kind}", namespace, "sys/applied/status", details)
 
+    def publish_storage_health(self, change: str, details: Mapping[str, str]) -> None:
+        """Publish an event for a storage problem of this node. ``change`` is problem or resolved."""
+        self._publish_server_event(f"storage/{change}", "", "sys/storage/verify", {**details, "modified": "false"})
+
     def _publish_server_event(self, type_: str, namespace: str, path: str, details: Mapping[str, str]) -> None:
         """Publish an event that originates in the server itself, not in a mount."""
         if self.subscriptions:

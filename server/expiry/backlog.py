@@ -14,7 +14,7 @@ import logging
 from collections.abc import Sequence
 
 from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import Sealed, StoreError
+from ...framework.errors import Sealed, StorageDamaged, StoreError
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from .expiry_index import DueEntry, ExpiryHandler
 
@@ -81,6 +81,8 @@ class Backlog:
             attempted += len(batch)
             try:
                 await self._store.run(_run_steps, MAX_ATTEMPTS, batch)
+            except StorageDamaged:  # the regular pass expires the intact objects of this batch
+                continue
             except (Sealed, StoreError):
                 raise
             except Exception as error:  # the regular pass retries each object individually, and logs its error

@@ -15,7 +15,7 @@ from typing import NamedTuple
 
 from ...framework import tasks
 from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import Sealed, StoreError, Unavailable
+from ...framework.errors import Sealed, StorageDamaged, StoreError, Unavailable
 from ...framework.storage import View
 from ...framework.tasks import wait_at_most
 from ...storage.store import Store, Transaction
@@ -187,6 +187,8 @@ class Expiry:
             if key in self._tasks:
                 continue
             due = DueEntry.parse(self._root, name)
+            if not due.kind:  # its key is damaged, and is kept so that it can be repaired
+                continue
             lane = self.lane(due)
             batch = batches.setdefault(lane, [])
             batch.append(due)
@@ -248,6 +250,8 @@ class Expiry:
                 self.record_keys[due.kind](due.id) for due in batch if due.kind in self.record_keys
             )
             await self._store.run(partial(self._expire_in_txn, batch=batch))
+        except StorageDamaged:
+            return False
         except (Sealed, StoreError):
             raise
         except Exception:  # the failing entry is identified when each is retried individually
@@ -262,9 +266,9 @@ class Expiry:
                 await job(due)
             else:
                 await self._store.run(partial(self._expire_in_txn, batch=(due,)))
-        except (Unavailable, StoreError):
-            raise
-        except Exception:
+        except Exception as error:
+            if isinstance(error, Unavailable | StoreError) and not isinstance(error, StorageDamaged):
+                raise
             _log.exception("expiring %s %s failed; it will be retried in %d seconds", due.kind, due.id, _RETRY_SECONDS)
             await self._store.run(partial(self._postpone, due=due, until=now + _RETRY_SECONDS))
 

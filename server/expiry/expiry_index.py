@@ -37,9 +37,12 @@ class DueEntry:
 
     @classmethod
     def parse(cls, root: str, name: str) -> DueEntry:
-        """Parse the entry that is listed as ``name`` under the key prefix ``root``."""
-        timestamp, kind, id_ = name.split(".", 2)
-        return cls(root + name, kind, id_, int(timestamp, 16) / 1000)
+        """Parse the entry that is listed as ``name`` under the key prefix ``root``. A damaged name has no kind."""
+        try:
+            timestamp, kind, id_ = name.split(".", 2)
+            return cls(root + name, kind, id_, int(timestamp, 16) / 1000)
+        except ValueError:
+            return cls(root + name, "", "", 0.0)
 
 
 def is_due(when: float, now: float) -> bool:
@@ -91,7 +94,7 @@ class ExpiryIndex:
             self.invalidate(prefix)
             raise
         if names:
-            self._lower_first_expiry(prefix, int(names[0].partition(".")[0], 16))
+            self._lower_first_expiry(prefix, round(DueEntry.parse("", names[0]).when * 1000))
         return self.may_have_due(prefix, now)
 
     async def entries_before(self, store: Store, prefix: str, end: float) -> AsyncIterator[tuple[float, str]]:

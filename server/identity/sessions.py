@@ -98,7 +98,7 @@ async def tokens_of(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
     tenant, tokens, yielder = req.tenant, list[TokenEntry](), CooperativeYield()
     ids = (entity.id, *entity.merged)
     for key in await tenant.tokens.by_entity.keys(tenant.store, req.root, tenant.namespace.prefix, ids):
-        if (token := await tenant.tokens.by_key(req.root, key)) is not None:
+        if (token := await tenant.tokens.for_revocation(req.root, key)) is not None:
             tokens.append(token)
         await yielder.maybe_yield()
     return tokens

@@ -20,7 +20,7 @@ import orjson
 from ...framework.clock import Clock
 from ...framework.errors import PermissionDenied, StoreError, Unavailable
 from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
+from ...framework.storage import ReadView, View, get_intact
 from ...storage.store import Store
 from ...storage.transaction import on_commit
 from ..config.model import UserLockoutConfig
@@ -119,7 +119,7 @@ class Lockout:
         for accessor in await tenant.store.list(folder):
             for name in await tenant.store.list(folder + accessor):
                 key = folder + accessor + name
-                raw, mount = await tenant.store.get(key), mounts.get(accessor.rstrip("/"))
+                raw, mount = await get_intact(tenant.store, key), mounts.get(accessor.rstrip("/"))
                 if raw is not None and mount is not None:
                     record = orjson.loads(raw)
                     failures = _Failures(tenant, record["count"], record["last"], key)

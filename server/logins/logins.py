@@ -41,6 +41,7 @@ async def log_in(req: CoreRequest, response: Response) -> None:
     if response.status >= 400:  # the engine reports a failure in a response of its own
         response.auth = None
         return
+    req.tenant.store.require_intact_file()  # the damage may hide an MFA enforcement
     auth: Auth = response.auth
     role = await enforce_lease_quota(req, login=True) if req.tenant.current.quotas.limits_leases else ""
     profile = None

@@ -242,7 +242,7 @@ async def _lookup_token(req: CoreRequest, text: str, *, live: bool = True) -> To
     """
     tokens = req.tenant.tokens
     return _accessible_token(
-        req, await (tokens.lookup(req.root, text) if live else tokens.by_key(req.root, tokens.hash(text)))
+        req, await (tokens.lookup(req.root, text) if live else tokens.for_revocation(req.root, tokens.hash(text)))
     )
 
 

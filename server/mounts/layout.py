@@ -33,6 +33,7 @@ namespaces/<id>/sys/lease/...             leases: id/, token/, irrevocable/
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Collection, Mapping
 from dataclasses import field
 
@@ -46,6 +47,7 @@ TOKEN_SALT_KEY = f"namespaces/{ROOT_NAMESPACE_ID}/sys/token/salt"
 NAMESPACES = "core/namespaces/"
 NO_NAMESPACES = "core/no-namespaces"
 """Stores from before this entry do not have it, so for them it is unknown whether there were namespaces."""
+_RESTRICTING_KEY = re.compile(r"core/(audit/device|quotas)/|namespaces/[^/]+/(identity/|sys/policy/)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,6 +100,11 @@ async def stored_namespaces(view: ReadView, exclude: Collection[str] = ()) -> li
     """Load all namespaces other than the root, except those whose IDs are in ``exclude``."""
     records = [await view.get(NAMESPACES + id_) for id_ in await view.list(NAMESPACES) if id_ not in exclude]
     return [Namespace.load(raw) for raw in records if raw is not None]
+
+
+def restricts_access(key: str) -> bool:
+    """Return whether a caller could gain access if the entry at ``key``, or one under that prefix, were overlooked."""
+    return _RESTRICTING_KEY.match(key) is not None
 
 
 def hash_unlock_key(key: str) -> str:

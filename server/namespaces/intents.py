@@ -26,6 +26,7 @@ from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoreError
 from ...framework.folder import Folder
 from ...framework.records import dataclass
+from ...framework.storage import IntactView
 from ...framework.stored_record import StoredRecord
 from ...framework.tasks import NamedLocks
 from ...storage.prefix import PrefixView
@@ -195,7 +196,7 @@ class Intents(Folder[IntentEntry]):
     async def resume(self) -> None:
         """After an unseal, make remaining intents due as soon as they cannot be in progress on another node."""
         now = self._active_since = self._tenant.clock.time()
-        async for _, entry in self.items(self._store):
+        async for _, entry in self.items(IntactView(self._store)):
             until = min(entry.due, now) if entry.holder == self._holder.id else now + _FAILOVER_GRACE_SECONDS
             if entry.due != until:
                 await self._store.run(partial(self._postpone, id_=entry.id, until=until))

@@ -11,10 +11,10 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ...framework import Context, Engine, View
-from ...framework.errors import CaveauError, InvalidRequest, StoreUnreachable
+from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, StoreUnreachable
 from ...framework.hosted import HostedEngine
 from ...framework.server_files import ServerFiles
-from ...framework.storage import ReadView
+from ...framework.storage import IntactView, ReadView
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
@@ -47,10 +47,13 @@ class MountTable:
 
     async def open(self) -> None:
         """Add all stored mounts to the router. The active node resumes interrupted deletions."""
-        entries = await stored_mounts(self._store, self._prefix)
-        if self._active:
+        view = IntactView(self._store)
+        entries = await stored_mounts(view, self._prefix)
+        # A mount with a damaged entry is out of service. Its path is unknown, so a new mount could take it. Without
+        # the cached points, every change of the table reads the damaged entry, and fails until that is repaired.
+        if self._active and not view.skipped:
             self._points = {entry.point: entry for entry in entries}
-            self._change_id = await self._store.get(self._change_key)
+            self._change_id = await view.get(self._change_key)
         for entry in entries:
             if entry.tainted:  # an interrupted disable
                 if self._active:
@@ -65,7 +68,8 @@ class MountTable:
     async def ensure_defaults(self, txn: View) -> None:
         """Create the mounts that every namespace has, if they are missing."""
         kind = "" if self._tenant.namespace.id == ROOT.id else "ns_"
-        present = {entry.point for entry in await stored_mounts(txn, self._prefix)}
+        view = IntactView(txn)
+        present = {entry.point for entry in await stored_mounts(view, self._prefix)}
         for entry in (
             MountEntry.new(
                 "cubbyhole/", f"{kind}cubbyhole", local=True, description="per-token private secret storage"
@@ -94,6 +98,8 @@ class MountTable:
             ),
         ):
             if entry.point not in present:
+                if view.skipped:  # a new entry would lack the restrictions that the damaged one may have had
+                    raise DamagedEntry(min(view.skipped))
                 txn.put(self._prefix + entry.key, entry.dump())
 
     async def build(self, entry: MountEntry, view: ReadView) -> Mount:
@@ -145,7 +151,8 @@ class MountTable:
 
     async def sync_from_store(self) -> None:
         """Update the mounts from the store, on a standby."""
-        stored = {entry.uuid: entry for entry in await stored_mounts(self._store, self._prefix) if not entry.tainted}
+        entries = await stored_mounts(IntactView(self._store), self._prefix)
+        stored = {entry.uuid: entry for entry in entries if not entry.tainted}
         removed, added = [], []
         for mount in self._router:
             if (entry := stored.pop(mount.entry.uuid, None)) == mount.entry:

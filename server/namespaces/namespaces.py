@@ -19,6 +19,7 @@ from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, Sealed, Unavailable
 from ...framework.listing import list_recursive
 from ...framework.metrics import Metrics
+from ...framework.storage import IntactView
 from ...storage.barrier import Barrier
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit
@@ -97,6 +98,8 @@ class Namespaces:
         self._by_path: dict[str, Namespace] = {}
         self.unused = True
         """Whether no namespace has ever been created. Unlike ``_by_path``, this includes those that were deleted."""
+        self.incomplete = False
+        """Whether namespaces are missing from ``live`` because their records are damaged."""
         self._open: dict[str, Tenant] = {}
         self._opening: dict[str, asyncio.Task[Tenant]] = {}
         self.in_progress = InFlightCounter()  # requests, by the id of their namespace; without those to the root
@@ -167,9 +170,21 @@ class Namespaces:
         return salt
 
     async def _load(self) -> list[Namespace]:
-        """Load the stored namespaces into memory, and return them."""
-        namespaces = await stored_namespaces(self.store)
-        if namespaces or await self.store.get(NO_NAMESPACES) is None:
+        """Load the stored namespaces into memory, and return them.
+
+        A namespace with a damaged record is skipped. So are its descendants, which its lock and its MFA enforcements
+        would no longer restrict.
+        """
+        view = IntactView(self.store)
+        namespaces = await stored_namespaces(view)
+        self.incomplete = bool(view.skipped)
+        if self.incomplete:
+            reachable = {""}
+            for namespace in sorted(namespaces, key=lambda namespace: namespace.path):
+                if namespace.parent in reachable:
+                    reachable.add(namespace.path)
+            namespaces = [namespace for namespace in namespaces if namespace.path in reachable]
+        if namespaces or self.incomplete or await view.get(NO_NAMESPACES) is None:
             self.unused = False
         for namespace in namespaces:
             self._register(namespace)

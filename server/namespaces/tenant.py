@@ -5,12 +5,13 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Coroutine
+from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from ...framework import View, tasks
 from ...framework.clock import Clock
-from ...framework.errors import PermissionDenied
+from ...framework.errors import PermissionDenied, StorageDamaged
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
 from ...storage.prefix import PrefixView
@@ -132,8 +133,9 @@ class Tenant:
 
     async def ensure_defaults(self, txn: View) -> None:
         """Create the policy and the mounts that every namespace has, if they are missing."""
-        if await txn.get(f"{self.namespace.prefix}sys/policy/default") is None:
-            await self.policies.put(txn, "default", builtin.DEFAULT)
+        with suppress(StorageDamaged):  # the built-in text could grant more than the damaged one did
+            if await txn.get(f"{self.namespace.prefix}sys/policy/default") is None:
+                await self.policies.put(txn, "default", builtin.DEFAULT)
         await self.mounts.ensure_defaults(txn)
 
     def running_tasks(self, start: str = "") -> list[asyncio.Task[Any]]:

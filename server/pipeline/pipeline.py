@@ -22,6 +22,7 @@ from typing import Any, Final, NoReturn
 from ...framework import Auth, Lease, Params, Response, View
 from ...framework.errors import (
     CaveauError,
+    DamagedEntry,
     InvalidCredentials,
     InvalidRequest,
     LoginRefused,
@@ -30,12 +31,15 @@ from ...framework.errors import (
     NotFound,
     PermissionDenied,
     ServiceUnreachable,
+    StorageDamaged,
     Unavailable,
     UnsupportedOperation,
     UnsupportedPath,
 )
 from ...framework.limits import min_limit
 from ...framework.metrics import Timing
+from ...framework.storage import IntactView
+from ...storage.store import Transaction
 from ..audit import Broker
 from ..clients.counter import ClientCounter
 from ..logins.logins import attempt_login, log_in
@@ -67,6 +71,7 @@ from .authorization import (
     load_policies,
 )
 from .call import WRITES, Call, Restart
+from .damage import LISTINGS, SKIPPED_WARNING, may_overwrite, may_replace
 from .denial_hints import key_shares_hint
 from .help import is_public, serve_help
 from .path_fields import complete_path
@@ -195,6 +200,11 @@ class Pipeline:
             # Like PermissionDenied, this comes from the policy check or from inside a handler (see ``uses_sudo``), and
             # has rolled back the transaction. The pending request is stored in a new one.
             return await _hold_for_approval(call, required_approval)
+        except DamagedEntry as error:
+            if call.damage is not None or not may_replace(call, error):
+                raise
+            call.damage = error
+            return await self._run(call)
 
     # Steps 5 to 10
 
@@ -208,7 +218,8 @@ class Pipeline:
         the token must be counted first.
         """
         incoming, route, record = call.incoming, call.route, call.incoming.outcome.audit
-        req = call.request(view, after_commit)
+        listing = IntactView(view) if incoming.op in LISTINGS and after_commit is None else None
+        req = call.request(listing or view, after_commit)
         started_at = handler_started_at = perf_counter()
 
         # 5. Token
@@ -217,7 +228,12 @@ class Pipeline:
                 raise PermissionDenied
             req.client = req.token = call.token
         elif incoming.token:
-            req.client = req.token = token = await authenticate(call.tenant, view, incoming)
+            try:
+                req.client = req.token = token = await authenticate(call.tenant, view, incoming)
+            except DamagedEntry:
+                if call.needs_token:
+                    raise
+                token = None  # a client that still sends its damaged token can log in again
             if token is not None and token.num_uses and call.needs_token:
                 return Restart.COUNT_TOKEN_USE
 
@@ -232,9 +248,13 @@ class Pipeline:
             authenticated_at = perf_counter()
             await load_policies(req)
             policies_loaded_at = perf_counter()
+            if call.damage is not None and isinstance(view, Transaction):
+                view.replacing = call.damage.key
             if route.exists:
                 parsed = await _check_existence(req, call)
             decision = authorize(req, route)
+            if call.damage is not None and route.op != "delete" and not may_overwrite(req, call):
+                raise call.damage
             if self.clients.enabled:
                 self.clients.count_token(req.token, local_only=route.node == "this")
             handler_started_at = perf_counter()
@@ -256,7 +276,11 @@ class Pipeline:
 
         # 9. Engine
         result = await self._call_engine(req, call, params, handler_started_at)
+        if call.damage is not None and not (isinstance(view, Transaction) and view.has_written(call.damage.key)):
+            raise call.damage
         response = result if isinstance(result, Response) else Response(data=result)
+        if listing is not None and listing.skipped:
+            response.warnings = [*response.warnings, SKIPPED_WARNING]
         if call.needs_token and response.status in (0, 200):  # Vault sets it in no other response
             response.mount_type = call.mount.entry.type
 
@@ -437,7 +461,7 @@ async def _check_existence(req: CoreRequest, call: Call) -> tuple[Params, list[s
     try:
         params, warnings = engine.load(route, call.captures, req.data)
         req.existing = await getattr(engine, route.exists)(req, params)
-    except (InvalidRequest, UnsupportedPath):
+    except (InvalidRequest, UnsupportedPath, StorageDamaged):
         # The request has not been authorized yet, so only a caller who may create or update here sees this error.
         decide = partial(req.permissions.decide, path=req.acl_path, route=route, names=call.names, data=req.data)
         if not any(decide(op).allowed for op in ("create", "update")):

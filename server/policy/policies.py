@@ -15,7 +15,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.memo import Memo
 from ...framework.metrics import Timing
 from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
+from ...framework.storage import ReadView, View, get_intact
 from ...storage.store import Store, Transaction, Watch, unchanged
 from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import escape, unescape
@@ -195,7 +195,7 @@ class PolicyStore:
     async def _clear_ambiguity_marker(self, view: View, name: str) -> None:
         """Remove the marker of an ambiguous policy (see ``upgrade.py``)."""
         marker = AMBIGUOUS_POLICIES + self._namespace.removeprefix("namespaces/") + escape(name)
-        if await view.get(marker) is not None:
+        if await get_intact(view, marker) is not None:
             view.delete(marker)
 
     def _unschedule_expiry(self, view: View, name: str, stored: StoredPolicy | None) -> None:
@@ -230,14 +230,17 @@ class PolicyStore:
             else tuple(dict.fromkeys(token_policies + profile.policies))
         )
         began = perf_counter()
-        stored = [(key, await store.get(key)) for key in map(self._key, names)]
+        # Built-in policies are not read, so that a root token also works on damaged storage.
+        stored_names = [name for name in names if name not in self._builtin]
+        stored = [(key, await store.get(key)) for key in map(self._key, stored_names)]
         self._gets.observe(perf_counter() - began)
         if cached is not None and stored == cached[1] and not self._is_acl_expired(cached[0]):
             acl = cached[0]  # unchanged, although its entries were evicted from the storage cache
         else:
+            records = {name: raw for name, (_, raw) in zip(stored_names, stored, strict=True) if raw}
             decoded = [
-                self._builtin.get(name) or (raw and await self._parse_cached(name, raw))
-                for name, (_, raw) in zip(names, stored, strict=True)
+                await self._parse_cached(name, records[name]) if name in records else self._builtin.get(name)
+                for name in names
             ]
             policies = [item.policy for item in decoded if item]
             if sum(len(policy.rules) for policy in policies) <= _MAX_INLINE_COMPILE_RULES:

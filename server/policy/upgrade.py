@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import orjson
 
-from ...framework.storage import ReadView
+from ...framework.storage import ReadView, get_intact
 from ...storage.store import Store, Transaction
 from ..expiry.lease_index import unescape
 from ..mounts.layout import AMBIGUOUS_POLICIES, Namespace
@@ -76,7 +76,7 @@ async def _upgrade(namespace: Namespace, names: Sequence[str], history: History,
 
 async def _without_field(view: ReadView, key: str) -> dict[str, Any] | None:
     """Return the policy record at ``key`` if it lacks ``template_slashes``, otherwise None."""
-    record: dict[str, Any] = orjson.loads(await view.get(key) or b"{}")
+    record: dict[str, Any] = orjson.loads(await get_intact(view, key) or b"{}")
     return record if record and _FIELD not in record else None
 
 

@@ -8,7 +8,7 @@ import re
 import shutil
 import tempfile
 from collections import Counter
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from itertools import groupby, repeat
 from pathlib import Path
@@ -22,15 +22,18 @@ from ...framework.clock import SystemClock
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
+from ...framework.storage import IntactView, ReadView
 from ...storage.barrier import Barrier
 from ...storage.seals.group import ServerSeal
 from ...storage.seals.shamir import ShamirSeal
 from ...storage.snapshots import State, unpack
+from ...storage.snapshots.survey import Survey, survey
 from ...storage.store import Store
 from ..mounts import plugins
+from ..mounts.entry_names import EntryNames
 from ..mounts.layout import ROOT, Namespace, stored_namespaces
 from ..mounts.mounts import Mount, MountEntry, stored_mounts
-from ..seal.root_key import SEAL_CONFIG
+from ..seal.root_key import SEAL_CONFIG, UNENCRYPTED_KEYS
 from ..seal.unseal import Hooks, SealCore
 
 _AREA_PREFIX = re.compile(r"namespaces/[^/]+/(?:(?:logical|auth|sys)/)?[^/]+/|[^/]+/")
@@ -91,9 +94,33 @@ class SnapshotReader:
             needed = config.threshold if config else 0
             raise InvalidRequest(f"{needed} unseal keys are needed to read the snapshot, but {len(shares)} were given")
         self._barrier = core.barrier
-        await self._read_mounts(Store(self.state, core.barrier))
+        await self._read_mounts(IntactView(Store(self.state, core.barrier)))
 
-    async def _read_mounts(self, store: Store) -> None:
+    @property
+    def sealed(self) -> bool:
+        return self._barrier is None
+
+    async def find_damage(
+        self, on_progress: Callable[[int, int], object] = lambda checked, total: None
+    ) -> tuple[int, dict[str, str]]:
+        """Decrypt all entries after ``unseal``. Return their number, and the names of the damaged ones by storage key.
+
+        ``on_progress`` is called in another thread, with the number of entries checked so far and the total.
+        """
+        barrier = self._barrier
+        assert barrier is not None
+
+        def decrypt_all() -> Survey:
+            total = sum(1 for _ in self.state.sizes())
+            rows = ((key.encode(), entry) for key, entry in self.state.entries())
+            return survey(rows, barrier.decrypt, UNENCRYPTED_KEYS, lambda checked: on_progress(checked, total))
+
+        contents = await asyncio.to_thread(decrypt_all)
+        names = EntryNames([namespace for namespace, _ in self._mounts], [entry for _, entry in self._mounts])
+        real_keys = {stored.decode(errors="backslashreplace"): key for stored, (key, _) in contents.originals.items()}
+        return contents.entries, {key: names.describe(real_keys.get(key, key)) for key in contents.damaged}
+
+    async def _read_mounts(self, store: ReadView) -> None:
         """Load the mount tables of all namespaces, and map their storage prefixes to paths."""
         for namespace in (ROOT, *await stored_namespaces(store)):
             for entry in await stored_mounts(store, namespace.prefix):

@@ -2,6 +2,7 @@
 
 A snapshot counts as successful only after it is verified: its file is unpacked as for a restore, its state is opened
 with the root key, and every entry is decrypted. It is then sent to its target, where the oldest snapshots are deleted.
+A snapshot of damaged storage is stored too, with a different suffix, but does not count as successful.
 """
 
 from __future__ import annotations
@@ -18,10 +19,11 @@ from ...framework import tasks
 from ...framework.errors import CaveauError, InvalidRequest, existing
 from ...framework.metrics import Metrics, Value, value
 from ...framework.records import dataclass
-from ...framework.storage import View
+from ...framework.storage import View, get_intact
 from ...framework.stored_record import StoredRecord
 from ...storage.large_files import IncrementalSyncFile
 from ...storage.repair.location import location_of
+from ...storage.snapshots.archive import incomplete_reason
 from ...storage.snapshots.scratch import create_private_file
 from ...storage.snapshots.verification import verify_snapshot
 from ...storage.store import Store
@@ -29,7 +31,7 @@ from ..seal.root_key import UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
 from .local_directories import remember_directory
 from .server_snapshots import ServerSnapshots
-from .target import LocalDirectory, Target, file_name, prune, target_from_options
+from .target import INCOMPLETE_SUFFIX, LocalDirectory, Target, file_name, prune, target_from_options
 
 _log = logging.getLogger(__name__)
 
@@ -75,6 +77,11 @@ class Status(StoredRecord):
     url: str = ""
     good: float = 0.0
 
+    @property
+    def incomplete(self) -> bool:
+        """Whether the last stored snapshot is of damaged storage."""
+        return self.url.endswith(INCOMPLETE_SUFFIX)
+
     def is_due(self, now: float, unsealed_at: float) -> bool:
         """Return whether the next snapshot is due. ``unsealed_at`` is when the server was unsealed.
 
@@ -90,6 +97,7 @@ class Schedules:
 
     def __init__(self, snapshots: ServerSnapshots, seal: SealCore, metrics: Metrics) -> None:
         self._snapshots, self._seal, self._clock, self._metrics = snapshots, seal, seal.clock, metrics
+        self._health = seal.barrier.health
         self._store: Store | None = None  # set while the server is unsealed
         self.all: dict[str, Schedule] = {}
         self.statuses: dict[str, Status] = {}
@@ -102,10 +110,13 @@ class Schedules:
         """Load the schedules, before anyone can change them."""
         self._store = store
         for name in await store.list(CONFIG_PREFIX):
-            raw, status = await store.get(CONFIG_PREFIX + name), await store.get(STATUS_PREFIX + name)
+            raw, status = await get_intact(store, CONFIG_PREFIX + name), await get_intact(store, STATUS_PREFIX + name)
             if raw is not None:
                 self.all[name] = Schedule.load(raw)
                 self.statuses[name] = Status.load(status) if status else Status()
+                self._report(name, self.statuses[name])
+            else:
+                self._health.report("backup", name, "the schedule is damaged: run `caveau operator verify -repair`")
 
     def start(self) -> None:
         """Start taking snapshots in the background. The server must be unsealed."""
@@ -120,6 +131,8 @@ class Schedules:
         task, self._task = self._task, None
         await tasks.cancel_and_wait(task)
         self._metrics.drop("snapshots")
+        for finding in self._health.findings("backup"):  # another node may take the next snapshots
+            self._health.clear("backup", finding.subject)
         self.all, self.statuses, self.in_progress, self._store = {}, {}, {}, None
 
     # Configuration
@@ -142,6 +155,14 @@ class Schedules:
         """Remove a schedule and its status from memory."""
         self.all.pop(name, None)
         self.statuses.pop(name, None)
+        self._health.clear("backup", name)
+
+    def _report(self, name: str, status: Status) -> None:
+        """Record in the storage health whether the last snapshot of a schedule has failed or is incomplete."""
+        if status.errors or status.incomplete:
+            self._health.report("backup", name, status.error)
+        else:
+            self._health.clear("backup", name)
 
     def find(self, name: str) -> Schedule:
         """Return the schedule with this name. Raises NotFound if there is none."""
@@ -169,6 +190,7 @@ class Schedules:
                 status = await self._take_snapshot(schedule)
                 if self.all.get(name) is schedule:
                     self.statuses[name] = status
+                    self._report(name, status)
                     assert self._store is not None
                     try:
                         await self._store.change({STATUS_PREFIX + name: status.dump()})
@@ -183,7 +205,7 @@ class Schedules:
         try:
             destination = schedule.target()
             self.in_progress[schedule.name] = started, destination.url(name)
-            await self._save_to_target(destination, name)
+            name, incomplete = await self._save_to_target(destination, name)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
             due = started + min(schedule.interval, _RETRY_INTERVAL_SECONDS)
@@ -198,7 +220,9 @@ class Schedules:
             await asyncio.to_thread(remember_directory, location, destination.path)
         ended = clock.time()
         prune_error = await self._prune(schedule, destination, name)
-        return Status(started + schedule.interval, started, ended, prune_error, url=destination.url(name), good=ended)
+        problems = "; ".join(filter(None, (incomplete and f"{incomplete}; run `caveau operator verify`", prune_error)))
+        good = previous.good if incomplete else ended
+        return Status(started + schedule.interval, started, ended, problems, url=destination.url(name), good=good)
 
     async def _prune(self, schedule: Schedule, destination: Target, newest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
@@ -211,18 +235,24 @@ class Schedules:
             return f"the snapshot is stored, but old ones could not be deleted: {error}"
         return ""
 
-    async def _save_to_target(self, destination: Target, name: str) -> None:
-        """Save a snapshot to a scratch file, verify it, and store it at the target under ``name``."""
+    async def _save_to_target(self, destination: Target, name: str) -> tuple[str, str]:
+        """Save a snapshot to a scratch file, verify it, and store it at the target under ``name``.
+
+        Returns the name that was used, and why the snapshot is incomplete if it is.
+        """
         async with self._snapshots.scratch.directory() as directory:
             path = directory / "snapshot"
             with IncrementalSyncFile(await asyncio.to_thread(create_private_file, path)) as file:
-                _, content = await self._snapshots.save()
+                meta, content = await self._snapshots.save()
                 async with contextlib.aclosing(content):
                     async for chunk in content:
                         await asyncio.to_thread(file.write, chunk)
-            root_key = self._seal.barrier.keyring.root_key
+            if incomplete := incomplete_reason(meta):
+                name = name.removesuffix(".snap") + INCOMPLETE_SUFFIX
+            root_key = b"" if incomplete else self._seal.barrier.keyring.root_key
             await verify_snapshot(path, directory, root_key=root_key, skip_keys=UNENCRYPTED_KEYS)
             await destination.put(self._clock, name, path)
+        return name, incomplete
 
     def _gauges(self) -> Iterator[Value]:
         """Yield two metrics for each schedule: the time of its last successful snapshot, and its number of consecutive

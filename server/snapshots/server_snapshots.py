@@ -5,35 +5,47 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import shutil
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from contextlib import closing, suppress
 from functools import cached_property
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from ... import __version__
 from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, Sealed, StoreError, UnsupportedPath
+from ...framework.errors import DamagedFile, InvalidRequest, Sealed, StoreError, UnsupportedPath
 from ...framework.listing import list_recursive
 from ...framework.storage import Snapshots
 from ...storage.barrier import CorruptEntry, WrongRootKey
+from ...storage.data_file import HasDataFile, StoredRows
+from ...storage.health import MAX_FINDINGS_PER_KIND
 from ...storage.large_files import IncrementalSyncFile, truncate_and_close
+from ...storage.scrub import Scrub
 from ...storage.snapshots import Archive, Scratch, archive_chunks
-from ...storage.snapshots.archive import SUMS_KEY
-from ...storage.snapshots.scratch import check_free_space, create_private_file
+from ...storage.snapshots.archive import SUMS_KEY, incomplete_reason
+from ...storage.snapshots.scratch import RESERVED_BYTES, check_free_space, create_private_file
 from ...storage.snapshots.state import open_reader, read_entries, remove_entry
+from ...storage.snapshots.survey import Survey, survey
 from ...storage.snapshots.verification import verify_snapshot
 from ..mounts.layout import NO_NAMESPACES
-from ..seal.root_key import SEAL_CONFIG, STORED_ROOT
+from ..seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
 
 _log = logging.getLogger(__name__)
+
+T = TypeVar("T")
 
 NODE_DATA_PREFIX = "core/raft/"
 _SPACE_CHECK_INTERVAL_BYTES = 32 << 20  # received bytes between checks of the free disk space
 _OLD_SHARES_MESSAGE = (
     "the snapshot is using a different set of unseal keys: they were replaced after it was taken, and "
     "only the old keys can unseal it; if you have those, use the snapshot-force API to bypass this check"
+)
+_INCOMPLETE_ADVICE = (
+    "restore a complete snapshot, or add -allow-incomplete to `caveau operator raft snapshot restore` "
+    "(allow_incomplete=true in the API)"
 )
 _WRONG_SEAL_MESSAGE = (
     "the configured seal cannot decrypt the snapshot: restore it on a new server that is configured with "
@@ -76,35 +88,77 @@ class ServerSnapshots:
     async def save(self) -> tuple[dict[str, Any], AsyncGenerator[bytes, None]]:
         """Take a snapshot, and return its metadata and a stream of its file.
 
-        The snapshot has the state at the time of this call, without later commits. Raises StoreError, InvalidRequest or
-        Sealed.
+        The snapshot has the state at the time of this call, without later commits. All entries are verified first. If
+        any are damaged, the metadata marks the snapshot as incomplete. Raises StoreError, InvalidRequest or Sealed.
         """
-        seal, store = self._seal, self.store
+        seal, barrier = self._seal, self._seal.barrier
+        self.store  # noqa: B018 - raises if the store has no snapshots
         if self._server.sealed:
             raise Sealed
-        opening: asyncio.Future[_StateCopy] | None = None
+        await barrier.check_keyring()
+        for key in UNENCRYPTED_KEYS:
+            if barrier.health.has("entry", key):  # such a snapshot could never be unsealed
+                raise CorruptEntry(key)
+        rows = await self._open_rows()
+
+        def verify() -> tuple[Survey, bool]:
+            return survey(rows, barrier.decrypt, UNENCRYPTED_KEYS), rows.has_damaged_pages()
+
         try:
-            async with self.scratch.directory() as directory:
-                path = directory / "state.sqlite3"
-                index = await store.snapshot(str(path))
-                opening = asyncio.ensure_future(asyncio.to_thread(_StateCopy, path))
-                copy = await asyncio.shield(opening)
+            contents, damaged_pages = await _run_to_end(verify)
+            for key in contents.damaged[:MAX_FINDINGS_PER_KIND]:
+                with suppress(DamagedFile):
+                    await barrier.check_entry(key)
+            if damaged_pages:
+                await Scrub(barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
         except BaseException:
-            if opening is not None:
-                await asyncio.wait([opening])  # the thread keeps running after a cancellation
-                if not opening.exception():
-                    opening.result().close()
+            asyncio.get_running_loop().run_in_executor(None, rows.close)
             raise
-        meta = {
+        meta: dict[str, Any] = {
             "time": rfc3339(seal.clock.time()),
-            "index": index,
+            "index": rows.index,
             "storage": seal.storage_type,
             "caveau": __version__,
             "cluster_id": seal.hooks.cluster()["cluster_id"],
         }
-        return meta, _stream_archive(copy, meta, lambda sums: seal.barrier.encrypt(SUMS_KEY, sums))
+        if contents.damaged or damaged_pages:
+            meta |= {"incomplete": True, "damaged_entries": len(contents.damaged), "damaged_pages": damaged_pages}
+            _log.warning("%s; run `caveau operator verify`", incomplete_reason(meta))
+        return meta, _stream_archive(rows, contents, meta, lambda sums: barrier.encrypt(SUMS_KEY, sums))
 
-    async def restore(self, content: AsyncIterator[bytes], *, force: bool, new: bool) -> None:
+    async def _open_rows(self) -> StoredRows:
+        """Open the current state, which the caller must close.
+
+        The state is normally copied first, because a slow download from the store's own file would keep SQLite from
+        reusing its WAL. If the disk has no room for a copy, or the copy fails, the store's file is read after all.
+        """
+        store = self.store
+        if not isinstance(store, HasDataFile):
+            return await self._copy_state()
+        try:
+            if await asyncio.to_thread(_has_room_for_copy, store.data_file()):
+                return await self._copy_state()
+        except (StoreError, OSError) as error:
+            _log.warning("the snapshot is read directly from the store, which could not be copied: %s", error)
+        return await _open_in_thread(store.stored_rows)
+
+    async def _copy_state(self) -> StoredRows:
+        """Copy the state to a temporary file, and open that."""
+        copy: StoredRows | None = None
+        try:
+            async with self.scratch.directory() as directory:
+                path = directory / "state.sqlite3"
+                index = await self.store.snapshot(str(path))
+                copy = await _open_in_thread(lambda: _StateCopy(path, index))
+        except BaseException:
+            if copy is not None:
+                copy.close()
+            raise
+        return copy
+
+    async def restore(
+        self, content: AsyncIterator[bytes], *, force: bool, new: bool, allow_incomplete: bool = False
+    ) -> None:
         """Verify the snapshot in ``content``, and then replace the whole store with it.
 
         Without ``force``, the snapshot must come from this server or its cluster, and must be newer than the last
@@ -113,6 +167,7 @@ class ServerSnapshots:
         nothing is changed.
 
         ``new`` means that no token authorized the request, so the server must still be uninitialized at the switch.
+        Without ``allow_incomplete``, a snapshot of damaged storage is rejected.
         """
         seal = self._seal
         async with self.scratch.directory() as directory:
@@ -124,12 +179,34 @@ class ServerSnapshots:
                 unpacked = await verify_snapshot(archive, directory, precheck=self._check_keys)
                 # A rekey does not change the keyring: an older snapshot passes the other checks, but needs old shares.
                 await _check_seal(unpacked, seal.root_key.current_seal_unwraps, _OLD_SHARES_MESSAGE)
+            if not allow_incomplete:
+                await self._check_complete(unpacked)
             await self._restore(str(unpacked.state), new=new)
+            seal.barrier.health.clear_damage()
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
             if force:
                 _log.warning("the server can now be unsealed only with the unseal keys from the time of the snapshot")
         if seal.sealed:
             await seal.auto_unseal()
+
+    async def _check_complete(self, archive: Archive) -> None:
+        """Raise InvalidRequest if a snapshot is marked as incomplete, or has an entry that does not decrypt.
+
+        Earlier releases did not mark their snapshots. Their entries can be checked only if this server has their keys.
+        """
+        if reason := incomplete_reason(archive.meta):
+            raise InvalidRequest(f"{reason}: {_INCOMPLETE_ADVICE}")
+        try:
+            self._check_keys(archive)
+        except (InvalidRequest, Sealed):
+            return
+
+        def find_damage() -> list[str]:
+            with closing(StoredRows(open_reader(archive.state))) as rows:
+                return survey(rows, self._seal.barrier.decrypt, UNENCRYPTED_KEYS).damaged
+
+        if damaged := await _run_to_end(find_damage):
+            raise InvalidRequest(f"the snapshot has damaged entries ({len(damaged)}): {_INCOMPLETE_ADVICE}")
 
     async def _restore(self, path: str, *, new: bool) -> None:
         """Switch the store to the verified state file at ``path``. See ``restore`` for ``new``."""
@@ -177,7 +254,11 @@ class ServerSnapshots:
         """Return the decrypted entries about the cluster's nodes, which a restore must preserve."""
         store, barrier = self._seal.physical, self._seal.barrier
         encrypted = {key: await store.get(key) for key in await list_recursive(store, NODE_DATA_PREFIX)}
-        return {key: barrier.decrypt(key, entry) for key, entry in encrypted.items() if entry is not None}
+        return {
+            key: barrier.decrypt(key, entry)
+            for key, entry in encrypted.items()
+            if entry is not None and not await barrier.check_entry(key)  # damage must not prevent a restore
+        }
 
     async def _restore_node_entries(self, node_entries: dict[str, bytes]) -> None:
         """Replace the restored entries about the cluster's nodes with ``node_entries``."""
@@ -238,25 +319,50 @@ async def receive(content: AsyncIterator[bytes], path: Path) -> Path:
     return path
 
 
-class _StateCopy:
+def _has_room_for_copy(file: Path) -> bool:
+    return file.stat().st_size + RESERVED_BYTES <= shutil.disk_usage(file.parent).free
+
+
+async def _run_to_end(work: Callable[[], T]) -> T:
+    """Run ``work`` in a thread. If this is cancelled, wait for the thread, so that its files can then be closed."""
+    running = asyncio.ensure_future(asyncio.to_thread(work))
+    try:
+        return await asyncio.shield(running)
+    finally:
+        await asyncio.gather(running, return_exceptions=True)
+
+
+async def _open_in_thread(open_rows: Callable[[], StoredRows]) -> StoredRows:
+    """Call ``open_rows`` in a thread, and close its result if this is cancelled."""
+    opened: list[StoredRows] = []
+    try:
+        await _run_to_end(lambda: opened.append(open_rows()))
+    except BaseException:
+        for rows in opened:
+            rows.close()
+        raise
+    return opened[0]
+
+
+class _StateCopy(StoredRows):
     """An open copy of the state. It is unlinked immediately, so that the file disappears when it is closed."""
 
-    def __init__(self, path: Path) -> None:
+    def __init__(self, path: Path, index: int) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
-        self.reader = open_reader(path)
+        super().__init__(open_reader(path), index=index)
         path.unlink()
 
     def close(self) -> None:
         """Close the file and free its disk space in small steps, which takes seconds per gigabyte."""
-        self.reader.close()
+        super().close()
         truncate_and_close(self._descriptor)
 
 
 async def _stream_archive(
-    copy: _StateCopy, meta: dict[str, Any], seal: Callable[[bytes], bytes]
+    copy: StoredRows, contents: Survey, meta: dict[str, Any], seal: Callable[[bytes], bytes]
 ) -> AsyncGenerator[bytes, None]:
     """Yield the snapshot archive in chunks, and close ``copy`` at the end. ``seal`` encrypts the checksums."""
-    chunks = archive_chunks(copy.reader, meta, seal)
+    chunks = archive_chunks(contents.corrected(copy), contents.size, meta, seal)
     lock = threading.Lock()  # after a cancellation, a thread may still be reading
 
     def next_chunk() -> bytes:

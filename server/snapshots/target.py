@@ -24,6 +24,7 @@ from .s3 import Bucket, bucket_from_options
 T = TypeVar("T")
 
 _TIMESTAMP_PATTERN = r"\d{8}T\d{6}Z"
+INCOMPLETE_SUFFIX = ".incomplete.snap"
 
 
 def target_from_options(options: Mapping[str, Any]) -> Target:
@@ -75,7 +76,7 @@ class LocalDirectory:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         size = file.stat().st_size
         if self.max_bytes:
-            prefix = name[: -len("-20000101T000000Z.snap")]
+            prefix = name.rpartition("-")[0]
             used_bytes = sum(
                 existing.stat().st_size
                 for existing in self.path.glob("*.snap")
@@ -119,9 +120,12 @@ async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int
     """Delete all but the newest ``retain`` snapshots. ``newest`` is the one just taken. Raises StoreError on failure.
 
     Files whose names were not produced by ``file_name`` are ignored. A snapshot with a later time than ``newest`` was
-    taken while the clock was ahead, and counts as older than all others.
+    taken while the clock was ahead, and counts as older than all others. The newest complete snapshot is always kept.
     """
     names = await destination.names(clock, f"{file_prefix}-")
-    snapshots = [name for name in names if re.fullmatch(rf"{re.escape(file_prefix)}-{_TIMESTAMP_PATTERN}\.snap", name)]
-    for name in sorted(snapshots, key=lambda name: (name <= newest, name))[:-retain]:
-        await destination.delete(clock, name)
+    pattern = re.compile(rf"{re.escape(file_prefix)}-{_TIMESTAMP_PATTERN}(\.incomplete)?\.snap")
+    snapshots = sorted(filter(pattern.fullmatch, names), key=lambda name: (name <= newest, name))
+    complete = [name for name in snapshots if not name.endswith(INCOMPLETE_SUFFIX)]
+    for name in snapshots[:-retain]:
+        if name not in complete[-1:]:
+            await destination.delete(clock, name)

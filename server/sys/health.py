@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from ..audit import Broker
     from ..cluster.node import ClusterNode
     from ..cluster.role import Role
+    from ..integrity.monitor import StorageMonitor
     from ..seal.unseal import SealCore
 
 
@@ -62,6 +63,7 @@ class Dependencies(CommonDependencies, Protocol):
     role: Role
     ha: ClusterNode | None
     audit: Broker
+    storage_monitor: StorageMonitor
 
     @property
     def sealed(self) -> bool: ...
@@ -105,6 +107,7 @@ class HealthRoutes(SystemRoutes):
             body["seal_failing"] = sorted(server.seal.root_key.failing)
         if failing := server.audit.failures():
             body["audit_failing"] = failing
+        body |= server.storage_monitor.status_fields()
         return Response(data=body, status=codes[self._health_state(initialized)], bare=True)
 
     def _health_state(self, initialized: bool) -> str:

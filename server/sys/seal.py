@@ -20,6 +20,7 @@ from .base import CommonDependencies, SystemRoutes, measured
 
 if TYPE_CHECKING:
     from ..cluster.role import Role
+    from ..integrity.monitor import StorageMonitor
     from ..namespaces.tenant import Tenant
     from ..seal.generate_root import GenerateRoot
     from ..seal.unseal import SealCore
@@ -77,6 +78,7 @@ _SHARE_AUTH_OPTIONS: Final[Mapping[str, Any]] = {
 
 class Dependencies(CommonDependencies, Protocol):
     seal: SealCore
+    storage_monitor: StorageMonitor
     role: Role
     generate_root: GenerateRoot
 
@@ -107,6 +109,7 @@ class SealRoutes(SystemRoutes):
             status["sealed"] = True  # The server may already have its keys, but still be loading its data.
         if server.role.removed:
             status["removed_from_cluster"] = True
+        status |= server.storage_monitor.status_fields()
         return Response(data=status, bare=True)
 
     @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True)

@@ -141,6 +141,7 @@ class SnapshotAutoRoutes(SystemRoutes):
             "last_snapshot_start": optional_rfc3339(status.started),
             "last_snapshot_end": optional_rfc3339(status.ended),
             "last_snapshot_error": status.error,
+            "last_snapshot_incomplete": status.incomplete,
             "last_snapshot_url": status.url,
             "last_good_snapshot": optional_rfc3339(status.good),
             "next_snapshot_start": optional_rfc3339(status.due),

@@ -6,17 +6,22 @@ The path contains ``raft`` as in Vault, but works for every store that can be co
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Annotated, Protocol
 
-from ...framework import NoParams, Response, read, update
+from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ..requests.request import CoreRequest
+from ..snapshots.target import INCOMPLETE_SUFFIX
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
     from ..requests.request import LogicalRequest
     from ..snapshots.server_snapshots import ServerSnapshots
+
+
+class RestoreParams(Params):
+    allow_incomplete: Annotated[bool, Field("If true, a snapshot of damaged storage is accepted.")] = False
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -37,37 +42,40 @@ class SnapshotRoutes(SystemRoutes):
         All secrets in it are encrypted. To verify and restore it, send it to the same path with POST.
         """
         meta, content = await self.server.snapshots.save()
-        name = f"caveau-{meta['time'].replace(':', '').partition('.')[0].rstrip('Z')}Z.snap"
+        suffix = INCOMPLETE_SUFFIX if meta.get("incomplete") else ".snap"
+        name = f"caveau-{meta['time'].replace(':', '').partition('.')[0].rstrip('Z')}Z{suffix}"
         headers = {"Content-Type": "application/gzip", "Content-Disposition": f'attachment; filename="{name}"'}
         return Response(stream=content, headers=headers)
 
     @update("storage/raft/snapshot", writes=False, streams=True)
-    async def restore_snapshot(self, req: CoreRequest, p: NoParams) -> None:
+    async def restore_snapshot(self, req: CoreRequest, p: RestoreParams) -> None:
         """Restore a snapshot of this cluster from the request body. This resets all stored data to that time.
 
         The whole snapshot is checked before anything changes. The server must have the same keys as the one that saved
         it.
         """
-        await self._restore(req, force=False)
+        await self._restore(req, p, force=False)
 
     @update("storage/raft/snapshot-force", writes=False, sealed=True, streams=True)
-    async def force_snapshot(self, req: CoreRequest, p: NoParams) -> None:
+    async def force_snapshot(self, req: CoreRequest, p: RestoreParams) -> None:
         """Restore a snapshot of another cluster. From then on, the unseal keys of that cluster apply here.
 
         An uninitialized server accepts a snapshot from anyone, just as anyone can initialize it.
         """
         if req.token is None:
             await self.server.snapshots.check_uninitialized()
-        await self._restore(req, force=True)
+        await self._restore(req, p, force=True)
 
-    async def _restore(self, req: CoreRequest, *, force: bool) -> None:
+    async def _restore(self, req: CoreRequest, p: RestoreParams, *, force: bool) -> None:
         """Replace the whole store with the snapshot in the request body, checking the caller's token again after the
         upload. ``force`` also accepts a snapshot from another cluster or with older unseal keys.
         """
         if req.incoming.content is None:
             raise InvalidRequest("the request body must be a snapshot")
         content = req.incoming.content if req.token is None else self._reauthorized(req, req.incoming.content)
-        await self.server.snapshots.restore(content, force=force, new=req.token is None)
+        await self.server.snapshots.restore(
+            content, force=force, new=req.token is None, allow_incomplete=p.allow_incomplete
+        )
 
     async def _reauthorized(self, req: CoreRequest, content: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
         """Yield the request body, then check the token again. Raises PermissionDenied and Sealed.

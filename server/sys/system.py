@@ -26,6 +26,7 @@ from . import (
     seal,
     snapshot_auto,
     snapshots,
+    storage_health,
     ui_headers,
     webhooks,
 )
@@ -48,6 +49,7 @@ class AllDependencies(
     seal.Dependencies,
     snapshot_auto.Dependencies,
     snapshots.Dependencies,
+    storage_health.Dependencies,
     ui_headers.Dependencies,
     webhooks.Dependencies,
     Protocol,

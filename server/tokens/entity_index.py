@@ -11,7 +11,7 @@ import asyncio
 from collections.abc import Iterable
 
 from ...framework.cooperative_yield import CooperativeYield
-from ...framework.storage import ReadView, View
+from ...framework.storage import ReadView, View, get_intact
 from ..mounts.layout import token_namespace_prefix
 from .entry import TokenEntry
 
@@ -54,9 +54,9 @@ async def _scan(store: ReadView, prefix: str) -> dict[str, list[str]]:
     folder, after, yielder = f"{prefix}sys/token/id/", "", CooperativeYield()
     while keys := await store.list(folder, after, _PAGE_SIZE):
         for key in keys:
-            if (raw := await store.get(folder + key)) is not None:
+            if (raw := await get_intact(store, folder + key)) is not None:
                 token = TokenEntry.load(key, raw)
-                if token.entity_id and await store.get(_index_key(token)) is None:
+                if token.entity_id and await get_intact(store, _index_key(token)) is None:
                     missing.setdefault(token.entity_id, []).append(key)
             await yielder.maybe_yield()
         after = keys[-1]

@@ -19,7 +19,7 @@ from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import Sealed
 from ...framework.metrics import Timing
 from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
+from ...framework.storage import ReadView, View, get_intact
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit
 from ..expiry.lease_index import escape, unescape
@@ -57,6 +57,7 @@ class StoredTokens(Protocol):
     on_revoke: list[Callable[[View, Sequence[TokenEntry]], Awaitable[None]]]
 
     async def by_key(self, view: ReadView, key: str) -> TokenEntry | None: ...
+    async def for_revocation(self, view: ReadView, key: str) -> TokenEntry | None: ...
     def children(self, key: str) -> str: ...
     def put(self, view: View, entry: TokenEntry) -> None: ...
     def remove(self, view: View, entry: TokenEntry) -> None: ...
@@ -74,7 +75,9 @@ class TokenTrees:
     async def open(self, store: Store) -> None:
         """Resume the revocations that were interrupted by a seal or a crash."""
         for key in await store.list(FRONTIER_PREFIX):
-            self._advance_frontier(_Tree(key, await store.get(FRONTIER_PREFIX + key) == _ORPHAN_MARKER), key, [key])
+            self._advance_frontier(
+                _Tree(key, await get_intact(store, FRONTIER_PREFIX + key) == _ORPHAN_MARKER), key, [key]
+            )
         await self._tokens.disabled.load(store)
 
     async def sync_from_store(self, store: Store) -> None:
@@ -97,7 +100,7 @@ class TokenTrees:
         this transaction, and the rest in the background after the commit.
         """
         began = perf_counter()
-        first = await self._tokens.by_key(view, key)
+        first = await self._tokens.for_revocation(view, key)
         if first is None:
             return False
         await self._revoke_batch(view, _Tree(key, orphan_children), key, first, limit)
@@ -163,9 +166,9 @@ class TokenTrees:
                 remaining.append(parent)
             for name in names[:capacity]:
                 pointers.append(folder + name)
-                child = await tokens.by_key(view, name)
+                child = await tokens.for_revocation(view, name)
                 if child is not None and tree.orphan_children:
-                    to_orphan.append(child)
+                    to_orphan.append(child)  # the placeholder of a damaged token is used up, and so stays invalid
                 elif child is not None:
                     to_delete.append(child)
                     parents.append(name)

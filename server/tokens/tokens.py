@@ -23,7 +23,7 @@ from time import perf_counter
 
 from ...framework.base64text import encode_urlsafe
 from ...framework.clock import Clock
-from ...framework.errors import CaveauError, InvalidRequest
+from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest
 from ...framework.memo import Memo
 from ...framework.messages import NOTHING
 from ...framework.metrics import Metrics
@@ -142,6 +142,17 @@ class TokenStore:
         """Return the token with this hash, even if it has expired, or None."""
         raw = await view.get(_storage_key("id", key))
         return None if raw is None else self._decoded(key, raw)
+
+    async def for_revocation(self, view: ReadView, key: str) -> TokenEntry | None:
+        """Return the token like ``by_key``, or a placeholder without policies if its entry is damaged.
+
+        Damage must not prevent a revocation, least of all that of the token's parent. The index entries of a damaged
+        token cannot be found, but they are ignored once the token is gone.
+        """
+        try:
+            return await self.by_key(view, key)
+        except DamagedEntry:
+            return TokenEntry(path=ROOT_PATH, namespace=key.partition(".")[2], num_uses=-1, key=key)  # without a lease
 
     async def by_accessor(self, view: ReadView, accessor: str) -> TokenEntry | None:
         """Return the valid token with this accessor, or None."""
@@ -277,7 +288,10 @@ class TokenStore:
 
     async def _has_lease(self, view: ReadView, entry: TokenEntry) -> bool:
         id_ = lease_id(entry)
-        return bool(id_) and await view.get(self._leases[token_namespace_prefix(entry.key)].key(id_)) is not None
+        try:
+            return bool(id_) and await view.get(self._leases[token_namespace_prefix(entry.key)].key(id_)) is not None
+        except DamagedEntry:
+            return True
 
     def _is_due(self, entry: TokenEntry) -> bool:
         return bool(entry.expire_time) and is_due(entry.expire_time, self._clock.time())
@@ -297,10 +311,14 @@ class TokenStore:
 
     async def expire(self, view: View, key: str) -> None:
         """Revoke an expired token. Does nothing if it was renewed in the meantime."""
-        entry = await self.by_key(view, key)
-        if entry is None:
-            return
-        if self._is_due(entry) or (lease_id(entry) and not await self._has_lease(view, entry)):
+        try:
+            entry = await self.by_key(view, key)
+            if entry is None:
+                return
+            expired = self._is_due(entry) or bool(lease_id(entry) and not await self._has_lease(view, entry))
+        except DamagedEntry:
+            expired = True  # a renewal would have moved its entry in the expiry index
+        if expired:
             await self.trees.revoke(view, key, limit=_MAX_DESCENDANTS_ON_EXPIRY)
 
     async def tidy(self, store: Store, namespace: Namespace) -> tuple[int, int]:

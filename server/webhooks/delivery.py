@@ -15,6 +15,7 @@ from urllib.parse import urlsplit
 from ...framework.clock import optional_rfc3339
 from ...framework.errors import CaveauError, NotActive, Sealed
 from ...framework.http_client import HttpClient, TransportError
+from ...framework.storage import get_intact
 from ...framework.tasks import wait_at_most
 from ..events.events import Event
 from ..events.subscription import EventSelector, path_names
@@ -160,7 +161,7 @@ class Delivery:
         """Post an event. Return the error message, an empty string on success, or None if it is no longer to be
         sent.
         """
-        body = await self._store.get(key)
+        body = await get_intact(self._store, key)
         if body is None or not await self._is_authorized(Event.load(body)):
             return None
         webhook = self.webhook  # no ``await`` between this last read of the settings and the request

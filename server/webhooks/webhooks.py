@@ -17,6 +17,7 @@ from ...framework import tasks
 from ...framework.errors import CaveauError, existing
 from ...framework.folder import Folder
 from ...framework.http_client import HttpClient
+from ...framework.storage import IntactView
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import Transaction
 from ..events.events import Event
@@ -53,18 +54,20 @@ class Webhooks:
 
     async def load(self) -> None:
         """Activate the stored webhooks and queue their pending events. Delete those of deleted namespaces."""
-        store = self._store
+        store, view = self._store, IntactView(self._store)
         for folder in await store.list(_CONFIG_PREFIX):
             namespace = ROOT if folder == f"{ROOT.id}/" else self._namespaces.live.get(folder[:-1])
             if namespace is None:
-                await delete_prefix(store, _CONFIG_PREFIX + folder)
+                if not self._namespaces.incomplete:
+                    await delete_prefix(store, _CONFIG_PREFIX + folder)
                 continue
-            async for name, webhook in stored_webhooks(namespace).items(store):
+            async for name, webhook in stored_webhooks(namespace).items(view):
                 self.activate(namespace, name, webhook)
         ids = {delivery.webhook.id: delivery for delivery in self._deliveries.values()}
         for folder in await store.list(EVENTS_PREFIX):
             if (delivery := ids.get(folder[:-1])) is None:
-                await delete_prefix(store, EVENTS_PREFIX + folder)
+                if not (view.skipped or self._namespaces.incomplete):  # otherwise the webhook may be repaired
+                    await delete_prefix(store, EVENTS_PREFIX + folder)
                 continue
             for name in await store.list(EVENTS_PREFIX + folder):
                 delivery.add(EVENTS_PREFIX + folder + name)

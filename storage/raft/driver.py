@@ -19,6 +19,7 @@ from typing import cast
 from ...framework.errors import StorageDamaged, StoreError
 from ...framework.storage import Batch
 from ...framework.tasks import SharedFuture
+from ..data_file import StoredRows
 from ..table import sqlite_store_error
 from . import restore
 from .consensus import membership
@@ -509,6 +510,10 @@ class Driver:
             return self._state_machine.copy_to(target)
 
         return await asyncio.to_thread(write_copy)
+
+    def stored_rows(self) -> StoredRows:
+        """Open the applied state without writing to the disk. Call this in a worker thread."""
+        return self._state_machine.stored_rows()
 
     @asynccontextmanager
     async def restoring(self, path: str) -> AsyncIterator[Callable[[], Awaitable[int]]]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import cast
 
 from ...framework.storage import Batch
+from ..data_file import StoredRows
 from .driver import Driver
 
 
@@ -39,6 +40,15 @@ class RaftStore:
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         """Return up to ``limit`` full keys that start with ``prefix`` and sort after ``after``."""
         return self.engine.table.keys(prefix, after, limit)
+
+    def data_file(self) -> Path:
+        return self.engine.table.path
+
+    def neighbors(self, key: str) -> Sequence[str]:
+        return self.engine.table.neighbors(key)
+
+    def stored_rows(self) -> StoredRows:
+        return self.engine.stored_rows()
 
     def admit(self) -> None:
         """Raise Overloaded if too many writes are waiting to be committed, for example without a quorum."""

@@ -10,6 +10,10 @@
 
 ``tar xzf FILE && sha256sum -c SHA256SUMS`` checks a snapshot without Caveau, but not who wrote it.
 
+The snapshot of a damaged store also has ``incomplete`` (true), ``damaged_entries`` (their number) and ``damaged_pages``
+(whether entries may be missing) in ``meta.json``. Its ``version`` is 4, so that releases that would ignore these fields
+reject the file.
+
 In the formats 1 and 2, the state is ``state.sqlite3``: an SQLite file with the tables of ``storage/schema.py``.
 """
 
@@ -19,7 +23,7 @@ import hashlib
 import os
 import sqlite3
 import zlib
-from collections.abc import Callable, Generator, Iterator, Mapping
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
@@ -27,7 +31,7 @@ import orjson
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ..entry_stream import decode_entries, encode_entries, stream_size
+from ..entry_stream import decode_entries, encode_entries
 from ..large_files import IncrementalSyncFile
 from .scratch import check_free_space, create_private_file
 from .state import build_state
@@ -40,7 +44,7 @@ DATABASE = "state.sqlite3"
 SUMS_KEY = "core/snapshot/sums"
 """The key for which the barrier encrypts the checksums. Nothing is stored there."""
 
-_VERSION = 3
+_VERSION, _INCOMPLETE_VERSION = 3, 4
 _VAULT_ONLY_FIELDS = ("id", "term", "size")
 _CHUNK_BYTES = 1 << 20
 _TAR_BLOCK_BYTES = 512  # size of a block in a tar file, in bytes
@@ -58,11 +62,14 @@ class Archive:
 
 
 def archive_chunks(
-    state: sqlite3.Connection, meta: Mapping[str, Any], seal: Callable[[bytes], bytes]
+    entries: Iterable[tuple[bytes, bytes]], size: int, meta: Mapping[str, Any], seal: Callable[[bytes], bytes]
 ) -> Generator[bytes, None, None]:
-    """Yield the snapshot file of ``state`` in non-empty chunks of about a megabyte. ``seal`` encrypts the checksums."""
-    size = stream_size(state)
-    meta_json = orjson.dumps({"version": _VERSION, "id": "caveau", "term": 0, **meta, "state_size": size, "size": size})
+    """Yield a snapshot file in non-empty chunks of about a megabyte.
+
+    ``size`` is the sum of ``entry_size`` over ``entries``, and ``seal`` encrypts the checksums.
+    """
+    version = _INCOMPLETE_VERSION if meta.get("incomplete") else _VERSION
+    meta_json = orjson.dumps({"version": version, "id": "caveau", "term": 0, **meta, "state_size": size, "size": size})
     # wbits=31 selects gzip. Only keys are compressible, not ciphertext, so a higher level would be wasted.
     compressor = zlib.compressobj(1, wbits=31, strategy=zlib.Z_RLE)
 
@@ -71,7 +78,7 @@ def archive_chunks(
 
     yield compressor.compress(tar_member(META, meta_json) + _header(STATE, size)) + compressor.flush(zlib.Z_SYNC_FLUSH)
     digest, remaining = hashlib.sha256(), size
-    for chunk in encode_entries(state):
+    for chunk in encode_entries(entries):
         remaining -= len(chunk)
         digest.update(chunk)
         if compressed := compressor.compress(chunk):
@@ -81,6 +88,17 @@ def archive_chunks(
     sums = f"{hashlib.sha256(meta_json).hexdigest()}  {META}\n{digest.hexdigest()}  {STATE}\n".encode()
     end = _padding(size) + tar_member(SUMS, sums) + tar_member(SEALED, seal(sums)) + bytes(2 * _TAR_BLOCK_BYTES)
     yield compressor.compress(end) + compressor.flush()
+
+
+def incomplete_reason(meta: Mapping[str, Any]) -> str:
+    """Return why the snapshot with this metadata is incomplete, or an empty string if it is complete."""
+    if not meta.get("incomplete"):
+        return ""
+    count = meta.get("damaged_entries")
+    causes = [f"{count} damaged {'entry' if count == 1 else 'entries'}"] if count else []
+    if meta.get("damaged_pages"):
+        causes.append("damaged pages, whose entries are missing")
+    return f"the snapshot is incomplete, because the server's storage had {' and '.join(causes)}"
 
 
 def unpack(archive: Path, directory: Path, *, allow_vault: bool = False) -> Archive:
@@ -161,7 +179,7 @@ def _parse_meta(raw: bytes, *, allow_vault: bool) -> dict[str, Any]:
         )
     if not isinstance(meta, dict) or not isinstance(meta.get("version"), int):
         raise InvalidRequest(f"the file is not a Caveau snapshot: {META} has no format version")
-    if meta["version"] > _VERSION:
+    if meta["version"] > _INCOMPLETE_VERSION:
         raise InvalidRequest("the snapshot was written by a newer Caveau: upgrade this installation")
     return {name: value for name, value in meta.items() if name not in _VAULT_ONLY_FIELDS}
 

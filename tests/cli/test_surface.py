@@ -28,6 +28,7 @@ MISSING = {
 _ENGINE_FLAGS = {"allowed-managed-keys", "delegated-auth-accessors"}
 CAVEAU_ONLY_FLAGS = {
     "operator raft join": {"join-token-file"},
+    "operator raft snapshot restore": {"allow-incomplete"},
     "auth enable": _ENGINE_FLAGS,
     "auth tune": _ENGINE_FLAGS,
 }
@@ -39,6 +40,7 @@ CAVEAU_ONLY_COMMANDS = {
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can",
+    "operator verify",
     "grant add", "grant convert", "grant list", "grant remove",
     "user accept", "user add", "user change-password", "user lost-phone", "user offboard", "user reset-password",
     "user revoke-sessions", "user sessions",

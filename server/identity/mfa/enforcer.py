@@ -8,7 +8,8 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from ....framework.clock import Clock
-from ....framework.storage import ReadView
+from ....framework.errors import DamagedEntry
+from ....framework.storage import IntactView, ReadView
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
 from ..records import Profile
@@ -17,6 +18,8 @@ from .store import MfaStore
 
 if TYPE_CHECKING:
     from .login import LoginMfa
+
+_DAMAGED_ID = "damaged"  # the ID of the placeholder for an enforcement that cannot be read
 
 
 class MfaEnforcer:
@@ -43,8 +46,11 @@ class MfaEnforcer:
         async with self._load_lock:
             for ancestor, store in self.ancestor_stores(namespace):
                 if ancestor.id not in self._loaded:
-                    async for _, enforcement in store.enforcements.items(self._view):
+                    view = IntactView(self._view)
+                    async for _, enforcement in store.enforcements.items(view):
                         self.enforce(ancestor, enforcement)
+                    for key in view.skipped:
+                        self.enforce(ancestor, Enforcement(_DAMAGED_ID, key.removeprefix(store.enforcements.path)))
                     self._loaded.add(ancestor.id)
 
     def enforce(self, namespace: Namespace, enforcement: Enforcement) -> None:
@@ -99,7 +105,13 @@ class MfaEnforcer:
         return False
 
     def matching_enforcements(self, namespace: Namespace, mount: Mount, profile: Profile | None) -> list[Enforcement]:
-        """Return the enforcements that target a login by auth mount, auth method type, entity or group."""
+        """Return the enforcements that target a login by auth mount, auth method type, entity or group.
+
+        Raises DamagedEntry if an enforcement is damaged, because it may target any login in its namespace.
+        """
+        for owner, enforcement in self.enforcements.values():
+            if enforcement.id == _DAMAGED_ID and owner.contains(namespace):
+                raise DamagedEntry(MfaStore(owner.prefix).enforcements.path + enforcement.name)
         kind = mount.entry.type.removeprefix("ns_")
         entities, groups = set[str](), set[str]()
         if profile is not None:

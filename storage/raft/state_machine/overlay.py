@@ -97,7 +97,16 @@ class Overlay:
         finally:
             self._flushing = ChangedRows()
 
+    def buffered(self) -> tuple[dict[str, bytes | None], Position | None]:
+        """Return a copy of the buffered rows, and their position. No flush may be in progress."""
+        with self._lock:
+            return dict(self._rows), self._position
+
     # Reading
+
+    def neighbors(self, key: str) -> Sequence[str]:
+        """Return the keys next to ``key`` in the file. See ``Table.neighbors``."""
+        return self._table.neighbors(key)
 
     def get(self, key: str) -> bytes | int | None:
         """Read a value from the buffer or the table. As in ``Table.get``, an integer stands for a value that is too

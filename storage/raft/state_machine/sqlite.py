@@ -22,6 +22,7 @@ from typing import BinaryIO
 
 from ....framework.errors import DamagedFile, StorageDamaged, StoreError
 from ....framework.files import sync_data, sync_path
+from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database, remove_gradually
 from ...table import Table, connect, sqlite_store_error
 from ..interface import Configuration
@@ -367,6 +368,15 @@ class SqliteStateMachine:
         except (OSError, sqlite3.Error) as error:
             raise sqlite_store_error(path, error) from error
         return int(POSITION.unpack(position)[0])
+
+    def stored_rows(self) -> StoredRows:
+        """Open the current state without flushing the buffer, which a full disk would prevent. Raises StoreError."""
+        with self._write_lock:
+            state = self._overlay
+            changes, position = state.buffered()
+            rows = StoredRows(begin_reading(state.path), changes, position[0] if position else self._flushed_index)
+        rows.owner = state
+        return rows
 
     @property
     def staging_index(self) -> int:

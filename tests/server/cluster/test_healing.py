@@ -91,7 +91,7 @@ def test_a_damaged_leader_transfers_its_leadership_and_forwards_the_read(cluster
 
 
 def test_a_node_that_cannot_load_its_data_unseals_after_the_repair(cluster):
-    node = stop_and_damage(cluster, "c", "%core/mount%")
+    node = stop_and_damage(cluster, "c", "%sys/token/salt")
     node.start()
     with pytest.raises(Exception, match="unseals automatically"):
         node.client.sys.submit_unseal_key(cluster.key)

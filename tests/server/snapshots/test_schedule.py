@@ -181,6 +181,7 @@ async def test_status_and_metrics(server: Server, tmp_path: Path) -> None:
         "last_snapshot_start": now,
         "last_snapshot_end": now,
         "last_snapshot_error": "",
+        "last_snapshot_incomplete": False,
         "last_snapshot_url": f"{tmp_path}/out/vault-snapshot-20250615T150640Z.snap",
         "last_good_snapshot": now,
         "next_snapshot_start": "2025-06-15T16:06:40Z",
@@ -244,17 +245,28 @@ async def test_the_server_can_be_sealed_right_after_a_change(server: Server, tmp
 
 
 async def test_damage_of_the_store_is_found(server: Server, tmp_path: Path) -> None:
-    """A snapshot with an entry that cannot be decrypted fails, and does not replace a good one."""
+    """A snapshot with an entry that cannot be decrypted is incomplete, and does not replace a good one."""
     await put(server, "app", "x")
     await configure(server, **local(tmp_path / "out"))
     await take_due_snapshots(server)
     (key,) = [k for k in await server.keys_stored("namespaces/root/logical/") if "/versions/" in k or "app" in k][:1]
     entry = await server.store.get(key)
     await server.store.commit({key: entry[:-1] + bytes([entry[-1] ^ 1])})
+    (complete,), good = await files(tmp_path / "out"), (await status(server))["last_good_snapshot"]
+    for _ in range(2):
+        server.clock.advance(3600)
+        await take_due_snapshots(server)
+    result = await status(server)
+    assert "had 1 damaged entry" in result["last_snapshot_error"]
+    assert (result["last_snapshot_incomplete"], result["last_good_snapshot"]) == (True, good)
+    assert await files(tmp_path / "out") == [complete, "vault-snapshot-20250615T170640Z.incomplete.snap"]
+    assert (await server.call("read", "sys/health")).data["backup_failing"] is True
+
+    await server.store.commit({key: entry})
     server.clock.advance(3600)
     await take_due_snapshots(server)
-    assert "failed authentication" in (await status(server))["last_snapshot_error"]
-    assert len(await files(tmp_path / "out")) == 1
+    assert await files(tmp_path / "out") == ["vault-snapshot-20250615T180640Z.snap"]
+    assert "backup_failing" not in (await server.call("read", "sys/health")).data
 
 
 async def test_local_max_space_is_enforced(server: Server, tmp_path: Path) -> None:

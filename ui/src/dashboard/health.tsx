@@ -1,4 +1,4 @@
-import { Archive, FileCheck, ScrollText, Server } from "lucide-preact";
+import { Archive, FileCheck, HardDrive, ScrollText, Server } from "lucide-preact";
 import type { JSX } from "preact";
 import { get, listKeys, nullOnClientError } from "../api";
 import { Badge } from "../components/badge";
@@ -9,6 +9,7 @@ import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo, secondsUntil } from "../format";
 import { routeHref } from "../router";
 import type { SealStatus } from "./seal-status";
+import { describeStorageProblems, type StorageProblem } from "./storage-problems";
 
 const DAY_SECONDS = 86_400;
 const AUTO_SNAPSHOT_PATH = "sys/storage/raft/snapshot-auto";
@@ -40,6 +41,15 @@ async function checkServer(): Promise<HealthCheck> {
     state: allHealthy ? "healthy" : "degraded",
     kind: allHealthy ? "good" : "bad",
   };
+}
+
+/** Report storage problems, with names if the token may read them. Null if there are none. */
+async function checkStorage(): Promise<HealthCheck | null> {
+  const status = await get<SealStatus>("sys/seal-status");
+  if (!describeStorageProblems(status, [])) return null;
+  const details = await get<{ problems: StorageProblem[] }>("sys/storage/verify").catch(() => null);
+  const subtitle = describeStorageProblems(status, details?.problems ?? []);
+  return { icon: HardDrive, name: "Storage", subtitle, state: "problem", kind: "bad" };
 }
 
 /** Report on automated snapshots. Null if the token may not list them or the storage backend has none. */
@@ -138,12 +148,13 @@ async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
 }
 
 /**
- * Shows the status of the cluster, snapshots, audit log and declarative configuration, as far as the token can read it.
+ * Shows the status of the cluster, storage, snapshots, audit log and declarative configuration, as far as the token can
+ * read it.
  */
 export function HealthCard(): JSX.Element {
   const query = useQuery(
     async () =>
-      (await Promise.all([checkServer(), checkSnapshots(), checkAudit(), checkDeclarativeConfig()]))
+      (await Promise.all([checkServer(), checkStorage(), checkSnapshots(), checkAudit(), checkDeclarativeConfig()]))
         .flat()
         .filter((check) => check !== null),
     [],

@@ -10,4 +10,9 @@ export interface SealStatus {
   recovery_seal?: boolean;
   storage_type?: string;
   caveau_version?: string;
+  /** The storage fields are present only while this node has that problem. */
+  storage_damaged?: boolean;
+  storage_writes_failing?: boolean;
+  storage_writes_lost?: boolean;
+  backup_failing?: boolean;
 }

@@ -1,0 +1,211 @@
+"""``operator verify``: checks a running server, the storage of a stopped server, or a snapshot for damage."""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import tempfile
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from .. import terminal
+from ..command import Arity, Command
+from ..errors import CommandError
+from ..flags import Flag
+from ..invocation import Invocation
+from .operator_snapshot import UNSEAL_FLAGS, read_shares, unseal_snapshot
+
+if TYPE_CHECKING:
+    from ...server.snapshots.reader import SnapshotReader
+
+_VERIFY_PATH, _REPAIR_PATH = "sys/storage/verify", "sys/storage/repair"
+_POLL_INTERVAL_SECONDS = 0.2
+_MIN_ENTRIES_FOR_BAR = 5000
+_ENTRIES_PER_REDRAW = 1000
+_DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3")
+_TITLES = {
+    "entry": "Damaged entry",
+    "file": "Damaged file",
+    "writes": "Writes are failing",
+    "lost_writes": "Writes may have been lost",
+    "backup": "Backup is failing",
+}
+_ACTIONS = {
+    "repaired": "Repaired",
+    "revoked": "Revoked",
+    "restored": "Restored to its value in the snapshot",
+    "discarded": "Deleted",
+}
+_REPAIR_FILES_ADVICE = (
+    "To repair the files of a single node, stop the server and run `caveau operator repair`. "
+    "A node of a cluster gets intact data from its peers."
+)
+_SERVER_ADVICE = {
+    "entry": "To restore the damaged entries from your last complete snapshot, run `caveau operator verify -repair "
+    "-snapshot=FILE`. You can also overwrite or delete them, or delete all of them with `caveau operator verify "
+    "-repair -discard`.",
+    "file": _REPAIR_FILES_ADVICE,
+    "writes": "Check that the disk has free space and is writable.",
+}
+_DIRECTORY_ADVICE = {"entry": _REPAIR_FILES_ADVICE, "file": _REPAIR_FILES_ADVICE}
+_SNAPSHOT_ADVICE = dict.fromkeys(("entry", "file"), "Use an earlier snapshot, or save a new one of intact storage.")
+_NOT_DECRYPTED_NOTE = "The entries were not decrypted. To check them too, add -keys-file or, with auto-unseal, -config."
+
+
+def verify(run: Invocation) -> int:
+    """Verify the server or the given path. The exit code is 0 without problems, 2 with problems, and 1 on error."""
+    flags = run.flags
+    if not flags.get_bool("repair") and (flags.get_string("snapshot") or flags.get_bool("discard")):
+        raise CommandError("-snapshot and -discard require -repair", 1)
+    if run.args and flags.get_bool("repair"):
+        raise CommandError("-repair needs a running server. For a stopped one, run `caveau operator repair`.", 1)
+    if not run.args and (flags.get_strings("config") or flags.get_string("keys-file")):
+        raise CommandError("-config and -keys-file require the path of a data directory or a snapshot", 1)
+    try:
+        report, advice = _verify_path(run, Path(run.args[0])) if run.args else (_verify_server(run), _SERVER_ADVICE)
+    except CommandError as error:
+        raise CommandError(str(error), 1) from error
+    finally:
+        terminal.show_progress(0, 0)
+    if run.is_table:
+        _print_report(run, report, advice)
+    else:
+        run.print_data(report)
+    return 2 if report["problems"] else 0
+
+
+def _verify_server(run: Invocation) -> dict[str, Any]:
+    """Verify the storage of the running server, repair it if requested, and return the report."""
+    with run.on_error("Error verifying the storage"):
+        run.client.write(_VERIFY_PATH)
+        while (status := run.client.request_data("GET", _VERIFY_PATH))["running"]:
+            _show_progress(status["entries_checked"], status["entries_total"])
+            time.sleep(_POLL_INTERVAL_SECONDS)
+    if status["last_error"] and not status["problems"]:
+        raise CommandError(f"Error verifying the storage: {status['last_error']}")
+    report = {"entries_checked": status["entries_checked"], "decrypted": True, "notes": [], "repairs": []}
+    if status["last_error"]:
+        report["notes"].append(f"The verification was not completed: {status['last_error']}")
+    damaged = [problem["subject"] for problem in status["problems"] if problem["kind"] == "entry"]
+    if damaged and run.flags.get_bool("repair"):
+        snapshot = run.flags.get_string("snapshot")
+        body = {
+            "entries": _read_entries(snapshot, damaged) if snapshot else {},
+            "discard": run.flags.get_bool("discard"),
+        }
+        with run.on_error("Error repairing the storage"):
+            report["repairs"] = run.client.request_data("POST", _REPAIR_PATH, body=body)["entries"]
+            status = run.client.request_data("GET", _VERIFY_PATH)
+    return report | {"problems": status["problems"]}
+
+
+def _read_entries(snapshot: str, keys: list[str]) -> dict[str, str]:
+    """Return the encrypted entries of a snapshot at ``keys``, in base64. The server checks that they decrypt."""
+    from ...framework.errors import CaveauError
+    from ...storage.snapshots import unpack
+    from ...storage.snapshots.state import read_entries
+
+    try:
+        with tempfile.TemporaryDirectory(prefix="caveau-snapshot-") as directory:
+            entries = read_entries(unpack(Path(snapshot), Path(directory)).state, *keys)
+    except CaveauError as error:
+        raise CommandError(f"{snapshot}: {error}") from error
+    return {key: base64.b64encode(entry).decode() for key, entry in zip(keys, entries, strict=True) if entry}
+
+
+def _verify_path(run: Invocation, path: Path) -> tuple[dict[str, Any], dict[str, str]]:
+    """Verify a snapshot or the storage of a stopped server, and return the report with the advice that applies."""
+    from ...framework.errors import CaveauError, StoreInUse
+    from ...server.config import ConfigError
+    from ...server.integrity.offline import verify_directory, verify_snapshot_file
+
+    shares = read_shares(run)
+    has_keys = bool(shares or run.flags.get_strings("config"))
+    is_storage = path.is_dir() or path.suffix in _DATABASE_SUFFIXES
+
+    async def unseal(state: SnapshotReader) -> None:
+        await unseal_snapshot(run, state, shares)
+
+    def on_progress(checked: int, total: int) -> None:
+        if checked % _ENTRIES_PER_REDRAW == 0:
+            _show_progress(checked, total)
+
+    try:
+        if is_storage:
+            result = asyncio.run(verify_directory(path, unseal if has_keys else None, on_progress))
+        else:
+            result = asyncio.run(verify_snapshot_file(path, unseal, on_progress))
+    except StoreInUse as error:
+        raise CommandError(f"A server is using {path}. To verify it, run this command without a path.") from error
+    except (CaveauError, ConfigError) as error:
+        raise CommandError(f"{path}: {error}") from error
+    except OSError as error:
+        raise CommandError(f"{error.filename or path}: {error.strerror}") from error
+    notes = [f"The server does not need this damaged data: {note}" for note in result.notes]
+    report = {
+        "entries_checked": result.entries,
+        "decrypted": result.decrypted,
+        "notes": notes if has_keys else [*notes, _NOT_DECRYPTED_NOTE],
+        "repairs": [],
+        "problems": result.problems,
+    }
+    return report, _DIRECTORY_ADVICE if is_storage else _SNAPSHOT_ADVICE
+
+
+def _show_progress(checked: int, total: int) -> None:
+    if total >= _MIN_ENTRIES_FOR_BAR:
+        terminal.show_progress(checked, total)
+
+
+def _print_report(run: Invocation, report: dict[str, Any], advice: dict[str, str]) -> None:
+    """Print the repairs and the problems, followed by what to do about each kind of problem."""
+    for repair in report["repairs"]:
+        run.echo(f"{_ACTIONS.get(repair['action'], repair['action'])}: {repair['name']}")
+    for problem in report["problems"]:
+        kind, name, detail = problem["kind"], problem["name"], problem["detail"]
+        text = name if kind == "entry" else f"schedule {name}: {detail}" if kind == "backup" else detail
+        run.echo(f"{_TITLES.get(kind, kind)}: {text}")
+    if not report["problems"]:
+        checked = f"{report['entries_checked']:,} entries were" if report["decrypted"] else "The files were"
+        run.echo(f"{checked} checked. No damage {'remains' if report['repairs'] else 'was found'}.")
+    next_steps = dict.fromkeys(advice[problem["kind"]] for problem in report["problems"] if problem["kind"] in advice)
+    for paragraph in (*report["notes"], *next_steps):
+        run.echo(f"\n{terminal.wrap(paragraph)}")
+
+
+VERIFY = Command(
+    "verify",
+    verify,
+    "Checks the storage for damage, and names what is damaged. Without PATH, the command checks the running\n"
+    "server. PATH is a snapshot file or the data directory of a stopped server.\n"
+    "Exit code 0: no problems; 2: problems were found; 1: the check failed.\n\n"
+    "    $ caveau operator verify\n"
+    "    $ caveau operator verify -keys-file=keys.txt vault.snap\n"
+    "    $ caveau operator verify -repair -snapshot=vault.snap",
+    summary="Check the storage or a snapshot for damage",
+    usage="[options] [PATH]",
+    arity=Arity(0, 1),
+    formats=True,
+    flags=(
+        Flag(
+            "config",
+            "strings",
+            "Configuration of the server that PATH belongs to. Needed to decrypt the entries if that server uses "
+            "auto-unseal. May be repeated.",
+        ),
+        *(flag for flag in UNSEAL_FLAGS if flag.name != "config"),
+        Flag(
+            "repair",
+            "bool",
+            "Repair the damaged entries of the running server where the value is not lost, and revoke damaged tokens.",
+        ),
+        Flag("snapshot", "string", "With -repair, restore the other damaged entries from this snapshot file."),
+        Flag(
+            "discard",
+            "bool",
+            "With -repair, delete the entries that remain damaged. Deleting a policy or group also removes its deny "
+            "rules.",
+        ),
+    ),
+)

@@ -1,0 +1,168 @@
+"""Scrubs this node's storage on a schedule, and reports its storage health in the log, in metrics and in events."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, Protocol
+
+from ...framework import tasks
+from ...framework.errors import CaveauError, CorruptEntry, DamagedFile, StoreError
+from ...framework.metrics import Metrics, Value, value
+from ...storage.data_file import HasDataFile
+from ...storage.health import Finding, Kind
+from ...storage.scrub import Scrub
+from ..mounts.entry_names import EntryNames
+from ..seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
+from ..seal.unseal import SealCore
+
+if TYPE_CHECKING:
+    from ..cluster.role import Role
+    from ..config import ServerConfig
+    from ..namespaces.namespaces import Namespaces
+
+_log = logging.getLogger(__name__)
+
+_FIRST_SCRUB_DELAY_SECONDS = 60.0
+_MAX_UNSEAL_CHECK_BYTES = 16 << 20
+_METRIC_NAMES: Final[dict[Kind, str]] = {
+    "entry": "storage.damaged_entries",
+    "file": "storage.damaged_files",
+    "writes": "storage.writes_failing",
+    "lost_writes": "storage.writes_lost",
+    "backup": "storage.backups_failing",
+}
+_STATUS_FIELDS: Final[dict[Kind, str]] = {
+    "entry": "storage_damaged",
+    "file": "storage_damaged",
+    "writes": "storage_writes_failing",
+    "lost_writes": "storage_writes_lost",
+    "backup": "backup_failing",
+}
+
+
+class _Server(Protocol):
+    config: ServerConfig
+    namespaces: Namespaces | None
+    role: Role
+
+
+class StorageMonitor:
+    """The scrub of one node. ``scrub`` is the pass in progress, and the ``last_`` attributes describe the last one."""
+
+    def __init__(self, server: _Server, seal: SealCore, metrics: Metrics) -> None:
+        self._server, self._seal = server, seal
+        self.health = seal.barrier.health
+        self.scrub: Scrub | None = None
+        self.last_end, self.last_entries, self.last_error = 0.0, 0, ""
+        self._scheduler: asyncio.Task[None] | None = None
+        self._scrubbing: asyncio.Task[None] | None = None
+        self.health.subscribe(self._on_change)
+        metrics.gauges("storage health", self._gauges)
+
+    async def start(self) -> None:
+        """Start the schedule, after the barrier has been unsealed.
+
+        The structure of a small file is checked immediately, because a damaged page can hide a policy from requests.
+        """
+        store = self._seal.physical
+        with suppress(StoreError, OSError):  # the scrub will report it
+            if isinstance(store, HasDataFile):
+                size = (await asyncio.to_thread(store.data_file().stat)).st_size
+                if size <= _MAX_UNSEAL_CHECK_BYTES:
+                    await Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
+        if self._scheduler is None and self._server.config.storage_scrub_interval:
+            self._scheduler = asyncio.create_task(self._run_schedule(), name="storage scrub schedule")
+
+    async def stop(self) -> None:
+        await tasks.cancel_and_wait(self._scheduler, self._scrubbing)
+        self._scheduler = self._scrubbing = self.scrub = None
+
+    def verify(self, *, throttled: bool = False) -> asyncio.Task[None]:
+        """Start a pass, and return its task. A pass that is already in progress continues instead."""
+        if self.scrub is None or self._scrubbing is None:
+            self.scrub = Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=throttled)
+            self._scrubbing = asyncio.create_task(self._run_scrub(self.scrub), name="storage scrub")
+        self.scrub.throttled &= throttled
+        return self._scrubbing
+
+    async def _run_schedule(self) -> None:
+        """Scrub soon after the unseal, and then regularly. The time is not stored, so that nothing is written."""
+        interval = self._server.config.storage_scrub_interval
+        await asyncio.sleep(min(interval, _FIRST_SCRUB_DELAY_SECONDS))
+        while True:
+            await self.verify(throttled=True)
+            await asyncio.sleep(interval)
+
+    async def _run_scrub(self, scrub: Scrub) -> None:
+        error = "the server was sealed"
+        try:
+            with suppress(DamagedFile):  # the scrub reports it
+                await self._seal.barrier.check_keyring()
+            await scrub.run()
+            await self._check_stored_root_key()
+            error = ""
+        except Exception as failure:
+            error = str(failure)
+            _log.warning("the storage could not be verified: %s", error, exc_info=not isinstance(failure, CaveauError))
+        finally:
+            self.scrub = None
+            self.last_end, self.last_entries, self.last_error = self._seal.clock.time(), scrub.checked, error
+
+    async def _check_stored_root_key(self) -> None:
+        """Check that the next unseal can unwrap the root key. Nothing else reads it while the server is running."""
+        seal = self._seal
+        with suppress(StoreError):  # the seal is unreachable, or needs a damaged entry; both are reported elsewhere
+            stored = await seal.physical.get(SEAL_CONFIG), await seal.physical.get(STORED_ROOT)
+            try:
+                usable = await seal.root_key.current_seal_unwraps(stored[0] or b"", stored[1] or b"")
+                damaged = "" if usable else STORED_ROOT
+            except (ValueError, KeyError, TypeError):
+                damaged = SEAL_CONFIG
+            if stored != (await seal.physical.get(SEAL_CONFIG), await seal.physical.get(STORED_ROOT)):
+                return  # the keys were replaced during the check
+            self.health.clear_entries({SEAL_CONFIG, STORED_ROOT} - {damaged})
+            if damaged:
+                self.health.report("entry", damaged, str(CorruptEntry(damaged)))
+
+    # Reports
+
+    def findings(self) -> list[Finding]:
+        """Return all findings, including that a Raft node has stopped writing, for example on a full disk."""
+        findings, role = self.health.findings(), self._server.role
+        if role.failure and not role.removed and not self.health.has("writes"):
+            findings.append(Finding("writes", "", role.failure, 0.0))
+        return findings
+
+    def status_fields(self) -> dict[str, bool]:
+        """Return the fields for unauthenticated status responses. They reveal no names, and a healthy node has none."""
+        return {field: True for kind, field in _STATUS_FIELDS.items() if self._count(kind)}
+
+    def _count(self, kind: Kind) -> int:
+        role = self._server.role
+        return self.health.count(kind) or int(kind == "writes" and bool(role.failure) and not role.removed)
+
+    def _gauges(self) -> Iterator[Value]:
+        for kind, name in _METRIC_NAMES.items():
+            yield value(name, float(self._count(kind)))
+        yield value("storage.last_verified", 0.0 if self.last_error else self.last_end)
+
+    def _on_change(self, finding: Finding, present: bool) -> None:
+        """Log a new or cleared finding, and publish an event for it."""
+        namespaces = self._server.namespaces
+        name = finding.subject
+        if finding.kind == "entry":
+            tenants = [] if namespaces is None else namespaces.tenants()
+            mounts = [mount.entry for tenant in tenants for mount in tenant.router]
+            name = EntryNames([tenant.namespace for tenant in tenants], mounts).describe(finding.subject)
+            if present:
+                _log.error("storage damage in %s: %s", name, finding.detail)
+        elif finding.kind == "file" and present:
+            _log.error("storage damage: %s", finding.detail)
+            if namespaces is not None:
+                namespaces.store.cache.clear()  # it may say that a hidden policy does not exist
+        if namespaces is not None:
+            details = {"kind": finding.kind, "name": name, "detail": finding.detail}
+            namespaces.events.publish_storage_health("problem" if present else "resolved", details)

@@ -1,0 +1,86 @@
+"""Repairs the damaged entries of a running server. Damaged files need ``caveau operator repair`` instead."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Literal
+
+from ...framework.errors import CorruptEntry
+from ...storage.barrier import KEYRING, ROOT
+from ...storage.damaged_keys import original_key
+from ...storage.store import Transaction
+from ..seal.root_key import SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
+from ..seal.unseal import SealCore
+
+if TYPE_CHECKING:
+    from ..namespaces.namespaces import Namespaces
+
+_log = logging.getLogger(__name__)
+
+Action = Literal["repaired", "revoked", "restored", "discarded"]
+"""What was done to an entry. Only ``repaired`` is sure to have lost nothing."""
+
+_TOKEN_KEY = re.compile(r"namespaces/[^/]+/sys/token/id/([^/]+)")
+_MARKER_KEY = re.compile(r"namespaces/[^/]+/(sys/expire|sys/token/(parent|visited)|identity/group-member)/.+")
+"""Index entries whose value is always empty."""
+
+
+async def repair_entries(
+    seal: SealCore, namespaces: Namespaces, older_entries: Mapping[str, bytes], *, discard: bool
+) -> dict[str, Action]:
+    """Repair the entries that are known to be damaged, and return what was done to each, by storage key.
+
+    An entry whose value is lost is replaced by its ciphertext in ``older_entries``, which come from a snapshot. If that
+    has none that decrypts, the entry is deleted with ``discard``, and stays damaged otherwise.
+    """
+    barrier, actions = seal.barrier, dict[str, Action]()
+    damaged = {finding.subject for finding in barrier.health.findings("entry")}
+    if lost_keys := damaged & {KEYRING, ROOT}:
+        await barrier.rewrite_keys()
+        actions |= dict.fromkeys(lost_keys, "repaired")
+    for key in sorted(damaged - UNENCRYPTED_KEYS - {ROOT}):
+        # The unseal key is needed for every rotation of the root key, and nothing would create it again.
+        may_discard = discard and key != SHAMIR_KEY
+        if action := await namespaces.store.run(_repair_entry, 3, namespaces, key, older_entries.get(key), may_discard):
+            actions[key] = action
+    if STORED_ROOT in damaged:
+        async with seal.lock:
+            await seal.root_key.replace()
+        actions[STORED_ROOT] = "repaired"
+    for key, action in actions.items():
+        _log.warning("the damaged entry at %r was %s", key, action)
+    return actions
+
+
+async def _repair_entry(
+    txn: Transaction, namespaces: Namespaces, key: str, older: bytes | None, discard: bool
+) -> Action | None:
+    """Repair one entry in the way that loses least. Returns None if it was left as it is."""
+    barrier = namespaces.barrier
+    txn.replacing = key
+    await txn.get(key)  # so that a concurrent write to the entry is not overwritten
+    if not await barrier.check_entry(key) or (stored := await barrier.physical.get(key)) is None:
+        return None
+    if original := await asyncio.to_thread(original_key, barrier.decrypt, key.encode(), stored):
+        if await barrier.physical.get(original) is None:
+            txn.put(original, barrier.decrypt(original, stored))
+        txn.delete(key)
+        return "repaired"
+    if _MARKER_KEY.fullmatch(key):
+        txn.put(key, b"")
+        return "repaired"
+    if token := _TOKEN_KEY.fullmatch(key):  # an older copy could have uses left that the token has spent
+        txn.replacing = ""
+        await namespaces.tokens.trees.revoke(txn, token[1])
+        return "revoked"
+    try:
+        txn.put(key, barrier.decrypt(key, older or b""))
+    except CorruptEntry:
+        if not discard:
+            return None
+        txn.delete(key)
+        return "discarded"
+    return "restored"

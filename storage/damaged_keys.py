@@ -1,0 +1,51 @@
+"""Detects entries that seem absent because a bit has flipped in their key.
+
+Encryption cannot protect against this, because nothing is decrypted if nothing is found. However, the damaged row stays
+at its place in the B-tree, and a search that it misleads ends directly next to it. The neighbors of a missing key
+therefore reveal the damage: either they are out of order, or one of them decrypts with the missing key.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from ..framework.errors import CorruptEntry
+from .barrier import Barrier
+from .data_file import HasDataFile
+
+_MAX_SEARCH_BYTES = 64 << 20  # bytes that are decrypted to find the original of one key
+
+
+async def find_hidden_entry(barrier: Barrier, store: HasDataFile, prefix: str, position: str, *, exact: bool) -> str:
+    """Return the damaged key of an entry next to ``position`` whose real key starts with ``prefix``, or "".
+
+    With ``exact``, the real key must equal ``prefix``. Raises DamagedFile if the keys there are out of order.
+    """
+    wanted = prefix.encode()
+    for neighbor in store.neighbors(position):
+        stored = neighbor.encode()
+        if len(stored) < len(wanted) or (exact and len(stored) != len(wanted)):
+            continue
+        if (int.from_bytes(stored[: len(wanted)]) ^ int.from_bytes(wanted)).bit_count() == 1:
+            entry = await barrier.physical.get(neighbor)
+            if entry is not None and _decrypts(barrier.decrypt, wanted + stored[len(wanted) :], entry):
+                return neighbor
+    return ""
+
+
+def original_key(decrypt: Callable[[str, bytes], bytes], key: bytes, entry: bytes) -> str:
+    """Return the key for which ``entry`` was encrypted if it differs from ``key`` in one bit, and otherwise ""."""
+    if len(key) * 8 * len(entry) <= _MAX_SEARCH_BYTES:
+        number = int.from_bytes(key)
+        for bit in range(len(key) * 8):
+            if _decrypts(decrypt, candidate := (number ^ 1 << bit).to_bytes(len(key)), entry):
+                return candidate.decode()
+    return ""
+
+
+def _decrypts(decrypt: Callable[[str, bytes], bytes], key: bytes, entry: bytes) -> bool:
+    try:
+        decrypt(key.decode(), entry)
+    except (CorruptEntry, UnicodeDecodeError):
+        return False
+    return True

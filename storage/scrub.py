@@ -1,0 +1,114 @@
+"""Verifies a store that is in use, whatever its backend. It only reads, and reports to the store's health."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import suppress
+
+from ..framework.cooperative_yield import CooperativeYield
+from ..framework.errors import CorruptEntry, DamagedFile
+from ..framework.listing import list_recursive
+from ..framework.storage import ListsKeys, ReadsAhead
+from .barrier import Barrier
+from .data_file import HasDataFile, check_structure, evict_from_page_cache
+
+_PAGE_SIZE = 32  # entries per read; each can have many megabytes
+_COUNT_PAGE_SIZE = 500
+_PAUSE_FACTOR = 9
+"""A throttled scrub pauses this many times as long as it has worked."""
+_MAX_PAUSE_SECONDS = 1.0
+
+
+class Scrub:
+    """One pass over all entries, which bypasses the cache of decrypted entries.
+
+    ``skip_keys`` are the entries that the barrier has not encrypted. ``throttled`` can be changed during the pass.
+    """
+
+    def __init__(self, barrier: Barrier, skip_keys: Collection[str], *, throttled: bool) -> None:
+        self._barrier, self._physical, self._health = barrier, barrier.physical, barrier.health
+        self._skip_keys = skip_keys
+        self.throttled = throttled
+        self.checked = self.total = 0  # entries; the total is 0 until they have been counted
+        self._cancelled = False
+        self._working_since = time.monotonic()
+
+    async def run(self) -> None:
+        """Verify the file and all entries. Raises StoreError or Sealed if the pass cannot be completed."""
+        if isinstance(self._physical, HasDataFile):
+            await asyncio.to_thread(evict_from_page_cache, self._physical.data_file())
+        await self.check_file()
+        try:
+            with suppress(DamagedFile):  # the entries before the damage can still be checked
+                self.total = sum([len(keys) async for keys in self._pages(_COUNT_PAGE_SIZE)])
+            async for keys in self._pages(_PAGE_SIZE):
+                await self._check_entries([key for key in keys if key not in self._skip_keys])
+                self.checked += len(keys)
+        except DamagedFile as error:
+            self._health.report("file", error.path, str(error))
+        for finding in self._health.findings("entry"):  # it may have been deleted since
+            if finding.subject not in self._skip_keys:
+                await self._check_entry(finding.subject)
+
+    async def check_file(self) -> None:
+        """Check the structure of the store's SQLite file, if it has one."""
+        store = self._physical
+        if not isinstance(store, HasDataFile):
+            return
+        path = store.data_file()
+        checking = asyncio.ensure_future(asyncio.to_thread(check_structure, path, self._pause_in_thread))
+        try:
+            await asyncio.shield(checking)
+        except DamagedFile as error:
+            if store.data_file() == path:  # a file that was replaced meanwhile is truncated while it is being read
+                self._health.report("file", error.path, str(error))
+        except asyncio.CancelledError:
+            self._cancelled = True
+            await asyncio.gather(checking, return_exceptions=True)  # the store may be closed next
+            raise
+        else:
+            self._health.clear("file", str(path))
+
+    def _pause_in_thread(self) -> bool:
+        """Sleep if the pass is throttled, and return whether it has been cancelled."""
+        time.sleep(self._pause_seconds())
+        self._working_since = time.monotonic()
+        return self._cancelled
+
+    def _pause_seconds(self) -> float:
+        worked = time.monotonic() - self._working_since
+        return min(worked * _PAUSE_FACTOR, _MAX_PAUSE_SECONDS) if self.throttled else 0.0
+
+    async def _pages(self, size: int) -> AsyncIterator[Sequence[str]]:
+        """Yield all keys in pages of ``size``, with a pause after each page."""
+        store, after, start = self._physical, "", 0
+        all_keys = () if isinstance(store, ListsKeys) else await list_recursive(store, "")
+        while keys := await store.keys("", after, size) if isinstance(store, ListsKeys) else all_keys[start:][:size]:
+            yield keys
+            if isinstance(store, ListsKeys) and keys[-1] <= after:
+                return  # keys that are out of order must not cause an endless loop; ``check_file`` reports them
+            after, start = keys[-1], start + size
+            await asyncio.sleep(self._pause_seconds())
+            self._working_since = time.monotonic()
+
+    async def _check_entries(self, keys: Sequence[str]) -> None:
+        """Decrypt the entries at ``keys``. They are read in one batch if the store supports that."""
+        entries, yielder = {}, CooperativeYield()
+        if isinstance(self._physical, ReadsAhead):
+            with suppress(DamagedFile):
+                entries = dict(await self._physical.read_ahead(keys))
+        for key in keys:
+            try:
+                self._barrier.decrypt(key, entries[key])
+            except (KeyError, CorruptEntry):
+                await self._check_entry(key)
+            await yielder.maybe_yield()
+
+    async def _check_entry(self, key: str) -> None:
+        try:
+            await self._barrier.check_entry(key)
+        except DamagedFile as error:
+            self._health.report("file", error.path, str(error))
+            self._health.report("entry", key, str(error))
