@@ -115,6 +115,7 @@ nav:
       - backup.md
       - storage-damage.md
       - cluster.md
+      - postgresql-cluster.md
       - helm.md
       - storage.md
       - seal-keepers.md

@@ -18,13 +18,13 @@ SERVER: Final[Reasons] = {
     "ha_storage": ("warn", "a separate HA storage backend is not used; nothing is stored in it"),
     "unsafe_cross_namespace_identity": ("debug", "identities are restricted to their namespace"),
 }
-WITHOUT_RAFT: Final[Reasons] = {
-    "cluster_addr": ("debug", "this node is not part of a Raft cluster"),
-    "disable_clustering": ("debug", "this node is not part of a Raft cluster"),
-    "disable_standby_reads": ("debug", "this node is not part of a Raft cluster"),
-    "enable_response_header_raft_node_id": ("debug", "this node is not part of a Raft cluster"),
+WITHOUT_CLUSTER: Final[Reasons] = {
+    "cluster_addr": ("debug", "this node is not part of a cluster"),
+    "disable_clustering": ("debug", "this node is not part of a cluster"),
+    "disable_standby_reads": ("debug", "this node is not part of a cluster"),
+    "enable_response_header_raft_node_id": ("debug", "this node is not part of a cluster"),
 }
-"""Directives without effect if the store is not raft."""
+"""Directives without effect on a standalone server."""
 WITH_TRACING: Final[Reasons] = {
     "worker_processes": ("warn", "otlp_endpoint enables tracing, which worker processes do not support"),
 }
@@ -35,7 +35,7 @@ TELEMETRY: Final[Reasons] = {
     "add_mount_point_rollback_metrics": ("debug", "rollback metrics are always reported per mount"),
 }
 LISTENER: Final[Reasons] = {
-    "cluster_address": ("debug", "this node is not part of a Raft cluster"),
+    "cluster_address": ("debug", "this node is not part of a cluster"),
 }
 
 _URL = re.compile(r"https?://[^/]", re.IGNORECASE)
@@ -44,8 +44,10 @@ _URL = re.compile(r"https?://[^/]", re.IGNORECASE)
 def ineffective_directives(config: ServerConfig) -> Iterator[tuple[str, str]]:
     """Yield a log level and a message for each configured directive that has no effect or only a partial one."""
     source = ", ".join(config.sources) or "configuration"
-    standalone = config.storage is None or config.storage.type != "raft"
-    reasons = SERVER | (WITHOUT_RAFT if standalone else {}) | (WITH_TRACING if config.telemetry.otlp_endpoint else {})
+    standalone = config.storage is None or not config.storage.forms_cluster
+    reasons = (
+        SERVER | (WITHOUT_CLUSTER if standalone else {}) | (WITH_TRACING if config.telemetry.otlp_endpoint else {})
+    )
     reasons |= MACOS if sys.platform == "darwin" else {}
     yield from _non_default_notices(config, ServerConfig(), reasons, source)
     yield from _non_default_notices(config.telemetry, TelemetryConfig(), TELEMETRY, source)

@@ -40,7 +40,8 @@ class ListenerConfig:
     """Address to listen on, as HOST:PORT. Defaults to `127.0.0.1:8200`. For a Unix listener, the path of the socket."""
     cluster_address: str = directive(ADDRESS, "", example='"10.0.0.1:8201"')
     """Address to listen on for other [cluster](cluster.md) nodes, as HOST:PORT. Defaults to `address` with the port
-    increased by one."""
+    increased by one. A [PostgreSQL cluster](postgresql-cluster.md#request-forwarding) uses that default only if
+    `cluster_addr` is set."""
     role: str = directive(choice("default", "metrics_only", **{"": "default"}), "default", example='"metrics_only"')
     """Either `default`, or `metrics_only` to serve only `sys/health` and `sys/metrics`."""
     max_connections: int = directive(NATURAL, 0, example="1000")

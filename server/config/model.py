@@ -41,6 +41,12 @@ class StorageConfig:
     options: Mapping[str, str] = field(default_factory=empty_mapping, repr=False)
     origin: str = field(default="", compare=False)
 
+    @property
+    def forms_cluster(self) -> bool:
+        """Whether several servers can use this storage as a cluster."""
+        is_shared = self.type == "postgresql" and str(self.options.get("ha_enabled")).lower() in ("1", "t", "true")
+        return is_shared or self.type == "raft"
+
 
 SHARE_OPERATIONS = ("rekey", "generate-root")
 """What holders of key shares can do without a token, unless ``enable_unauthenticated_access`` leaves it out."""

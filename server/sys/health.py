@@ -133,7 +133,8 @@ class HealthRoutes(SystemRoutes):
         ha = self.server.ha
         if ha is None:
             return Response(data=dict(_NO_CLUSTER), bare=True)
-        if self.server.sealed:
+        is_raft = self.server.seal.storage_type != "postgresql"
+        if self.server.sealed and is_raft:  # a sealed server can still read the lease in a shared database
             raise Sealed
         status, is_self, role = ha.engine.status, ha.engine.is_leader, self.server.role
         leader = None if status.leader is None else await ha.fetch_node_info(status.leader, again=False)
@@ -145,7 +146,7 @@ class HealthRoutes(SystemRoutes):
             "performance_standby": role.is_standby and role.standby_reads,
             "performance_standby_last_remote_wal": 0,
         }
-        if self.server.seal.storage_type != "postgresql":
+        if is_raft:
             body |= {"raft_committed_index": status.commit_index, "raft_applied_index": status.last_applied}
         if is_self:
             body["active_time"] = rfc3339(ha.active_since)

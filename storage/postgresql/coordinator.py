@@ -28,7 +28,7 @@ from .database import (
     Database,
     is_disconnect,
 )
-from .election import LEASE_SECONDS, Election
+from .election import Election
 from .follower import TICK_SECONDS, Follower
 from .lease_writer import LeaseWriter
 
@@ -48,11 +48,12 @@ _POLL_INTERVAL_SECONDS = 0.02
 class Coordinator(Follower):
     """One server's part in its cluster. It competes for the lease between ``join`` and ``leave``."""
 
-    def __init__(self, database: Database) -> None:
-        super().__init__(database)
+    def __init__(self, database: Database, multiplier: float) -> None:
+        super().__init__(database, multiplier)
+        self._transfer_timeout = _TRANSFER_TIMEOUT_SECONDS * multiplier
         self.node = str(uuid.uuid4())
         """This process's ID. A server that restarts is a new member."""
-        self.election = Election(self.node)
+        self.election = Election(self.node, multiplier)
         self.exclusive_address: str | None = None
         """The API address of ``EXCLUSIVE_SERVER`` while there is one, or "" if it has announced none."""
         self._writer = LeaseWriter(database, self._session_lock, self._abandon_lease)
@@ -203,7 +204,7 @@ class Coordinator(Follower):
         try:
             await self._release_lease()
         finally:
-            self._abstain_until = boot_time() + _TRANSFER_TIMEOUT_SECONDS
+            self._abstain_until = boot_time() + self._transfer_timeout
         while self._state.epoch == epoch:
             if boot_time() > self._abstain_until:
                 raise MembershipRefused("no other server has taken over, so this one becomes active again")
@@ -218,12 +219,12 @@ class Coordinator(Follower):
             if self._state.epoch != lease.epoch:
                 self._abandon_lease("another server has become the leader")
             elif self._is_ready and not self.is_leader:
-                self._abandon_lease(f"it could not confirm its lease for {LEASE_SECONDS:g} seconds")
+                self._abandon_lease(f"it could not confirm its lease for {self._lease_seconds:g} seconds")
             else:
                 # The times count from before the query. Any takeover that the query did not see commits later than
                 # that, and the successor then waits longer than the read lease lasts. A release without leases would
                 # not wait, so there is no read lease until the schema version excludes those.
-                self._lease_expiry = sent_at + LEASE_SECONDS
+                self._lease_expiry = sent_at + self._lease_seconds
                 if self._state.schema >= SCHEMA_VERSION:
                     self._read_lease_expiry = sent_at + READ_LEASE_SECONDS
         self._report_leader()
@@ -252,7 +253,7 @@ class Coordinator(Follower):
             self._is_ready, self._ready_epoch, self._reported = True, lease.epoch, None
             _log.info("this server has acquired the lease for epoch %d", lease.epoch)
             if schema < SCHEMA_VERSION:
-                _log.info("every request is confirmed with the database until you finish the upgrade: see upgrading.md")
+                _log.info("requests are confirmed with the database until you finish the upgrade (docs/upgrading.md)")
             for listener in self._listeners:
                 listener.on_leader_ready(lease.epoch)
         except (*DATABASE_ERRORS, StoreError) as error:
@@ -268,7 +269,7 @@ class Coordinator(Follower):
             return
         self._is_ready, self._read_lease_expiry = False, 0.0
         try:
-            async with asyncio.timeout(LEASE_SECONDS):
+            async with asyncio.timeout(self._lease_seconds):
                 await self._writer.release()
         except (*DATABASE_ERRORS, StoreError) as error:
             self._log_problem("failed to release the lease, so another server takes over when it expires", error)

@@ -25,7 +25,7 @@ _log = logging.getLogger(__name__)
 SCHEMA_VERSION = 2
 """The highest version of the tables that this release can use. Versions 1 and 2 have the same columns. Releases
 without leases accept only version 1, so version 2 guarantees that none of them becomes active."""
-_INITIAL_SCHEMA_VERSION = 1
+INITIAL_SCHEMA_VERSION = 1
 READ_LEASE_SECONDS = 0.7
 """How long a leader serves reads from its cache after it sent a query that confirmed its epoch."""
 TAKEOVER_WAIT_SECONDS = 0.8
@@ -181,7 +181,7 @@ class Database:
             f"ALTER TABLE {self.name} ALTER value SET STORAGE EXTERNAL",
             f"CREATE TABLE {self.leader_name} (id integer PRIMARY KEY CHECK (id = 1), schema integer NOT NULL,"
             " epoch bigint NOT NULL, commits bigint NOT NULL)",
-            f"INSERT INTO {self.leader_name} VALUES (1, {_INITIAL_SCHEMA_VERSION}, 0, 0)",  # noqa: S608 - quoted
+            f"INSERT INTO {self.leader_name} VALUES (1, {INITIAL_SCHEMA_VERSION}, 0, 0)",  # noqa: S608 - quoted
         )
 
     async def prepare(self, create: bool) -> int:
@@ -213,7 +213,7 @@ class Database:
 
     def missing_row_error(self) -> StoreError:
         """Return the error for a leader table without its row."""
-        row = f"(1, {_INITIAL_SCHEMA_VERSION}, 0, 0)"
+        row = f"(1, {INITIAL_SCHEMA_VERSION}, 0, 0)"
         return StoreError(f"postgresql: the table {self.leader_name} is empty: add its row, {row}")
 
     async def _columns(self, name: str) -> dict[str, str]:

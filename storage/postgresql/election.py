@@ -24,8 +24,9 @@ _EXCLUSIVE_OUTAGE_SECONDS = 12.0  # a release without leases stays active for up
 class Election:
     """What a server has observed of the other servers, and since when."""
 
-    def __init__(self, node: str) -> None:
-        self._node = node
+    def __init__(self, node: str, multiplier: float) -> None:
+        """``multiplier`` scales ``SILENCE_SECONDS``."""
+        self._node, self._multiplier = node, multiplier
         self._members: dict[str, tuple[Member, float]] = {}  # by node: its row, and when that last changed
         self._leader_activity: tuple[int, int, int | None] | None = None
         self._leader_seen_at = -inf
@@ -74,4 +75,4 @@ class Election:
 
     def _is_silent(self, seen_at: float, now: float) -> bool:
         """Return whether a server has failed. Time in which this server could not reach the database does not count."""
-        return now - max(seen_at, self._reconnected_at) > SILENCE_SECONDS
+        return now - max(seen_at, self._reconnected_at) > SILENCE_SECONDS * self._multiplier

@@ -24,14 +24,16 @@ _log = logging.getLogger(__name__)
 
 TICK_SECONDS = 0.2
 _RECONNECT_INTERVAL_SECONDS = 0.1
-_MAX_UNANSWERED_TICKS = round(LEASE_SECONDS / TICK_SECONDS)
+_RESPONSIVE_TICKS = 6  # more than the longest pause between two queries
 
 
 class Follower(ABC):
     """The part of ``Coordinator`` that every server runs, whether it is sealed, a standby or the leader."""
 
-    def __init__(self, database: Database) -> None:
+    def __init__(self, database: Database, multiplier: float) -> None:
+        """``multiplier`` scales the timeouts that detect failures."""
         self._database = database
+        self._lease_seconds = LEASE_SECONDS * multiplier
         self._session_lock = randbelow(1 << 31)
         self._session: ClusterSession | None = None
         self._listeners: list[Listener] = []
@@ -60,7 +62,7 @@ class Follower(ABC):
     @property
     def is_connected(self) -> bool:
         """Whether the database has responded recently."""
-        return self._session is not None and self._unanswered_ticks < _MAX_UNANSWERED_TICKS // 2
+        return self._session is not None and self._unanswered_ticks < _RESPONSIVE_TICKS
 
     def subscribe(self, listener: Listener) -> None:
         """Send ``listener`` all future events of this server."""
@@ -149,7 +151,7 @@ class Follower(ABC):
                 if self._refreshed is not None:
                     self._waiting.append(self._refreshed)
                     self._refreshed = None
-                async with asyncio.timeout(LEASE_SECONDS):
+                async with asyncio.timeout(self._lease_seconds):
                     await self._query_state(session)
                     is_refreshed = True
                     if (began := loop.time()) >= self._next_tick:
@@ -236,7 +238,7 @@ class Follower(ABC):
         while True:
             await asyncio.sleep(TICK_SECONDS)
             self._unanswered_ticks += 1
-            if self._unanswered_ticks > _MAX_UNANSWERED_TICKS and not self.outage:
+            if self._unanswered_ticks * TICK_SECONDS > self._lease_seconds and not self.outage:
                 self.outage = self._last_error or f"postgresql at {self._database.url.host}: it does not respond"
                 _log.error("this server returns 503 until the database is back: %s", self.outage)
                 self._on_failure()

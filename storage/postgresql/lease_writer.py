@@ -14,7 +14,7 @@ from ...framework.storage import LEADER_ADDRESS
 from ..raft.interface import NotLeader
 from .cluster_rows import LEASE_KEY, Lease, encode_row, open_member_session
 from .commits import Commit
-from .database import DATABASE_ERRORS, SCHEMA_VERSION, Database, is_disconnect
+from .database import DATABASE_ERRORS, INITIAL_SCHEMA_VERSION, SCHEMA_VERSION, Database, is_disconnect
 
 _RECONNECT_TIMEOUT_SECONDS = 10.0
 _RETRY_INTERVAL_SECONDS = 0.1
@@ -49,8 +49,13 @@ class LeaseWriter:
             f" announced AS (UPDATE {entries} SET value = $6 FROM won WHERE key = $5)"
             " SELECT schema FROM won"
         )
+        # Version 2 only protects read leases, and there is none after a release. Going back to version 1 lets operators
+        # downgrade a stopped cluster. Deleting the address makes the next leader raise the version again.
         self._release_sql = (
-            f"WITH fence AS (UPDATE {leader} SET epoch = epoch WHERE epoch = $1 RETURNING 1)"  # noqa: S608
+            f"WITH was_raised AS (SELECT FROM {leader} WHERE schema = {SCHEMA_VERSION}),"  # noqa: S608
+            f" fence AS (UPDATE {leader} SET schema = CASE schema WHEN {SCHEMA_VERSION} THEN {INITIAL_SCHEMA_VERSION}"
+            " ELSE schema END WHERE epoch = $1 RETURNING 1),"
+            f" address AS (DELETE FROM {entries} USING fence, was_raised WHERE key = $4)"
             f" UPDATE {entries} SET value = $3 FROM fence WHERE key = $2"
         )
         self._confirm_sql = f"UPDATE {leader} SET commits = commits WHERE epoch = $1 AND commits = $2 RETURNING 1"  # noqa: S608
@@ -84,7 +89,8 @@ class LeaseWriter:
             lease, self.lease = self.lease, None
             if lease is not None:
                 row = encode_row(replace(lease, released=True))
-                await (await self._connect()).execute(self._release_sql, lease.epoch, LEASE_KEY, row)
+                connection = await self._connect()
+                await connection.execute(self._release_sql, lease.epoch, LEASE_KEY, row, LEADER_ADDRESS.encode())
 
     def abandon(self) -> None:
         """Stop using the lease without telling the database, and fail the commit in flight."""

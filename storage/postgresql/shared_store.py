@@ -33,11 +33,16 @@ class SharedStore(BaseStore):
         parallel: int = 16,
         idle: int = 4,
         create: bool = True,
+        multiplier: float = 1.0,
     ) -> None:
-        """Configure the store like ``PostgresqlStore``. Of the ``parallel`` connections, one writes and one follows."""
+        """Configure the store like ``PostgresqlStore``. Of the ``parallel`` connections, one writes and one follows.
+
+        ``multiplier`` scales the timeouts that detect failures.
+        """
         database = Database(url, table, leader_table, max(1, parallel - 2), idle)
         super().__init__(database, create=create, logs_changes=True)
-        self.engine = Coordinator(database)
+        self.engine = Coordinator(database, multiplier)
+        self._multiplier = multiplier
 
     async def open(self) -> None:
         """Connect and create the tables, waiting indefinitely for an unreachable database. Raises StoreError."""
@@ -77,7 +82,7 @@ class SharedStore(BaseStore):
         """Wait until all standbys have applied the commits so far, or have been silent for too long."""
         engine, number = self.engine, self.engine.last_applied
         with suppress(TimeoutError):
-            async with asyncio.timeout(SILENCE_SECONDS):
+            async with asyncio.timeout(SILENCE_SECONDS * self._multiplier):
                 await engine.refresh(tick=True)
                 while any(member.applied < number for member in engine.members if member.node != engine.node):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_SECONDS)

@@ -18,7 +18,13 @@ if TYPE_CHECKING:
     from .shared_store import SharedStore
 
 _OPEN_RETRY_SECONDS = 1.0  # between attempts to connect
-_NUMERIC_DEFAULTS = {"max_parallel": 16, "max_idle_connections": 4, "max_connect_retries": 0}
+_MAX_MULTIPLIER = 10
+_NUMERIC_DEFAULTS = {
+    "max_parallel": 16,
+    "max_idle_connections": 4,
+    "max_connect_retries": 0,
+    "performance_multiplier": 1,
+}
 _BOOLEAN_VALUES = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False, "": False}
 _SETTINGS = {"connection_url", "table", "ha_table", "ha_enabled", "skip_create_table", *_NUMERIC_DEFAULTS}
 
@@ -69,7 +75,18 @@ class PostgresqlStore(BaseStore):
         if _bool_setting(config, "ha_enabled"):
             from .shared_store import SharedStore
 
-            return SharedStore(url, table=table, leader_table=leader_table, parallel=parallel, idle=idle, create=create)
+            multiplier = numbers["performance_multiplier"] or 1  # as with Raft, 0 is the default
+            if multiplier > _MAX_MULTIPLIER:
+                raise InvalidRequest(f'storage "postgresql": performance_multiplier must be at most {_MAX_MULTIPLIER}')
+            return SharedStore(
+                url,
+                table=table,
+                leader_table=leader_table,
+                parallel=parallel,
+                idle=idle,
+                create=create,
+                multiplier=multiplier,
+            )
         retries = numbers["max_connect_retries"]
         return cls(
             url, table=table, leader_table=leader_table, parallel=parallel, idle=idle, create=create, retries=retries

@@ -408,6 +408,7 @@ async def test_an_unopened_store_raises_an_error(url: str) -> None:
         ({}, "needs connection_url"),
         ({"connection_url": "postgres://db/x", "max_parallel": "-1"}, "max_parallel must be a number"),
         ({"connection_url": "postgres://db/x", "ha_enabled": "perhaps"}, "ha_enabled must be true or false"),
+        ({"connection_url": "postgres://db/x", "ha_enabled": "true", "performance_multiplier": "11"}, "at most 10"),
         ({"connection_url": "postgres://db/x", "table": "t" * 64}, "1 to 63 bytes"),
     ],
 )

@@ -19,13 +19,15 @@ class Servers:
         self._directory, self.url = directory, url
         self.processes: list[ServerProcess] = []
         self.key = self.token = ""
+        self.multiplier = 10  # so that a busy machine is not mistaken for a failure
 
     def launch(self, extra_config: str = "", wrapper: tuple[str, ...] = ()) -> ServerProcess:
         """Start a server without waiting for it."""
         home = self._directory / f"server{len(self.processes)}"
         home.mkdir()
+        multiplier = "" if wrapper else f"performance_multiplier = {self.multiplier}"  # unknown to older releases
         (home / "caveau.hcl").write_text(
-            'storage "postgresql" { ha_enabled = "true" }\n'
+            f'storage "postgresql" {{\n ha_enabled = "true"\n {multiplier}\n}}\n'
             f'listener "tcp" {{\n address = "127.0.0.1:0"\n tls_disable = true\n}}\n{extra_config}'
         )
         environ = {"VAULT_PG_CONNECTION_URL": self.url}

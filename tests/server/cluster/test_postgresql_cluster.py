@@ -32,7 +32,7 @@ def servers(tmp_path, postgresql, database):
 
 
 def active_first(servers, *pair):
-    """Return both servers with the active one first. A busy machine can change the leader at any time."""
+    """Return both servers with the active one first."""
     healths = []
     until(
         lambda: healths.append([servers.health(server) for server in pair]) or sorted(healths[-1]) == [ACTIVE, STANDBY]
@@ -77,7 +77,7 @@ def test_a_standby_serves_clients_and_takes_over_without_being_unsealed_again(se
     assert servers.call(standby, "GET", "kv/a")["data"] == {"number": 9}
 
 
-def test_new_keys_and_a_restored_snapshot_reach_the_standby(servers):
+def test_new_keys_and_a_restored_snapshot_reach_the_standby(servers, tmp_path):
     first, second = servers.add(), servers.add()
     for path in ("sys/rotate", "sys/rotate/root", "sys/rotate"):
         servers.call(first, "POST", path)
@@ -90,6 +90,10 @@ def test_new_keys_and_a_restored_snapshot_reach_the_standby(servers):
     servers.call(first, "POST", "sys/mounts/later", {"type": "kv"})
     assert servers.call(second, "GET", "kv/a")["data"] == {"in": "a later write"}
 
+    schedule = {"interval": "1h", "storage_type": "local", "path_prefix": str(tmp_path / "snapshots")}
+    servers.call(second, "POST", "sys/storage/raft/snapshot-auto/config/hourly", schedule)
+    until(lambda: list((tmp_path / "snapshots").glob("*.snap")), problem=lambda: first.log)
+
     servers.call(second, "POST", "sys/storage/raft/snapshot", snapshot)
     for server in (first, second, third):
         assert servers.call(server, "GET", "kv/a")["data"] == {"in": "the snapshot"}
@@ -97,10 +101,11 @@ def test_new_keys_and_a_restored_snapshot_reach_the_standby(servers):
 
 
 def test_a_database_outage_neither_seals_nor_stops_a_server(servers, postgresql, database):
+    first = servers.add()  # sets the cluster up, which must not be interrupted
+    servers.call(first, "POST", "kv/a", {"written": "before"})
+    assert first.end() == 0
+    servers.multiplier = 1
     pair = servers.add(), servers.add()
-    servers.call(pair[1], "POST", "kv/a", {"written": "before"})
-    for server in pair:
-        servers.call(server, "GET", "sys/seal-status")
     postgresql.stop("immediate")
     try:
         for server in pair:
@@ -120,7 +125,10 @@ def test_a_database_outage_neither_seals_nor_stops_a_server(servers, postgresql,
         assert server.end() == 0
 
 
-@pytest.mark.parametrize("config", ["disable_clustering = true", 'cluster_addr = "https://127.0.0.1:{port}"'])
+@pytest.mark.parametrize(
+    "config",
+    [pytest.param("disable_clustering = true", marks=pytest.mark.long), 'cluster_addr = "https://127.0.0.1:{port}"'],
+)
 def test_a_standby_redirects_if_it_cannot_forward(servers, postgresql, config):
     """The second configuration advertises a port on which the server does not listen: that of the test's database."""
     config = config.format(port=postgresql.port)

@@ -48,8 +48,8 @@ def test_directives_without_effect_are_logged_with_the_reason():
     )
     assert list(ineffective_directives(config)) == [
         ("warn", "f: ha_storage has no effect: a separate HA storage backend is not used; nothing is stored in it"),
-        ("debug", "f: disable_clustering has no effect: this node is not part of a Raft cluster"),
-        ("debug", "f:3: cluster_address has no effect: this node is not part of a Raft cluster"),
+        ("debug", "f: disable_clustering has no effect: this node is not part of a cluster"),
+        ("debug", "f:3: cluster_address has no effect: this node is not part of a cluster"),
     ]
     assert list(ineffective_directives(ServerConfig(listeners=(ListenerConfig(),)))) == []
 

@@ -21,10 +21,9 @@ def _quick_and_patient(monkeypatch):
     """Tick quickly, but let nothing time out on a busy machine unless a test asks for it."""
     for module in (coordinator, follower):
         monkeypatch.setattr(module, "TICK_SECONDS", 0.02)
-        monkeypatch.setattr(module, "LEASE_SECONDS", 600.0)
     monkeypatch.setattr(coordinator, "_HEARTBEAT_SECONDS", 0.02)
     monkeypatch.setattr(coordinator, "_TRANSFER_TIMEOUT_SECONDS", 600.0)
-    monkeypatch.setattr(follower, "_MAX_UNANSWERED_TICKS", 30_000)
+    monkeypatch.setattr(follower, "LEASE_SECONDS", 600.0)
     monkeypatch.setattr(election, "SILENCE_SECONDS", 600.0)
 
 
@@ -173,7 +172,7 @@ async def test_the_leader_does_not_read_its_cache_while_a_standby_can_see_a_newe
     relay.heal()
     await commit
     await leader.engine.read_index()
-    assert leader.engine.can_read_locally
+    await until(lambda: leader.engine.can_read_locally)
 
 
 @pytest.mark.parametrize("is_written", [True, False])
@@ -269,6 +268,19 @@ async def test_a_cluster_and_an_exclusive_server_exclude_each_other(member, url,
     await until(lambda: store.engine.is_leader)
     with pytest.raises(StoreInUse):
         await PostgresqlStore(url).open()
+
+
+async def test_older_releases_are_locked_out_only_while_a_leader_may_have_a_read_lease(member, psql):
+    await (await member(leads=True)).close()
+    await psql("INSERT INTO caveau_store VALUES ('core/leader-address', 'announced by an older release')")
+    upgrading = await member(leads=True)
+    assert (await psql("SELECT schema FROM caveau_leader"), upgrading.engine.has_lease) == ("1", False)
+    await psql("UPDATE caveau_leader SET schema = 2")
+    await until(lambda: upgrading.engine.has_lease)
+    await upgrading.close()
+    assert await psql("SELECT schema FROM caveau_leader") == "1"
+    await member(leads=True)
+    assert await psql("SELECT schema FROM caveau_leader") == "2"
 
 
 async def test_a_cluster_needs_no_privilege_to_create_or_alter_tables(member, url, psql, postgresql, database):

@@ -6,16 +6,18 @@ import { usePolling, useQuery } from "../components/use-query";
 import type { SealStatus } from "../dashboard/seal-status";
 import { CommitLatencyChart } from "./commit-chart";
 import type { CommitTrace } from "./commit-latency";
+import { type HaNode, HaNodesTable } from "./ha-nodes";
 import { type Member, MembersTable } from "./members";
 
 const POLL_INTERVAL_SECONDS = 3;
 
 interface LeaderStatus {
+  ha_enabled: boolean;
   is_self: boolean;
   leader_address: string;
 }
 
-/** Shows the Raft cluster's nodes and, on the leader, recent commit latencies. Polls for updates. */
+/** Shows the cluster's nodes and, on a Raft leader, recent commit latencies. Polls for updates. */
 export function ClusterPage(): JSX.Element {
   const query = useQuery(async () => {
     const [status, leader, state, traces] = await Promise.all([
@@ -24,14 +26,17 @@ export function ClusterPage(): JSX.Element {
       nullOnClientError(get<{ servers?: Record<string, Member> }>("sys/storage/raft/autopilot/state")),
       nullOnClientError(get<{ commits: CommitTrace[] }>("sys/storage/raft/commits?limit=100")),
     ]);
-    return { status, leader, members: Object.values(state?.servers ?? {}), commits: traces?.commits ?? [] };
+    const sharesDatabase = leader.ha_enabled && status.storage_type !== "raft";
+    const haStatus = sharesDatabase ? await nullOnClientError(get<{ nodes: HaNode[] }>("sys/ha-status")) : null;
+    const nodes = haStatus?.nodes ?? [];
+    return { status, leader, nodes, members: Object.values(state?.servers ?? {}), commits: traces?.commits ?? [] };
   }, []);
   usePolling(query.reload, POLL_INTERVAL_SECONDS);
   return (
     <>
       <PageTitle text="Cluster" />
       <QueryResult query={query}>
-        {({ status, leader, members, commits }) =>
+        {({ status, leader, nodes, members, commits }) =>
           status.storage_type === "raft" ? (
             <>
               <MembersTable members={members} />
@@ -41,6 +46,8 @@ export function ClusterPage(): JSX.Element {
                 <LeaderLink address={leader.leader_address} />
               )}
             </>
+          ) : leader.ha_enabled ? (
+            <HaNodesTable nodes={nodes} />
           ) : (
             <p>This server is not part of a cluster. It uses {status.storage_type} storage.</p>
           )
