@@ -278,7 +278,7 @@ class Core:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and incoming.outcome.span is None:
             return await self._handle_traced(self.tracing, incoming)
-        if self.pipeline is None or (incoming.path in self.sealed_api.operations and self._lacks_system_mount):
+        if self.pipeline is None or (incoming.path in self.sealed_api.operations and self._bypasses_pipeline(incoming)):
             self.check_available(incoming.op, incoming.path)
             return await self.sealed_api.handle(incoming)
         began = perf_counter()
@@ -292,6 +292,12 @@ class Core:
             raise Sealed from error  # sealing closed a resource that this request needed
         finally:
             self.record_duration(perf_counter() - began, login=incoming.outcome.login)
+
+    def _bypasses_pipeline(self, incoming: LogicalRequest) -> bool:
+        """Return whether an unsealed server handles a request as a sealed one does, because the pipeline could not read
+        what it needs. Health checks must keep working then.
+        """
+        return self._lacks_system_mount or (self.seal.is_disconnected and self.is_public_status(incoming))
 
     @property
     def _lacks_system_mount(self) -> bool:

@@ -138,8 +138,8 @@ class PostgresqlNode(ClusterNode):
         """Become a member. If there is no leader, wait briefly for the election, so that a lone server is active when
         the unseal request returns.
         """
-        self._barrier, self._was_unsealed = barrier, True
         await self._renew_credentials(barrier)
+        self._barrier, self._ca_root_key, self._was_unsealed = barrier, barrier.keyring.root_key, True
         self.port.serve()
         self._join()
         with suppress(TimeoutError):
@@ -201,6 +201,7 @@ class PostgresqlNode(ClusterNode):
     async def _probe_loop(self) -> None:
         """Check the cluster port of each new leader, until it responds. Clients are redirected if it does not."""
         reached: Server | None = None
+        last_failure: tuple[Server, int] | None = None  # the leader, and its heartbeat at that time
         while True:
             await asyncio.sleep(_TICK_SECONDS)
             leader = self.engine.leader
@@ -216,10 +217,11 @@ class PostgresqlNode(ClusterNode):
                 await self.fetch_json(leader, HELLO, _PROBE_TIMEOUT_SECONDS)
                 reached, self._unreachable_leader = leader, None
             except (OSError, ValueError, CaveauError) as error:
-                # A leader that has failed is unreachable too, but requests should wait for its successor instead.
-                heartbeat = self._last_heartbeat(leader)
-                await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
-                if leader != self._unreachable_leader and self._last_heartbeat(leader) > heartbeat > 0:
+                # A leader that has failed is unreachable too, but requests should wait for its successor instead. So
+                # redirect only if the leader has sent a heartbeat between two failed attempts.
+                previous, last_failure = last_failure, (leader, self._last_heartbeat(leader))
+                is_alive = previous is not None and previous[0] == leader and 0 < previous[1] < last_failure[1]
+                if is_alive and leader != self._unreachable_leader:
                     self._unreachable_leader = leader
                     _log.warning(
                         "redirecting clients instead of forwarding requests, because the active node cannot be reached "
@@ -227,6 +229,7 @@ class PostgresqlNode(ClusterNode):
                         leader.address,
                         str(error) or "the connection timed out",
                     )
+                await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
 
     def _last_heartbeat(self, server: Server) -> int:
         return next((member.heartbeat for member in self.engine.members if member.node == server.id), 0)

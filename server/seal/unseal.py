@@ -131,14 +131,15 @@ class SealCore:
 
         While a shared database is unreachable, return the last known values, so that status requests keep working.
         """
-        if self._last_stored_status is None or not self._is_disconnected:
+        if self._last_stored_status is None or not self.is_disconnected:
             config = await self.share_config()
             migration = config is not None and self.pending_join is None and await self.root_key.is_migration_pending()
             self._last_stored_status = config, migration
         return self._last_stored_status
 
     @property
-    def _is_disconnected(self) -> bool:
+    def is_disconnected(self) -> bool:
+        """Whether the store is a shared database that is not responding."""
         return self._shared_database is not None and not self._shared_database.is_connected
 
     async def unseal(self, key: str = "", reset: bool = False, migrate: bool = False) -> dict[str, Any]:

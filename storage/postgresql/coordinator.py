@@ -65,7 +65,8 @@ class Coordinator(Follower):
         self._takeover: asyncio.Task[None] | None = None
         self._is_ready = False  # whether this server holds the lease and may serve as the leader
         self._ready_epoch = 0  # the last epoch in which it was ready
-        self._lease_expiry = self._read_lease_expiry = self._abstain_until = 0.0  # in ``boot_time``
+        self._lease_expiry = self._read_lease_expiry = 0.0  # in ``boot_time``
+        self._abstention = 0, 0.0  # the epoch whose successor this server leaves to others, and until when
         self._commits_in_flight = 0
         self._commit_finished = asyncio.Event()  # set and replaced after each commit
         self._reported: tuple[int, Server | None] | None = None  # the last epoch and leader sent to ``on_follower``
@@ -176,7 +177,7 @@ class Coordinator(Follower):
 
     def join(self, address: str, info: Mapping[str, Any]) -> None:
         """Become a member that may lead. ``address`` is its cluster port, and ``info`` must have its ``api_addr``."""
-        self._address, self._info, self._heartbeat_at, self._abstain_until = address, info, -inf, 0.0
+        self._address, self._info, self._heartbeat_at = address, info, -inf
 
     async def leave(self) -> None:
         """Release the lease if this server holds it, and stop being a member. Works during an outage too."""
@@ -200,13 +201,10 @@ class Coordinator(Follower):
         await self.refresh(tick=True)
         if not self.is_leader or all(member.node == self.node for member in self.members):
             return
-        epoch, self._abstain_until = self._state.epoch, inf
-        try:
-            await self._release_lease()
-        finally:
-            self._abstain_until = boot_time() + self._transfer_timeout
+        epoch, deadline = self._abstention = self._state.epoch, boot_time() + self._transfer_timeout
+        await self._release_lease()
         while self._state.epoch == epoch:
-            if boot_time() > self._abstain_until:
+            if boot_time() > deadline:
                 raise MembershipRefused("no other server has taken over, so this one becomes active again")
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
             await self.refresh()
@@ -320,7 +318,7 @@ class Coordinator(Follower):
         elif self._takeover is not None:
             if not self._holds_lease and await session.terminate_stalled_blockers(self._writer.backend_pid):
                 _log.warning("terminated the open transaction of a server that has stopped responding")
-        elif not self._holds_lease and now >= self._abstain_until:
+        elif not self._holds_lease and (state.epoch != self._abstention[0] or now > self._abstention[1]):
             connected = state.lease is not None and await session.is_connected(state.lease.session_lock)
             is_vacant = self.election.is_vacant(state, now, leader_is_connected=connected)
             if is_vacant and await session.try_store_lock() and self._info is not None and not self.outage:
