@@ -31,6 +31,11 @@ FIND_USABLE_ELEMENTS_JS = """
     return all.filter((each) => isShown(each) && (!dialog || dialog.contains(each)));
 """
 
+_CENTER_ELEMENT_JS = f"""
+    const usable = (() => {{ {FIND_USABLE_ELEMENTS_JS} }})();
+    usable[arguments[1] - 1]?.scrollIntoView({{ block: "center" }});
+"""
+
 _TRANSIENT_ERRORS = ("stale element", "element click intercepted", "element not interactable")
 
 
@@ -164,6 +169,10 @@ class Browser:
                 problem = str(error)
                 if not problem.startswith(_TRANSIENT_ERRORS):
                     raise
+                if problem.startswith("element click intercepted"):
+                    # WebDriver does not scroll to an element that is in the viewport but behind a phone's fixed menu.
+                    scroll = {"script": _CENTER_ELEMENT_JS, "args": [xpath, position]}
+                    _webdriver_request("POST", f"{self._session}/execute/sync", scroll)
                 return False
             return True
 
