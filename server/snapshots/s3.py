@@ -74,6 +74,12 @@ class Bucket:
                 if response.headers.get("Content-Length") != headers["content-length"]:
                     raise StoreError(f"{self.url(name)}: the size of the uploaded object does not match the snapshot")
 
+    async def get(self, clock: Clock, name: str) -> AsyncGenerator[bytes, None]:
+        """Download an object in chunks."""
+        async with self._request(clock, "GET", name) as response:
+            async for chunk in response.content.iter_chunked(_CHUNK_BYTES):
+                yield chunk
+
     async def delete(self, clock: Clock, name: str) -> None:
         async with self._request(clock, "DELETE", name):
             pass

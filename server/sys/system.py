@@ -27,6 +27,7 @@ from . import (
     snapshot_auto,
     snapshots,
     storage_health,
+    stored_snapshots,
     ui_headers,
     webhooks,
 )
@@ -34,6 +35,7 @@ from .base import SystemRoutes
 
 
 class AllDependencies(
+    stored_snapshots.Dependencies,  # before the protocols that it extends
     applied.Dependencies,
     audit.Dependencies,
     audit_log.Dependencies,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import getpass
 import json
 import os
+import shutil
 import subprocess
 import threading
 import time
@@ -18,7 +19,7 @@ import jwt
 import pytest
 import yaml
 from caveau.tests.clients.browser import Browser
-from caveau.tests.clients.conftest import CAVEAU_BINARY, run
+from caveau.tests.clients.conftest import CAVEAU_BINARY, log_in, run
 from caveau.tests.engines.ssh.test_openssh import SSHD
 from caveau.tests.peers import Server, caveau_server, clean_environment
 from caveau.tests.tools import require
@@ -341,3 +342,29 @@ def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_s
     assert client.read("database/config/shop")["data"]["allowed_roles"] == ["shop-read", "shop-write"]
     client.sys.disable_secrets_engine("database")  # revokes the leases
     assert not postgresql.psql("SELECT rolname FROM pg_roles WHERE rolname ~ '^v-.*-shop-(rea|wri)'")
+
+
+def test_a_scheduled_snapshot_is_restored_without_a_shell(chromium, accessible, tmp_path):
+    with caveau_server(f"-dev-persist={tmp_path / 'data'}") as server:
+        client = hvac.Client(url=server.address, token=server.token)
+        store_secret(client, "wifi", password="before")
+        schedules = "sys/storage/raft/snapshot-auto"
+        client.write(f"{schedules}/config/daily", interval="24h", storage_type="local", path_prefix=f"{tmp_path}/out")
+        until(lambda: client.read(f"{schedules}/status/daily")["data"]["last_good_snapshot"])
+        store_secret(client, "wifi", password="after")
+        (snapshot,) = (tmp_path / "out").glob("*.snap")
+        incomplete = shutil.copy(snapshot, tmp_path / "out" / "vault-snapshot-20200101T000000Z.incomplete.snap")
+        log_in(chromium, server)
+        chromium.click("Snapshots")
+        chromium.click("Restore a scheduled snapshot")
+        chromium.click(f"Select {incomplete.name}")
+        chromium.wait_for_text("Restore this incomplete snapshot anyway")
+        assert "Replace all data" not in chromium.text
+        chromium.click("Back")
+        chromium.click(f"Select {snapshot.name}")
+        chromium.wait_for_text("will be lost")
+        accessible()
+        chromium.click("Replace all data")
+        chromium.wait_for_text("The server has been restored")
+        assert client.read("secret/data/wifi")["data"]["data"] == {"password": "before"}
+        client.adapter.close()

@@ -56,6 +56,8 @@ class Bucket:
         if request.method == "DELETE":
             del self.objects[key]
             return web.Response(status=204)
+        if key:
+            return web.Response(body=self.objects[key])
         query = dict(parse_qsl(request.query_string))
         assert query["list-type"] == "2"
         after = query.get("continuation-token", "")

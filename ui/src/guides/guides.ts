@@ -1,7 +1,8 @@
 // All guides, in the order in which they are listed. Register a new guide here.
 
-import { AppWindow, BadgeCheck, Database, Server, SquareTerminal } from "lucide-preact";
+import { AppWindow, BadgeCheck, Database, RotateCcw, Server, SquareTerminal } from "lucide-preact";
 import { lazy } from "../components/lazy";
+import { SNAPSHOT_PATH } from "../operations/paths";
 import type { Guide } from "./guide";
 
 export const GUIDES: Guide[] = [
@@ -45,5 +46,13 @@ export const GUIDES: Guide[] = [
     icon: Database,
     page: lazy(async () => (await import("./database/database-guide")).DatabaseGuide),
     capabilityPath: "sys/mounts/database",
+  },
+  {
+    name: "restore",
+    title: "Restore a scheduled snapshot",
+    description: "Return all data on this server to the time of one of its automatic snapshots.",
+    icon: RotateCcw,
+    page: lazy(async () => (await import("./restore-guide")).RestoreGuide),
+    capabilityPath: SNAPSHOT_PATH,
   },
 ];

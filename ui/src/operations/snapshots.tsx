@@ -1,4 +1,4 @@
-import { Archive, CalendarClock, Camera, Download, Plus, Trash2 } from "lucide-preact";
+import { Archive, CalendarClock, Camera, Download, Plus, RotateCcw, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { downloadFile, get } from "../api";
@@ -19,6 +19,8 @@ import { RelativeTime } from "../components/relative-time";
 import { showErrorToast } from "../components/toast";
 import type { SealStatus } from "../dashboard/seal-status";
 import { formatDuration } from "../format";
+import { GUIDES_ROUTE } from "../guides/guide";
+import { routeHref } from "../router";
 import { SNAPSHOT_CONFIG_PATH, SNAPSHOT_PATH } from "./paths";
 import { RestoreSnapshotButton } from "./restore-snapshot";
 import { deleteSchedule, listSchedules, type Schedule, takeSnapshotNow } from "./schedule";
@@ -63,7 +65,7 @@ export function SnapshotsPage(): JSX.Element {
         {query.value?.mayDownload && query.value.supported ? <DownloadSnapshotButton /> : null}
       </PageTitle>
       <QueryResult query={query}>
-        {({ schedules, mayManage, supported }) =>
+        {({ schedules, mayManage, mayRestore, supported }) =>
           !supported ? (
             <EmptyState
               icon={Archive}
@@ -75,7 +77,10 @@ export function SnapshotsPage(): JSX.Element {
               {schedules.map((schedule) => (
                 <ScheduleCard key={schedule.name} schedule={schedule} onChanged={query.reload} />
               ))}
-              <p>{addButton}</p>
+              <div class="buttons">
+                {addButton}
+                {mayRestore ? <a class="button" href={routeHref(GUIDES_ROUTE, "restore")}><RotateCcw />Restore a scheduled snapshot</a> : null}
+              </div>
             </>
           ) : mayManage ? (
             <EmptyState

@@ -1,0 +1,95 @@
+"""Lists and reads the snapshots that a schedule has stored at its target.
+
+Only names that the schedule itself generates are ever opened, so a caller cannot use a restore to read other files.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import re
+import stat
+from collections.abc import AsyncGenerator
+from contextlib import aclosing, suppress
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import IO, Final
+
+from ...framework.clock import Clock
+from ...framework.errors import NotFound, StoreError
+from ...framework.files import describe_os_error
+from ...framework.records import dataclass
+from .schedule import Schedule
+from .target import LocalDirectory
+
+_CHUNK_BYTES: Final = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class StoredSnapshot:
+    """What the name of a snapshot file says about it. ``time`` is in seconds since the epoch."""
+
+    file: str
+    time: float
+    incomplete: bool
+
+
+async def list_snapshots(schedule: Schedule, clock: Clock) -> list[StoredSnapshot]:
+    """Return the snapshots of a schedule, newest first. Raises StoreError, or InvalidRequest for an invalid target."""
+    target = schedule.target()
+    if isinstance(target, LocalDirectory):
+        names = await asyncio.to_thread(_regular_files, target.path)
+    else:
+        names = await target.names(clock, f"{schedule.file_prefix}-")
+    snapshots = [snapshot for name in names if (snapshot := _parse_name(schedule, name))]
+    return sorted(snapshots, key=lambda snapshot: snapshot.time, reverse=True)
+
+
+async def read_snapshot(schedule: Schedule, clock: Clock, name: str) -> AsyncGenerator[bytes, None]:
+    """Yield a snapshot of a schedule in chunks. Raises NotFound unless ``list_snapshots`` has it, and StoreError."""
+    if not any(snapshot.file == name for snapshot in await list_snapshots(schedule, clock)):
+        raise NotFound(f"the schedule {schedule.name} has no snapshot named {name[:128]!r}")
+    target = schedule.target()
+    chunks = _read_file(target.path / name) if isinstance(target, LocalDirectory) else target.get(clock, name)
+    async with aclosing(chunks):
+        async for chunk in chunks:
+            yield chunk
+
+
+def _parse_name(schedule: Schedule, name: str) -> StoredSnapshot | None:
+    """Return the snapshot that a file name describes, or None if the schedule does not generate such names."""
+    if match := re.fullmatch(rf"{re.escape(schedule.file_prefix)}-(\d{{8}}T\d{{6}})Z(\.incomplete)?\.snap", name):
+        with suppress(ValueError):  # the digits are not a date
+            time = datetime.fromisoformat(match[1]).replace(tzinfo=UTC)
+            return StoredSnapshot(name, time.timestamp(), incomplete=bool(match[2]))
+    return None
+
+
+def _regular_files(directory: Path) -> list[str]:
+    """Return the names of the files in a directory, without symbolic links. Raises StoreError."""
+    try:
+        with os.scandir(directory) as entries:
+            return [entry.name for entry in entries if entry.is_file(follow_symlinks=False)]
+    except OSError as error:
+        raise StoreError(f"{directory}: {describe_os_error(error)}") from error
+
+
+async def _read_file(path: Path) -> AsyncGenerator[bytes, None]:
+    """Yield the content of a regular file in chunks. Raises StoreError."""
+    try:
+        with await asyncio.to_thread(_open_regular_file, path) as file:
+            while chunk := await asyncio.to_thread(file.read, _CHUNK_BYTES):
+                yield chunk
+    except OSError as error:
+        raise StoreError(f"{path}: {describe_os_error(error)}") from error
+
+
+def _open_regular_file(path: Path) -> IO[bytes]:
+    """Open a file for reading. Raises OSError, or StoreError if it is not a regular file."""
+    # Others may be able to write to the directory, and can replace the file after it was listed. These flags keep a
+    # symbolic link from leading elsewhere, and a named pipe from blocking the thread forever.
+    descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK)
+    if not stat.S_ISREG(os.fstat(descriptor).st_mode):
+        os.close(descriptor)
+        raise StoreError(f"{path} is not a regular file")
+    return os.fdopen(descriptor, "rb")

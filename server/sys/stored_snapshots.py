@@ -1,0 +1,91 @@
+"""``sys/storage/raft/snapshot-auto/snapshots`` and ``restore``: restore a snapshot that a schedule has taken.
+
+Both routes require the permission to restore an uploaded snapshot, and no policy rule of their own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncGenerator
+from contextlib import aclosing
+from dataclasses import replace
+from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
+
+from ...framework import Field, NoParams, Params, Response, read, update
+from ...framework.clock import rfc3339
+from ...framework.errors import InvalidRequest, PermissionDenied, StoreError
+from ...framework.kv_backend import noop_handler
+from ..requests.request import CoreRequest
+from ..requests.subrequests import Subrequests
+from ..snapshots.stored import list_snapshots, read_snapshot
+from . import snapshot_auto, snapshots
+from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..snapshots.schedule import Schedule
+
+_RESTORE_PATH: Final = "sys/storage/raft/snapshot"
+_MAX_LISTED_SNAPSHOTS: Final = 1000  # of each schedule
+
+
+class StoredSnapshotParams(Params):
+    schedule: Annotated[str, Field("Name of the schedule that took the snapshot.")]
+    file: Annotated[str, Field("File name of the snapshot, as listed by snapshot-auto/snapshots.")]
+    allow_incomplete: Annotated[bool, Field("If true, a snapshot of damaged storage is accepted.")] = False
+
+
+class Dependencies(snapshot_auto.Dependencies, snapshots.Dependencies, Protocol):
+    pass
+
+
+class StoredSnapshotRoutes(SystemRoutes):
+    server: Dependencies
+
+    @read("storage/raft/snapshot-auto/snapshots", any_token=True)
+    async def list_stored_snapshots(self, req: CoreRequest, p: NoParams) -> Response:
+        """Show the snapshots that the schedules have stored, newest first.
+
+        This requires the update capability on sys/storage/raft/snapshot. A destination that cannot be listed causes a
+        warning.
+        """
+        if not Subrequests(req).may("update", _RESTORE_PATH):
+            raise PermissionDenied(f"permission denied: this request requires the capability update for {_RESTORE_PATH}")
+        listed, warnings = list[dict[str, Any]](), list[str]()
+        for name, schedule in sorted(self.server.schedules.all.items()):
+            try:
+                stored = await list_snapshots(schedule, req.tenant.clock)
+            except (StoreError, InvalidRequest) as error:  # one failed disk must not hide the other backups
+                warnings.append(f"The snapshots of the schedule {name} cannot be listed: {error}")
+                continue
+            if len(stored) > _MAX_LISTED_SNAPSHOTS:
+                warnings.append(f"Only the newest {_MAX_LISTED_SNAPSHOTS} snapshots of the schedule {name} are listed.")
+            listed += [
+                {"schedule": name, "file": item.file, "time": rfc3339(item.time), "incomplete": item.incomplete}
+                for item in stored[:_MAX_LISTED_SNAPSHOTS]
+            ]
+        listed.sort(key=lambda item: item["time"], reverse=True)
+        return Response({"snapshots": listed}, warnings=warnings)
+
+    @update("storage/raft/snapshot-auto/restore", writes=False, any_token=True)
+    async def restore_stored_snapshot(self, req: CoreRequest, p: StoredSnapshotParams) -> None:
+        """Restore a snapshot that a schedule has stored. This resets all stored data to that time.
+
+        This requires the update capability on sys/storage/raft/snapshot, and checks the snapshot like that path does.
+        """
+        options = {"allow_incomplete": True} if p.allow_incomplete else {}
+        await Subrequests(req).ask("update", _RESTORE_PATH, options, noop_handler)
+        schedule = self.server.schedules.all.get(p.schedule)
+        if schedule is None:
+            raise InvalidRequest(f"there is no snapshot schedule named {p.schedule[:64]!r}")
+        content = self._read_and_reauthorize(req, schedule, p.file)
+        async with aclosing(content):
+            await self.server.snapshots.restore(content, force=False, new=False, allow_incomplete=p.allow_incomplete)
+
+    async def _read_and_reauthorize(self, req: CoreRequest, schedule: Schedule, file: str) -> AsyncGenerator[bytes, None]:
+        """Yield a stored snapshot, then check the caller's permission again. Raises PermissionDenied and Sealed.
+
+        A download can take long, and restoring an older snapshot would undo the revocation of the caller's access.
+        """
+        async with aclosing(read_snapshot(schedule, req.tenant.clock, file)) as chunks:
+            async for chunk in chunks:
+                yield chunk
+        await self.server.check_sender(replace(req.incoming, path=_RESTORE_PATH, data={}))

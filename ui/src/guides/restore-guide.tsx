@@ -1,0 +1,135 @@
+import { Archive, Download } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { apiRequest, downloadFile, post } from "../api";
+import { fetchCapabilities } from "../capabilities";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
+import { saveFile } from "../components/download";
+import { EmptyState } from "../components/empty-state";
+import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
+import { QueryResult } from "../components/query-result";
+import { Steps } from "../components/steps";
+import { useQuery } from "../components/use-query";
+import { formatDateTime, formatTimeAgo } from "../format";
+import { SNAPSHOT_PATH } from "../operations/paths";
+import { navigate } from "../router";
+
+const STEPS = [
+  ["Snapshot", "Choose the time to return to."],
+  ["Confirm", "The server verifies the snapshot before it changes anything."],
+  ["Check", "Log in again, and check your data."],
+] as const;
+
+const INITIAL_ROWS = 10;
+
+interface StoredSnapshot {
+  schedule: string;
+  file: string;
+  time: string;
+  /** Whether it was taken of damaged storage, and lacks the damaged entries. */
+  incomplete: boolean;
+}
+
+/** Guides the user through restoring one of the snapshots that the server's schedules have stored. */
+export function RestoreGuide(): JSX.Element {
+  const [snapshot, setSnapshot] = useState<StoredSnapshot | null>(null);
+  const [restored, setRestored] = useState(false);
+  const leave = (): void => {
+    navigate("");
+    location.reload();
+  };
+  return (
+    <>
+      <Steps steps={STEPS} current={restored ? 2 : snapshot ? 1 : 0} />
+      {!snapshot ? (
+        <SnapshotList onSelect={setSnapshot} />
+      ) : !restored ? (
+        <Card title="Confirm the restore">
+          <ConfirmForm snapshot={snapshot} onBack={() => setSnapshot(null)} onRestored={() => setRestored(true)} />
+        </Card>
+      ) : (
+        <Card title="Check your data">
+          <p role="status">
+            The server has been restored to the snapshot from {formatDateTime(snapshot.time)}. You may have to log in again, using the password you had when the snapshot was taken.
+          </p>
+          <p>Any access that was revoked after that time is valid again. Revoke those users and tokens once more.</p>
+          <Button label="Continue" kind="main" onClick={leave} />
+        </Card>
+      )}
+    </>
+  );
+}
+
+function SnapshotList({ onSelect }: { onSelect: (snapshot: StoredSnapshot) => void }): JSX.Element {
+  const query = useQuery(() => apiRequest<{ snapshots: StoredSnapshot[] }>("GET", `${SNAPSHOT_PATH}-auto/snapshots`), []);
+  const [showAll, setShowAll] = useState(false);
+  return (
+    <QueryResult query={query}>
+      {({ data: { snapshots }, warnings }) => (
+        <>
+          {warnings.map((warning) => (
+            <p key={warning} class="problem" role="alert">{warning}</p>
+          ))}
+          {snapshots.length ? (
+            <Card title="Choose a snapshot">
+              <ul class="list">
+                {(showAll ? snapshots : snapshots.slice(0, INITIAL_ROWS)).map((snapshot) => (
+                  <ListItem
+                    key={`${snapshot.schedule}/${snapshot.file}`}
+                    icon={Archive}
+                    name={formatDateTime(snapshot.time)}
+                    subtitle={`${formatTimeAgo(snapshot.time)}, ${snapshot.schedule}`}
+                  >
+                    {snapshot.incomplete ? <Badge kind="bad">incomplete</Badge> : null}
+                    <Button label="Select" aria-label={`Select ${snapshot.file}`} onClick={() => onSelect(snapshot)} />
+                  </ListItem>
+                ))}
+              </ul>
+              {!showAll && snapshots.length > INITIAL_ROWS ? (
+                <Button label={`Show all ${snapshots.length} snapshots`} onClick={() => setShowAll(true)} />
+              ) : null}
+            </Card>
+          ) : (
+            <EmptyState icon={Archive} title="No scheduled snapshots were found" text="On the Snapshots page, you can create a schedule, or restore a snapshot from a file.">
+              <a class="button" href="#/snapshots">Go to Snapshots</a>
+            </EmptyState>
+          )}
+        </>
+      )}
+    </QueryResult>
+  );
+}
+
+interface ConfirmProps {
+  snapshot: StoredSnapshot;
+  onBack: () => void;
+  onRestored: () => void;
+}
+
+function ConfirmForm({ snapshot: { schedule, file, time, incomplete }, onBack, onRestored }: ConfirmProps): JSX.Element {
+  const [allowIncomplete, setAllowIncomplete] = useState(false);
+  const mayDownload = useQuery(() => fetchCapabilities(SNAPSHOT_PATH), []).value?.(SNAPSHOT_PATH, "read");
+  const download = { label: "Download the current data first", icon: Download, action: () => downloadFile(SNAPSHOT_PATH).then(saveFile) };
+  const restore = async (): Promise<void> => {
+    await post(`${SNAPSHOT_PATH}-auto/restore`, { schedule, file, allow_incomplete: allowIncomplete });
+    onRestored();
+  };
+  return (
+    <Form action={restore} submitLabel="Replace all data" danger hideSubmit={incomplete && !allowIncomplete} onCancel={onBack} cancelLabel="Back" extraActions={mayDownload ? [download] : []}>
+      <p>
+        <strong>All changes since {formatDateTime(time)} ({formatTimeAgo(time)}) will be lost</strong>, including changes to secrets, users, passwords and permissions.
+      </p>
+      <p class="quiet">The snapshot is <code>{file}</code> of the schedule {schedule}.</p>
+      {incomplete ? (
+        <>
+          <p class="problem">The storage was damaged when this snapshot was taken, so some data is missing from it. Choose a complete snapshot if you can.</p>
+          <Checkbox label="Restore this incomplete snapshot anyway" checked={allowIncomplete} onChange={setAllowIncomplete} />
+        </>
+      ) : null}
+    </Form>
+  );
+}
