@@ -48,6 +48,7 @@ nav:
       - server.md
       - login-proxy.md
       - web.md
+      - guided-setup.md
       - cli.md
       - moving.md
   - Guides:
