@@ -48,7 +48,9 @@ class StoredSnapshotRoutes(SystemRoutes):
         warning.
         """
         if not Subrequests(req).may("update", _RESTORE_PATH):
-            raise PermissionDenied(f"permission denied: this request requires the capability update for {_RESTORE_PATH}")
+            raise PermissionDenied(
+                f"permission denied: this request requires the capability update for {_RESTORE_PATH}"
+            )
         listed, warnings = list[dict[str, Any]](), list[str]()
         for name, schedule in sorted(self.server.schedules.all.items()):
             try:
@@ -80,7 +82,9 @@ class StoredSnapshotRoutes(SystemRoutes):
         async with aclosing(content):
             await self.server.snapshots.restore(content, force=False, new=False, allow_incomplete=p.allow_incomplete)
 
-    async def _read_and_reauthorize(self, req: CoreRequest, schedule: Schedule, file: str) -> AsyncGenerator[bytes, None]:
+    async def _read_and_reauthorize(
+        self, req: CoreRequest, schedule: Schedule, file: str
+    ) -> AsyncGenerator[bytes, None]:
         """Yield a stored snapshot, then check the caller's permission again. Raises PermissionDenied and Sealed.
 
         A download can take long, and restoring an older snapshot would undo the revocation of the caller's access.

@@ -10,9 +10,9 @@ import { Checkbox } from "../components/checkbox";
 import { saveFile } from "../components/download";
 import { EmptyState } from "../components/empty-state";
 import { Form } from "../components/form";
-import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
 import { Steps } from "../components/steps";
+import { Table } from "../components/table";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SNAPSHOT_PATH } from "../operations/paths";
@@ -54,7 +54,8 @@ export function RestoreGuide(): JSX.Element {
       ) : (
         <Card title="Check your data">
           <p role="status">
-            The server has been restored to the snapshot from {formatDateTime(snapshot.time)}. You may have to log in again, using the password you had when the snapshot was taken.
+            The server has been restored to the snapshot from {formatDateTime(snapshot.time)}. You may have to log in
+            again, using the password you had when the snapshot was taken.
           </p>
           <p>Any access that was revoked after that time is valid again. Revoke those users and tokens once more.</p>
           <Button label="Continue" kind="main" onClick={leave} />
@@ -65,37 +66,49 @@ export function RestoreGuide(): JSX.Element {
 }
 
 function SnapshotList({ onSelect }: { onSelect: (snapshot: StoredSnapshot) => void }): JSX.Element {
-  const query = useQuery(() => apiRequest<{ snapshots: StoredSnapshot[] }>("GET", `${SNAPSHOT_PATH}-auto/snapshots`), []);
+  const query = useQuery(
+    () => apiRequest<{ snapshots: StoredSnapshot[] }>("GET", `${SNAPSHOT_PATH}-auto/snapshots`),
+    [],
+  );
   const [showAll, setShowAll] = useState(false);
   return (
     <QueryResult query={query}>
       {({ data: { snapshots }, warnings }) => (
         <>
           {warnings.map((warning) => (
-            <p key={warning} class="problem" role="alert">{warning}</p>
+            <p key={warning} class="problem" role="alert">
+              {warning}
+            </p>
           ))}
           {snapshots.length ? (
             <Card title="Choose a snapshot">
-              <ul class="list">
-                {(showAll ? snapshots : snapshots.slice(0, INITIAL_ROWS)).map((snapshot) => (
-                  <ListItem
-                    key={`${snapshot.schedule}/${snapshot.file}`}
-                    icon={Archive}
-                    name={formatDateTime(snapshot.time)}
-                    subtitle={`${formatTimeAgo(snapshot.time)}, ${snapshot.schedule}`}
-                  >
+              <Table
+                headers={["Taken", "Schedule", ""]}
+                emptyText=""
+                rows={(showAll ? snapshots : snapshots.slice(0, INITIAL_ROWS)).map((snapshot) => [
+                  <>
+                    {formatDateTime(snapshot.time)} <span class="quiet">({formatTimeAgo(snapshot.time)})</span>{" "}
                     {snapshot.incomplete ? <Badge kind="bad">incomplete</Badge> : null}
-                    <Button label="Select" aria-label={`Select ${snapshot.file}`} onClick={() => onSelect(snapshot)} />
-                  </ListItem>
-                ))}
-              </ul>
+                  </>,
+                  snapshot.schedule,
+                  <Button label="Select" aria-label={`Select ${snapshot.file}`} onClick={() => onSelect(snapshot)} />,
+                ])}
+              />
               {!showAll && snapshots.length > INITIAL_ROWS ? (
-                <Button label={`Show all ${snapshots.length} snapshots`} onClick={() => setShowAll(true)} />
+                <p>
+                  <Button label={`Show all ${snapshots.length} snapshots`} onClick={() => setShowAll(true)} />
+                </p>
               ) : null}
             </Card>
           ) : (
-            <EmptyState icon={Archive} title="No scheduled snapshots were found" text="On the Snapshots page, you can create a schedule, or restore a snapshot from a file.">
-              <a class="button" href="#/snapshots">Go to Snapshots</a>
+            <EmptyState
+              icon={Archive}
+              title="No scheduled snapshots were found"
+              text="On the Snapshots page, you can create a schedule, or restore a snapshot from a file."
+            >
+              <a class="button" href="#/snapshots">
+                Go to Snapshots
+              </a>
             </EmptyState>
           )}
         </>
@@ -110,24 +123,53 @@ interface ConfirmProps {
   onRestored: () => void;
 }
 
-function ConfirmForm({ snapshot: { schedule, file, time, incomplete }, onBack, onRestored }: ConfirmProps): JSX.Element {
+function ConfirmForm({
+  snapshot: { schedule, file, time, incomplete },
+  onBack,
+  onRestored,
+}: ConfirmProps): JSX.Element {
   const [allowIncomplete, setAllowIncomplete] = useState(false);
   const mayDownload = useQuery(() => fetchCapabilities(SNAPSHOT_PATH), []).value?.(SNAPSHOT_PATH, "read");
-  const download = { label: "Download the current data first", icon: Download, action: () => downloadFile(SNAPSHOT_PATH).then(saveFile) };
+  const download = {
+    label: "Download the current data first",
+    icon: Download,
+    action: () => downloadFile(SNAPSHOT_PATH).then(saveFile),
+  };
   const restore = async (): Promise<void> => {
     await post(`${SNAPSHOT_PATH}-auto/restore`, { schedule, file, allow_incomplete: allowIncomplete });
     onRestored();
   };
   return (
-    <Form action={restore} submitLabel="Replace all data" danger hideSubmit={incomplete && !allowIncomplete} onCancel={onBack} cancelLabel="Back" extraActions={mayDownload ? [download] : []}>
+    <Form
+      action={restore}
+      submitLabel="Replace all data"
+      danger
+      hideSubmit={incomplete && !allowIncomplete}
+      onCancel={onBack}
+      cancelLabel="Back"
+      extraActions={mayDownload ? [download] : []}
+    >
       <p>
-        <strong>All changes since {formatDateTime(time)} ({formatTimeAgo(time)}) will be lost</strong>, including changes to secrets, users, passwords and permissions.
+        <strong>
+          All changes since {formatDateTime(time)} ({formatTimeAgo(time)}) will be lost
+        </strong>
+        , including changes to secrets, users, passwords and permissions.
       </p>
-      <p class="quiet">The snapshot is <code>{file}</code> of the schedule {schedule}.</p>
+      <p class="quiet">
+        The snapshot is <code>{file}</code> of the schedule {schedule}. After the restore, the schedule takes a new
+        snapshot and may delete its oldest one.
+      </p>
       {incomplete ? (
         <>
-          <p class="problem">The storage was damaged when this snapshot was taken, so some data is missing from it. Choose a complete snapshot if you can.</p>
-          <Checkbox label="Restore this incomplete snapshot anyway" checked={allowIncomplete} onChange={setAllowIncomplete} />
+          <p class="problem">
+            The storage was damaged when this snapshot was taken, so some data is missing from it. Choose a complete
+            snapshot if you can.
+          </p>
+          <Checkbox
+            label="Restore this incomplete snapshot anyway"
+            checked={allowIncomplete}
+            onChange={setAllowIncomplete}
+          />
         </>
       ) : null}
     </Form>

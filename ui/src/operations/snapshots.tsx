@@ -79,7 +79,12 @@ export function SnapshotsPage(): JSX.Element {
               ))}
               <div class="buttons">
                 {addButton}
-                {mayRestore ? <a class="button" href={routeHref(GUIDES_ROUTE, "restore")}><RotateCcw />Restore a scheduled snapshot</a> : null}
+                {mayRestore ? (
+                  <a class="button" href={routeHref(GUIDES_ROUTE, "restore")}>
+                    <RotateCcw />
+                    Restore a scheduled snapshot
+                  </a>
+                ) : null}
               </div>
             </>
           ) : mayManage ? (

@@ -16,6 +16,8 @@ test("a schema cannot contain a placeholder", () => {
 
 test("the test command has no secrets of an existing connection", () => {
   const url = "postgres://{{username}}:{{password}}@db/shop?sslmode=verify-full&sslpassword=secret";
-  expect(psqlCommand(url, "v-1", true)).toContain("'postgresql://db/shop?sslmode=verify-full&sslrootcert=database-ca.pem'");
+  expect(psqlCommand(url, "v-1", true)).toContain(
+    "'postgresql://db/shop?sslmode=verify-full&sslrootcert=database-ca.pem'",
+  );
   expect(psqlCommand("postgres://root:secret@db/shop", "v-1", false)).toBeNull();
 });

@@ -19,7 +19,7 @@ import { type Connection, createRole, type Credential } from "./database-api";
 import { ACCESS_LEVELS, type AccessLevel, DATABASE_CA_FILE, psqlCommand } from "./postgresql";
 
 const STEPS = [
-  ["Connection", "Caveau logs in to the database to manage its users."],
+  ["Database", "Caveau logs in to the database to manage its users."],
   ["Role", "The role defines what the generated users may do."],
   ["Credential", "Log in with the first generated user."],
 ] as const;

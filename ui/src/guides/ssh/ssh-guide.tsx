@@ -11,7 +11,7 @@ import { type SshCa, SshCaForm } from "./ca-form";
 import { type SshRole, SshRoleForm } from "./role-form";
 
 const STEPS = [
-  ["Certificate authority", "Your hosts trust the CA instead of individual keys."],
+  ["CA", "Your hosts trust one certificate authority."],
   ["Role", "The role defines which accounts a certificate is valid for."],
   ["Connect", "Configure a host, and log in to it."],
 ] as const;
