@@ -141,6 +141,15 @@ class Browser:
         allowed = {"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]}
         self._send_cdp_command("Browser.grantPermissions", allowed)
 
+    @contextlib.contextmanager
+    def accepting_any_certificate(self) -> Iterator[None]:
+        """Skip the verification of TLS certificates, like a user who continues past the browser's warning."""
+        self._send_cdp_command("Security.setIgnoreCertificateErrors", {"ignore": True})
+        try:
+            yield
+        finally:
+            self._send_cdp_command("Security.setIgnoreCertificateErrors", {"ignore": False})
+
     def set_download_directory(self, directory: Path) -> None:
         """Save downloads to this directory."""
         self._send_cdp_command("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(directory)})

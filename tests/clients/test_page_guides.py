@@ -6,10 +6,12 @@ import getpass
 import json
 import os
 import shutil
+import ssl
 import subprocess
 import threading
 import time
 from collections.abc import Iterator
+from dataclasses import replace
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from urllib.parse import parse_qs, quote, urlsplit
@@ -19,11 +21,12 @@ import jwt
 import pytest
 import yaml
 from caveau.tests.clients.browser import Browser
-from caveau.tests.clients.conftest import CAVEAU_BINARY, log_in, run
+from caveau.tests.clients.conftest import CAVEAU_BINARY, log_in, log_out, run
 from caveau.tests.engines.ssh.test_openssh import SSHD
-from caveau.tests.peers import Server, caveau_server, clean_environment
+from caveau.tests.peers import Server, caveau_server, clean_environment, free_port
 from caveau.tests.tools import require
 from caveau.tests.waiting import until
+from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from hvac.exceptions import Forbidden, InvalidRequest
 from jwt.algorithms import ECAlgorithm
@@ -119,7 +122,9 @@ def test_an_agent_reads_only_the_chosen_folders(page, accessible, client, page_s
         store_secret(machine, f"{AWKWARD_NAME}/db", password="changed")
     machine.adapter.close()
     page.run("window.confirm = () => true")
-    page.click("Done")
+    page.click("Users")
+    page.click("machine-nas")
+    page.wait_for_text("reports")
 
 
 def test_a_failed_setup_leaves_nothing_behind_and_overwrites_nothing(page, client):
@@ -245,6 +250,58 @@ def test_two_gitlab_jobs_of_one_repository_have_separate_access(page, client, pa
     assert capabilities["capabilities"] == ["deny"]
     with pytest.raises(InvalidRequest, match="ref_type"):
         client.write("auth/ci-staging/login", role="staging", jwt=issuer.sign(page_server.address, ref_type="tag"))
+
+
+OWN_CA_CONFIG = """
+listener "tcp" {{
+  address               = "127.0.0.1:{port}"
+  tls_acme_domains      = ["localhost", "127.0.0.1"]
+  tls_acme_ca_directory = "pki"
+  tls_acme_cache_path   = "{directory}"
+}}
+"""
+
+
+def test_the_configuration_works_in_a_namespace_of_a_server_with_its_own_ca(chromium, issuer, shell, tmp_path):
+    port = free_port()
+    (tmp_path / "server.hcl").write_text(OWN_CA_CONFIG.format(port=port, directory=tmp_path / "certificates"))
+    with caveau_server(f"-config={tmp_path}/server.hcl") as server, chromium.accepting_any_certificate():
+        client = hvac.Client(url=server.address, token=server.token)
+        client.sys.enable_secrets_engine("pki")
+        client.write("pki/root/generate/internal", common_name="Home CA", key_type="ec")
+        client.write("sys/namespaces/team")
+        client.write("team/sys/mounts/kv", type="kv")
+        client.write("team/kv/shop/db", password="hunter2")
+        client.adapter.close()
+
+        def served_issuer() -> str:
+            certificate = ssl.get_server_certificate(("127.0.0.1", port))
+            return x509.load_pem_x509_certificate(certificate.encode()).issuer.rfc4514_string()
+
+        until(lambda: served_issuer() == "CN=Home CA")
+        script = (
+            "sessionStorage.setItem('caveau-token', arguments[0]); sessionStorage.setItem('caveau-namespace', 'team')"
+        )
+        log_out(chromium, replace(server, address=f"https://127.0.0.1:{port}"), script, server.token)
+
+        choose_folder(chromium, "shop")
+        fill_ci_role(chromium, "GitLab CI", "deploy", issuer.address)
+        chromium.click("Create role")
+        chromium.wait_for_text("--cacert")
+        job = yaml.safe_load(copy(chromium, ".gitlab-ci.yml"))["read-secrets"]
+        issuer.claims = {"project_path": "house/shop", "ref": "main", "ref_type": "branch"}
+        tokens = {variable: issuer.sign(settings["aud"]) for variable, settings in job["id_tokens"].items()}
+        assert json.loads(run("\n".join(job["script"]), tmp_path, shell | tokens)) == ["password"]
+
+        choose_folder(chromium, "shop")
+        chromium.fill("Name", "nas")
+        chromium.click("Create role")
+        (tmp_path / "nas").mkdir()
+        for name in ("caveau-ca.pem", "role-id", "secret-id", "agent.hcl"):
+            (tmp_path / "nas" / name).write_text(copy(chromium, name))
+        assert json.loads(run(copy(chromium, "Test commands"), tmp_path / "nas", shell)) == {"password": "hunter2"}
+        chromium.run("window.confirm = () => true")
+        chromium.click("Done")
 
 
 def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, client, page_server, shell, tmp_path):

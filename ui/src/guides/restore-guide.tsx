@@ -83,7 +83,7 @@ function SnapshotList({ onSelect }: { onSelect: (snapshot: StoredSnapshot) => vo
           {snapshots.length ? (
             <Card title="Choose a snapshot">
               <Table
-                headers={["Taken", "Schedule", ""]}
+                headers={["Taken", "Schedule", "Restore"]}
                 emptyText=""
                 rows={(showAll ? snapshots : snapshots.slice(0, INITIAL_ROWS)).map((snapshot) => [
                   <>

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { get, nullOnClientError } from "../api";
+import { apiRequest, nullOnClientError } from "../api";
 import { useQuery } from "../components/use-query";
 import { usePublicOrigin } from "../origin";
 import { trustPageUrl } from "../pki/trust-instructions";
@@ -10,8 +10,11 @@ interface Configuration {
 
 /** Return the PKI mount that issues the server's own TLS certificate, or "" if an external CA does. */
 export async function fetchServerCaMount(): Promise<string> {
-  const config = await nullOnClientError(get<Configuration>("sys/config/state/sanitized"));
-  const directories = (config?.listeners ?? []).map(({ config }) => config.tls_acme_ca_directory ?? "");
+  const options = { namespace: "" }; // only the root namespace has this path
+  const response = await nullOnClientError(
+    apiRequest<Configuration>("GET", "sys/config/state/sanitized", undefined, options),
+  );
+  const directories = (response?.data.listeners ?? []).map(({ config }) => config.tls_acme_ca_directory ?? "");
   return directories.find((directory) => directory && !directory.includes("://")) ?? "";
 }
 
