@@ -202,7 +202,7 @@ def fill_ci_role(page: Browser, platform: str, name: str, issuer_address: str) -
     page.fill("Name", name)
     page.choose(platform)
     page.fill("Repository", "house/shop")
-    page.run("document.querySelector('details').open = true")
+    page.run("document.querySelector('.card details').open = true")
     page.fill("Issuer", issuer_address)
 
 
@@ -262,6 +262,7 @@ listener "tcp" {{
 """
 
 
+@pytest.mark.long  # The server retries for its certificate only after five seconds.
 def test_the_configuration_works_in_a_namespace_of_a_server_with_its_own_ca(chromium, issuer, shell, tmp_path):
     port = free_port()
     (tmp_path / "server.hcl").write_text(OWN_CA_CONFIG.format(port=port, directory=tmp_path / "certificates"))
