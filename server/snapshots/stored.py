@@ -7,11 +7,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 import stat
 from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
-from datetime import UTC, datetime
+from datetime import datetime
 from pathlib import Path
 from typing import IO, Final
 
@@ -20,7 +19,7 @@ from ...framework.errors import NotFound, StoreError
 from ...framework.files import describe_os_error
 from ...framework.records import dataclass
 from .schedule import Schedule
-from .target import LocalDirectory
+from .target import INCOMPLETE_SUFFIX, LocalDirectory, file_name_pattern
 
 _CHUNK_BYTES: Final = 1 << 20
 
@@ -58,10 +57,10 @@ async def read_snapshot(schedule: Schedule, clock: Clock, name: str) -> AsyncGen
 
 def _parse_name(schedule: Schedule, name: str) -> StoredSnapshot | None:
     """Return the snapshot that a file name describes, or None if the schedule does not generate such names."""
-    if match := re.fullmatch(rf"{re.escape(schedule.file_prefix)}-(\d{{8}}T\d{{6}})Z(\.incomplete)?\.snap", name):
+    if match := file_name_pattern(schedule.file_prefix).fullmatch(name):
         with suppress(ValueError):  # the digits are not a date
-            time = datetime.fromisoformat(match[1]).replace(tzinfo=UTC)
-            return StoredSnapshot(name, time.timestamp(), incomplete=bool(match[2]))
+            time = datetime.fromisoformat(match["time"]).timestamp()
+            return StoredSnapshot(name, time, incomplete=name.endswith(INCOMPLETE_SUFFIX))
     return None
 
 

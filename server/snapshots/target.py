@@ -41,6 +41,11 @@ def file_name(file_prefix: str, time: float) -> str:
     return f"{file_prefix}-{datetime.fromtimestamp(time, UTC):%Y%m%dT%H%M%SZ}.snap"
 
 
+def file_name_pattern(file_prefix: str) -> re.Pattern[str]:
+    """Return the pattern of a schedule's file names, including incomplete snapshots. Its group ``time`` is in UTC."""
+    return re.compile(rf"{re.escape(file_prefix)}-(?P<time>{_TIMESTAMP_PATTERN})(\.incomplete)?\.snap")
+
+
 @dataclass(frozen=True, slots=True)
 class LocalDirectory:
     """A local directory as a snapshot target."""
@@ -123,7 +128,7 @@ async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int
     taken while the clock was ahead, and counts as older than all others. The newest complete snapshot is always kept.
     """
     names = await destination.names(clock, f"{file_prefix}-")
-    pattern = re.compile(rf"{re.escape(file_prefix)}-{_TIMESTAMP_PATTERN}(\.incomplete)?\.snap")
+    pattern = file_name_pattern(file_prefix)
     snapshots = sorted(filter(pattern.fullmatch, names), key=lambda name: (name <= newest, name))
     complete = [name for name in snapshots if not name.endswith(INCOMPLETE_SUFFIX)]
     for name in snapshots[:-retain]:

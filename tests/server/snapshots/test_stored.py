@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.snapshots.s3 import Bucket
+from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 
 from .bucket import KEY_ID, REGION, SECRET, serving_bucket
@@ -152,6 +153,26 @@ async def test_a_damaged_file_changes_nothing(server: Server, tmp_path: Path) ->
     await asyncio.to_thread(lambda: file.write_bytes(file.read_bytes()[:-200]))
     with pytest.raises(InvalidRequest):
         await restore(server, snapshot["file"])
+    assert await value(server, "app") == "after"
+
+
+async def test_an_incomplete_snapshot_needs_an_explicit_flag(server: Server) -> None:
+    await put(server, "wifi", "lost")
+    await damage(server, "wifi/1")
+    server.clock.advance(3600)
+    await take_due_snapshots(server)
+    await put(server, "app", "later")
+    newest = (await listing(server))[0]
+    assert newest["incomplete"]
+    with pytest.raises(InvalidRequest, match="incomplete"):
+        await restore(server, newest["file"])
+    constrained = await token_with(
+        server, 'path "sys/storage/raft/snapshot" { capabilities = ["update"], denied_parameters = {"*" = []} }'
+    )
+    with pytest.raises(PermissionDenied):
+        await restore(server, newest["file"], constrained, allow_incomplete=True)
+    assert await value(server, "app") == "later"
+    await restore(server, newest["file"], allow_incomplete=True)
     assert await value(server, "app") == "after"
 
 

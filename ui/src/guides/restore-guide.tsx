@@ -30,7 +30,7 @@ interface StoredSnapshot {
   schedule: string;
   file: string;
   time: string;
-  /** Whether it was taken of damaged storage, and lacks the damaged entries. */
+  /** Whether it was taken of damaged storage, so some of its data is damaged or missing. */
   incomplete: boolean;
 }
 
@@ -162,8 +162,8 @@ function ConfirmForm({
       {incomplete ? (
         <>
           <p class="problem">
-            The storage was damaged when this snapshot was taken, so some data is missing from it. Choose a complete
-            snapshot if you can.
+            The storage was damaged when this snapshot was taken, so some of its data is damaged or missing. Choose a
+            complete snapshot if you can.
           </p>
           <Checkbox
             label="Restore this incomplete snapshot anyway"
