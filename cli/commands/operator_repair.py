@@ -147,7 +147,7 @@ def _conclusion(outcome: Outcome) -> list[str]:
     if outcome.has_loss or outcome.revokes_tokens:
         paragraphs.append(
             'If nobody can log in, run "caveau operator generate-root", or "caveau setup -new-password" if that '
-            "command installed the server."
+            'command installed the server. "caveau setup -restore" goes back to a snapshot completely.'
         )
         paragraphs.append(f"The server warns about lost writes until you run: {ACKNOWLEDGE_COMMAND}")
     return paragraphs

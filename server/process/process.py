@@ -95,10 +95,15 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
 
 def _with_repair_command(error: StorageDamaged, config: ServerConfig) -> str:
     """Return the message for damage that prevents the start, with the command that repairs this server's files."""
+    advice = _repair_advice(config)
+    return f"{error.problem if isinstance(error, RepairNeeded) else error}. {advice}" if advice else str(error)
+
+
+def _repair_advice(config: ServerConfig) -> str:
+    """Return how to repair this server's files, or an empty string if it has no files or no configuration file."""
     if not (config.sources and config.storage and config.storage.type in ("raft", "sqlite", "file")):
-        return str(error)
-    arguments = shlex.join(f"-config={os.path.abspath(source)}" for source in config.sources)
-    return f"{error.problem if isinstance(error, RepairNeeded) else error}. {repair_advice(arguments)}"
+        return ""
+    return repair_advice(shlex.join(f"-config={Path(source).absolute()}" for source in config.sources))
 
 
 def _create_worker_pool(config: ServerConfig, dev: DevOptions | None) -> WorkerPool | None:
@@ -223,6 +228,7 @@ class _Process:
         await migration.check(self.physical)  # after creating the core, which is needed to close a cluster
         if location := location_of(self.physical):
             await check_seal_entries(self.physical, location)
+        core.seal.repair_advice = _repair_advice(self.config)
         await core.lost_writes.load()
 
     def start_background_tasks(self, core: Core) -> None:

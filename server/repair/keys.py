@@ -16,7 +16,7 @@ from ...storage.barrier import KEYRING, ROOT, Barrier, CorruptEntry, WrongRootKe
 from ...storage.bit_flips import single_bit_variants, text_variants
 from ...storage.inmem import InmemStore
 from ...storage.repair.salvage import Salvage
-from ...storage.seals import WrongSealKey
+from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
 from ...storage.seals.group import ServerSeal
 from ...storage.seals.shamir import ShamirSeal
 from ..process.seal_entries import REQUIRED_KEYS, is_known_seal_type, parse_seal_config
@@ -25,8 +25,6 @@ from ..seal.shares import decode_share
 from .outcome import Fate, Outcome
 from .snapshots import FallbackSnapshot
 
-_LOCAL_SEAL_TYPES = {ShamirSeal.type, "static"}
-"""Seals that can try every flipped bit without sending a request."""
 Version = tuple[bytes, Fate | None]
 """A possible value of an entry, and what using it means. None stands for the stored value."""
 
@@ -122,10 +120,13 @@ class KeyRecovery:
             self._use(SEAL_CONFIG, (orjson.dumps(config), Fate.REPAIRED))
 
     def _unseal(self, seals: Sequence[ServerSeal]) -> tuple[Barrier, ServerSeal]:
-        """Find the best root key and keyring that fit together, and store them."""
+        """Find the best root key and keyring that fit together, and store them.
+
+        Only a local seal tries every flipped bit, because any other would need thousands of requests.
+        """
         unreachable: StoreError | None = None
         for seal in seals:
-            for stored_root in self._versions(STORED_ROOT, flips=seal.type in _LOCAL_SEAL_TYPES):
+            for stored_root in self._versions(STORED_ROOT, flips=seal.type in LOCAL_SEAL_TYPES):
                 try:
                     root_key = self._runner.run(seal.unwrap(stored_root[0]))
                 except (CaveauError, ValueError, KeyError, TypeError) as error:
@@ -164,11 +165,11 @@ class KeyRecovery:
             self._use(key, (barrier.encrypt(key, plaintext), Fate.REPAIRED))
         if shares or self._salvage.get(RECOVERY_KEY) is None:
             return
-        for version in self._versions(RECOVERY_KEY, flips=seal.type in _LOCAL_SEAL_TYPES):
+        for version in self._versions(RECOVERY_KEY, flips=seal.type in LOCAL_SEAL_TYPES):
             try:
                 self._runner.run(seal.unwrap(version[0]))
             except (CaveauError, ValueError, KeyError, TypeError) as error:
-                if seal.type in _LOCAL_SEAL_TYPES or isinstance(error, WrongSealKey):
+                if seal.type in LOCAL_SEAL_TYPES or isinstance(error, WrongSealKey):
                     continue
                 return  # the seal may only be unreachable, which is no reason to bring back an older key
             self._use(RECOVERY_KEY, version)

@@ -14,11 +14,14 @@ from ...storage.repair.location import Location
 from ...storage.repair.salvage import Salvage
 from ...storage.snapshots import unpack
 from ...storage.snapshots.state import open_reader
+from ..core import CLUSTER_KEY
 from ..mounts.layout import TOKEN_SALT_KEY
 from ..snapshots.local_directories import known_directories
 from .outcome import Outcome
 
 _NONCE, _TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
+_IDENTIFYING_KEYS = (TOKEN_SALT_KEY, CLUSTER_KEY)
+"""These are written only once, so their ciphertext identifies a server without any need for keys."""
 
 
 def is_same_write(damaged: bytes, intact: bytes) -> bool:
@@ -73,9 +76,9 @@ class FallbackSnapshot:
         self._directory.mkdir(mode=0o700)
         archive = unpack(file, self._directory)
         reader = open_reader(archive.state)
-        # The salt is written only once, so its ciphertext identifies a server without any need for keys.
-        own_salt, salt = self._salvage.get(TOKEN_SALT_KEY), _get(reader, TOKEN_SALT_KEY)
-        if own_salt and salt and any(own_salt[_TAG]) and not is_same_write(own_salt, salt):
+        pairs = [(self._salvage.get(key), _get(reader, key)) for key in _IDENTIFYING_KEYS]
+        matches = [is_same_write(own, other) for own, other in pairs if own and other and any(own[_TAG])]
+        if matches and not any(matches):
             reader.close()
             raise InvalidRequest("it is a snapshot of another server")
         self._outcome.snapshot = f"{file}, taken at {archive.meta.get('time')}"

@@ -5,17 +5,18 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from typing import Any
 from uuid import uuid4
 
 from ... import __version__
 from ...framework import tasks
 from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest, Sealed, StoreError, Unavailable
+from ...framework.errors import InvalidRequest, Sealed, StorageDamaged, StoreError, Unavailable
 from ...framework.records import dataclass
 from ...framework.storage import Physical, SharedDatabase
-from ...storage.barrier import Barrier
+from ...storage.barrier import Barrier, WrongRootKey
+from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
 from ...storage.seals.group import SealGroup, ServerSeal
 from ...storage.seals.shamir import ShamirSeal
 from .root_key import RootKey, WrongShares
@@ -85,6 +86,7 @@ class SealCore:
         self.clock = clock
         self.lock = asyncio.Lock()
         self._build = {"version": version, "caveau_version": __version__, "build_date": build_date}
+        self.repair_advice = ""  # set if the storage has local files
         self.storage_type = storage_type
         self._collector = ShareCollector()
         self._nonce = ""
@@ -169,7 +171,8 @@ class SealCore:
                     )
                 if migrate and not needs_migration:
                     raise InvalidRequest("can't perform a seal migration, no migration seal found")
-                await self._submit_share(share, config)
+                with self._advising_repair():
+                    await self._submit_share(share, config)
             return await self.status()
 
     @contextlib.asynccontextmanager
@@ -193,7 +196,8 @@ class SealCore:
                 if await self.root_key.needs_migration():
                     log.warning("a seal migration is pending: submit the key shares with 'operator unseal -migrate'")
                 else:
-                    await self._open_barrier(await self.root_key.read())
+                    with self._advising_repair():
+                        await self._open_barrier(await self.root_key.read())
             return not self.sealed
 
     async def unseal_with_shares(self, secret: bytes) -> None:
@@ -302,6 +306,20 @@ class SealCore:
             async with self.lock:
                 if not self.sealed:
                     await self.root_key.rewrap()
+
+    @contextlib.contextmanager
+    def _advising_repair(self) -> Iterator[None]:
+        """Log ``repair_advice`` if unsealing fails in a way that damaged storage can cause.
+
+        A damaged copy of the root key cannot be told apart from a wrong unseal key.
+        """
+        try:
+            yield
+        except (StoreError, WrongShares) as error:
+            is_damage = isinstance(error, WrongShares | WrongSealKey | WrongRootKey | StorageDamaged)
+            if self.repair_advice and (is_damage or self.mechanism.type in LOCAL_SEAL_TYPES):
+                log.warning("unsealing failed. If the keys are correct, the storage is damaged. %s", self.repair_advice)
+            raise
 
     async def _submit_share(self, share: bytes, config: ShareConfig) -> None:
         """Add an unseal share. At the threshold, join the pending cluster, or unseal and migrate the seal if needed."""

@@ -9,6 +9,9 @@ from typing import ClassVar, Protocol, Self, runtime_checkable
 
 from ...framework.errors import StoreError
 
+LOCAL_SEAL_TYPES = frozenset({"shamir", "static"})
+"""The seals that depend on no device and no other server."""
+
 
 class WrongSealKey(StoreError):
     """The data was wrapped with another key, or was changed."""

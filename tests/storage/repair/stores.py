@@ -57,6 +57,7 @@ async def write_sqlite(path, writes, crashed=False):
     running = path.with_name("running") if crashed else path
     store = SqliteStore(running)
     await store.open()
+    await store._checkpoints.stop_idle_checkpoints()  # a slow machine would look idle
     for batch in writes:
         await store.commit(batch)
     if crashed:

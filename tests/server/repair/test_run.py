@@ -1,0 +1,241 @@
+"""A repair keeps everything readable, reports the rest, and never brings back access."""
+
+import asyncio
+import shutil
+import sqlite3
+from contextlib import closing
+from pathlib import Path
+
+import orjson
+import pytest
+from caveau.framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError, StoreInUse
+from caveau.server.lost_writes import Alarm
+from caveau.server.repair.outcome import Fate, format_sections
+from caveau.server.repair.run import HasPeers
+from caveau.server.snapshots.local_directories import remember_directory
+from caveau.storage.inmem import InmemStore
+from caveau.storage.raft.interface import Server
+from caveau.storage.repair.check import check_files
+from caveau.storage.repair.location import Location
+from caveau.storage.repair.raft_files import read_position
+from caveau.tests.server import harness
+from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft
+
+from .conftest import write_snapshot
+
+both_kinds = pytest.mark.parametrize("kind", ["raft", "sqlite"])
+
+
+def zero_page_of(location, *contents):
+    data = location.database.read_bytes()
+    for content in contents:
+        for start in range(0, len(data), 4096):
+            if content in data[start : start + 4096]:
+                overwrite(location.database, start, bytes(4096))
+
+
+async def read_secret(server, path):
+    return orjson.loads(orjson.dumps((await server.call("read", path)).data))
+
+
+@both_kinds
+def test_intact_storage_is_left_alone(history, files, kind):
+    location = files(kind)
+    before = contents(location.directory)
+    assert not history.repair(location).has_damage
+    assert contents(location.directory) == before
+
+
+@both_kinds
+@pytest.mark.parametrize("suffix", ["core/keyring", "core/stored-root", "core/seal-config", "sys/policy/kept"])
+@pytest.mark.parametrize("part", ["key", "value"])
+def test_a_flipped_bit_loses_nothing(history, files, kind, suffix, part):
+    location, key = files(kind), history.key(suffix)
+    row = key.encode() + history.entries[key]
+    while row in location.database.read_bytes():  # the free space of a page can have further copies
+        flip(location.database, row, len(key) + (-2 if part == "key" else 22))
+    damaged = location.database.read_bytes()
+    outcome = history.repair(location)
+    assert history.stored(location) == history.entries
+    assert (outcome.has_damage, outcome.has_loss, Alarm.load(location)) == (True, False, None)
+    assert (outcome.saved_in / location.database.name).read_bytes() == damaged
+
+
+@both_kinds
+def test_a_destroyed_header_loses_nothing_and_needs_no_keys(history, files, kind):
+    location = files(kind)
+    overwrite(location.database, 0, bytes(4096))
+    assert not history.repair(location, keys=[]).has_loss
+    assert history.stored(location) == history.entries
+    assert check_files(location.path) == []
+
+
+@both_kinds
+def test_the_pages_below_a_destroyed_root_page_are_found(history, files, kind):
+    location = files(kind)
+    root_page = location.database.read_bytes()[4096:8192]
+    overwrite(location.database, 4096, bytes(4096))
+    assert history.repair(location).gaps
+    stored = history.stored(location)
+    assert all(stored.get(key) == value for key, value in history.entries.items() if key.encode() not in root_page)
+
+
+@both_kinds
+def test_a_lost_secret_comes_from_the_newest_good_snapshot_and_is_named(history, files, kind, tmp_path):
+    location, directory = files(kind), tmp_path / "backups"
+    directory.mkdir()
+    shutil.copy(history.snapshot, directory)
+    (directory / "daily-20250102T000000Z.snap").write_bytes(history.snapshot.read_bytes()[:-900])
+    write_snapshot(directory / "other-20250103T000000Z.snap", [(b"core/cluster", b"x" * 60)])
+    remember_directory(location, directory)
+    zero_page_of(location, history.entries[history.key("/changed")])
+    outcome = history.repair(location)
+
+    async def read(server):
+        server.root = await server.tenant.create_root_token()
+        return await read_secret(server, "kv/changed"), server.core.storage_health.has("lost_writes")
+
+    assert history.run(location, read) == ({"value": "old"}, True)
+    assert "kv/changed" in dict(outcome.sections())[Fate.FROM_SNAPSHOT]
+    assert len(outcome.skipped_snapshots) == 2
+    assert (outcome.saved_in / "report.txt").read_text() == f"{format_sections(outcome)}\n"
+
+
+@both_kinds
+def test_a_snapshot_brings_back_no_token_policy_or_user(history, files, kind):
+    location = files(kind)
+    zero_page_of(location, b"sys/policy/", b"sys/token/id/", b"/user")
+    outcome = history.repair(location, snapshot=history.snapshot)
+
+    async def check(server):
+        server.root = await server.tenant.create_root_token()
+        assert not await server.alive(history.revoked)
+        for path in ("sys/policies/acl/deleted", "auth/userpass/users/gone"):
+            with pytest.raises(CaveauError):
+                await server.call("read", path)
+        with pytest.raises(StorageDamaged):  # the lost policy may have had a deny rule, so it does not look absent
+            await server.call("read", "sys/policies/acl/kept")
+        await server.policy("kept", 'path "kv/*" { capabilities = ["read"] }')
+        token = await server.token(["kept"], no_default_policy=True)
+        assert (await server.call("read", "kv/001", token=token)).data
+
+    history.run(location, check)
+    assert "policy kept" in dict(outcome.sections())[Fate.DENIED]
+
+
+@both_kinds
+def test_a_missing_database_needs_a_snapshot_for_its_keys(history, files, kind):
+    location = files(kind)
+    location.database.unlink()
+    before = contents(location.directory)
+    with pytest.raises(StoreError, match="neither the files nor a snapshot"):
+        history.repair(location)
+    assert contents(location.directory) == before
+    history.repair(location, snapshot=history.snapshot)
+
+    async def read(server):
+        server.root = await server.tenant.create_root_token()
+        return await read_secret(server, "kv/001")
+
+    assert history.run(location, read) == {"value": "x" * 10}
+
+
+def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_path):
+    location = Location.find(write_raft(tmp_path, history.batches[:20]))
+    expected = history.stored(location)
+    location.database.unlink()
+    assert not history.repair(location).has_loss
+    assert history.stored(location) == expected
+    assert [server.id for server in read_position(location.database).configuration.servers] == ["one"]
+
+
+def test_log_entries_after_a_destroyed_one_are_applied(history, files):
+    location, lost = files("raft", crashed=True), history.key("/late-10")
+    (segment,) = location.directory.glob("*.wal")
+    overwrite(segment, history.entries[lost], bytes(8))
+    assert history.repair(location).lost_writes == ["1 entries of the Raft log were lost"]
+    assert history.stored(location) == {key: value for key, value in history.entries.items() if key != lost}
+
+
+def test_commits_after_damage_in_sqlites_wal_are_kept(history, files):
+    location = files("sqlite", crashed=True)
+    flip(Path(f"{location.path}-wal"), history.entries[history.key("/late-11")], 20)
+    history.repair(location)
+    assert history.stored(location) == history.entries
+
+
+def test_all_tokens_are_revoked_once_and_the_alarm_lasts_until_it_is_acknowledged(history, files):
+    location = files("sqlite")
+    history.repair(location, revoke=True)
+
+    async def check(server):
+        server.root = await server.tenant.create_root_token()
+        assert not await server.alive(history.root)
+        await server.seal()
+        await server.unseal()
+        with pytest.raises(CaveauError, match="permission denied"):
+            await server.call("delete", "sys/storage/lost-writes", token=await server.token(["kept"]))
+        assert server.core.storage_health.has("lost_writes")
+        await server.call("delete", "sys/storage/lost-writes")
+        assert not server.core.storage_health.has("lost_writes")
+
+    history.run(location, check)
+    assert Alarm.load(location) is None
+
+
+@pytest.mark.parametrize("renames", range(1, 8))
+def test_an_interrupted_repair_loses_neither_the_old_nor_the_new_files(history, files, monkeypatch, renames):
+    location = files("raft")
+    overwrite(location.database, 0, bytes(4096))
+    damaged, rename, calls = location.database.read_bytes(), Path.rename, []
+
+    def crash(path, target):
+        calls.append(path)
+        if len(calls) == renames:
+            raise KeyboardInterrupt
+        return rename(path, target)
+
+    monkeypatch.setattr(Path, "rename", crash)
+    with pytest.raises(KeyboardInterrupt):
+        history.repair(location)
+    history.repair(Location.find(location.path))
+    assert history.stored(location) == history.entries
+    assert damaged in [file.read_bytes() for file in location.directory.glob("damaged-*/*.sqlite3")]
+
+
+def test_a_member_of_a_cluster_is_repaired_only_if_its_peers_are_lost(history, tmp_path):
+    servers = (*ALONE, Server("two", "127.0.0.1:8203"))
+    location = Location.find(write_raft(tmp_path, history.batches[:20], servers=servers))
+    with pytest.raises(HasPeers):
+        history.repair(location)
+    assert history.repair(location, without_peers=True).has_loss
+    assert read_position(location.database).configuration.servers == ALONE
+
+
+@both_kinds
+def test_nothing_is_changed_if_the_repair_cannot_be_done_safely(history, files, kind):
+    location = files(kind)
+    with location.locked(), pytest.raises(StoreInUse):
+        history.repair(location)
+    with pytest.raises(InvalidRequest, match="Check the unseal keys"):
+        history.repair(location, keys=["00" * 32])
+    with closing(sqlite3.connect(location.database)) as connection:
+        connection.execute("PRAGMA user_version = 3")
+    with pytest.raises(InvalidRequest, match="newer Caveau"):
+        history.repair(location)
+    assert history.stored(location) == history.entries
+    assert not list(location.directory.glob("*damaged*"))
+
+
+def test_a_failed_unseal_names_the_repair(history, caplog):
+    async def unseal():
+        store = InmemStore()
+        await store.open()
+        store.replace(history.entries | {"core/keyring": history.entries["core/keyring"][:-1]})
+        server = harness.Server(store)
+        server.keys, server.core.seal.repair_advice = history.keys, "run the repair"
+        with pytest.raises(StoreError):
+            await server.unseal()
+
+    asyncio.run(unseal())
+    assert "run the repair" in caplog.text
