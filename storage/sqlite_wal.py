@@ -11,6 +11,7 @@ import struct
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -39,11 +40,17 @@ class WalContents(NamedTuple):
     frames: list[Frame]
     header_is_intact: bool
 
+    def accepted(self) -> WalContents:
+        """Return the part that SQLite uses: the commits before the first damage."""
+        valid = list(takewhile(lambda frame: frame.intact, self.frames)) if self.header_is_intact else []
+        while valid and not valid[-1].database_pages:
+            valid.pop()
+        return WalContents(valid, header_is_intact=True)
+
     @property
     def dropped_commits(self) -> int:
         """The number of commits that SQLite ignores, because they follow or contain damage."""
-        valid = next((count for count, frame in enumerate(self.frames) if not frame.intact), len(self.frames))
-        return sum(1 for frame in self.frames[valid if self.header_is_intact else 0 :] if frame.database_pages)
+        return sum(1 for frame in self.frames[len(self.accepted().frames) :] if frame.database_pages)
 
 
 def wal_path(database: Path) -> Path:

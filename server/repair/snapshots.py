@@ -13,7 +13,7 @@ from ...storage.repair.btree import KeyRange
 from ...storage.repair.location import Location
 from ...storage.repair.salvage import Salvage
 from ...storage.snapshots import unpack
-from ...storage.snapshots.state import open_reader
+from ...storage.snapshots.state import EntryReader
 from ..core import CLUSTER_KEY
 from ..mounts.layout import TOKEN_SALT_KEY
 from ..snapshots.local_directories import known_directories
@@ -40,12 +40,10 @@ class FallbackSnapshot:
             _ = self._reader
 
     def get(self, key: str) -> bytes | None:
-        return None if self._reader is None else _get(self._reader, key)
+        return None if self._reader is None else self._reader.get(key)
 
     def keys(self, gap: KeyRange) -> list[str]:
-        if self._reader is None:
-            return []
-        return [key for (key,) in self._reader.execute("SELECT k FROM kv WHERE k > ? AND k < ?", gap)]
+        return [] if self._reader is None else self._reader.keys_between(*gap)
 
     def close(self) -> None:
         """Delete the unpacked snapshot."""
@@ -54,7 +52,7 @@ class FallbackSnapshot:
         shutil.rmtree(self._directory, ignore_errors=True)
 
     @cached_property
-    def _reader(self) -> sqlite3.Connection | None:
+    def _reader(self) -> EntryReader | None:
         for file in [self._named] if self._named else self._local_snapshots():
             try:
                 return self._open(file)
@@ -70,21 +68,16 @@ class FallbackSnapshot:
         newest_first = sorted(files, key=lambda file: file.name.rpartition("-")[2], reverse=True)
         yield from sorted(newest_first, key=lambda file: file.name.endswith(".incomplete.snap"))
 
-    def _open(self, file: Path) -> sqlite3.Connection:
+    def _open(self, file: Path) -> EntryReader:
         """Unpack a snapshot. Raises InvalidRequest if it is damaged or from another server."""
         shutil.rmtree(self._directory, ignore_errors=True)
         self._directory.mkdir(mode=0o700)
         archive = unpack(file, self._directory)
-        reader = open_reader(archive.state)
-        pairs = [(self._salvage.get(key), _get(reader, key)) for key in _IDENTIFYING_KEYS]
+        reader = EntryReader(archive.state)
+        pairs = [(self._salvage.get(key), reader.get(key)) for key in _IDENTIFYING_KEYS]
         matches = [is_same_write(own, other) for own, other in pairs if own and other and any(own[_TAG])]
         if matches and not any(matches):
             reader.close()
             raise InvalidRequest("it is a snapshot of another server")
         self._outcome.snapshot = f"{file}, taken at {archive.meta.get('time')}"
         return reader
-
-
-def _get(reader: sqlite3.Connection, key: str) -> bytes | None:
-    row = reader.execute("SELECT v FROM entries WHERE k = ?", (key,)).fetchone()
-    return row[0] if row and isinstance(row[0], bytes) else None

@@ -18,6 +18,7 @@ from ..raft.state_machine.unseal_copy import UnsealCopy
 from ..schema import CREATE, SQLITE_APPLICATION_ID, run_in_transaction
 from ..sqlite_wal import WalContents, read_wal, wal_path
 from ..table import PUT_SQL
+from . import commit_counter, raft_files
 from .btree import DEFAULT_KV_ROOT, KeyRange, TreeReader
 from .commit_counter import CommitCounter
 from .location import FIRST_STATE_FILE_NAME, Location
@@ -138,6 +139,8 @@ class Salvage:
     def _read_sqlite(self) -> None:
         database, recorded = self._location.database, CommitCounter.recorded(self._location)
         wal = read_wal(database)
+        if not commit_counter.find_loss(self._location):
+            wal = wal.accepted()  # the rest is a torn write, whose pages do not fit together
         other_rows = self._read_database(wal, recorded.kv_root if recorded else DEFAULT_KV_ROOT)
         if not all(frame.intact for frame in wal.frames):
             self.lost_writes.append(f"{wal_path(database).name} was damaged")
@@ -148,6 +151,12 @@ class Salvage:
     def _read_raft(self) -> None:
         database, log = self._location.database, read_log(self._location)
         wal = read_wal(database)
+        # A power failure can tear the WAL of a state file anywhere. If the log can replace what follows the tear, that
+        # is better than pages that may not fit together.
+        accepted, checkpointed = read_position(database), read_position(database, with_wal=False)
+        is_newest = accepted and checkpointed and accepted.applied >= checkpointed.applied
+        if is_newest and not raft_files.find_loss(self._location, accepted, log):
+            wal = wal.accepted()
         position = next(filter(None, map(StatePosition.parse, self._read_database(wal))), None)
         self.configuration = latest_configuration(position, log)
         if copy := UnsealCopy.load(self._location.directory):  # unlike the state file, it has a checksum
@@ -164,7 +173,7 @@ class Salvage:
         if log.end_is_lost or log.last_written_index < applied:
             self.lost_writes.append("the end of the Raft log was lost")
         # The pages in a damaged WAL can be of any age back to its last checkpoint.
-        if wal.dropped_commits and (checkpointed := read_position(database, with_wal=False)):
+        if wal.dropped_commits and checkpointed:
             applied = min(applied, checkpointed.applied)
         if self._contradicts(log, applied):
             self.corrections.append(f"{database}: some entries differ from their copies in the Raft log")

@@ -124,6 +124,23 @@ def _get(path: Path, reader: sqlite3.Connection, key: str) -> bytes | None:
     return None if row is None else row[0]
 
 
+class EntryReader:
+    """Reads single entries of an unpacked state without an event loop. Raises sqlite3.Error and StoreError."""
+
+    def __init__(self, path: Path) -> None:
+        self._path, self._reader = path, open_reader(path)
+
+    def get(self, key: str) -> bytes | None:
+        value = _get(self._path, self._reader, key)
+        return value if isinstance(value, bytes) else None
+
+    def keys_between(self, after: str, before: str) -> list[str]:
+        return [key for (key,) in self._reader.execute("SELECT k FROM kv WHERE k > ? AND k < ?", (after, before))]
+
+    def close(self) -> None:
+        self._reader.close()
+
+
 def open_reader(path: Path) -> sqlite3.Connection:
     """Open an immutable state file read-only. Different threads may use the connection, one at a time."""
     # Without "immutable", SQLite cannot read a file in WAL mode from a read-only directory.

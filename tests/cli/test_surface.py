@@ -40,6 +40,7 @@ CAVEAU_ONLY_COMMANDS = {
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can",
+    "operator repair",
     "operator verify",
     "grant add", "grant convert", "grant list", "grant remove",
     "user accept", "user add", "user change-password", "user lost-phone", "user offboard", "user reset-password",

@@ -89,7 +89,7 @@ def parse_record_header(data: bytes, number: int, offset: int) -> RecordHeader |
     """Return the record header at ``offset``, or None if there is no valid one of segment ``number``."""
     if offset + RECORD_HEADER_BYTES > len(data):
         return None
-    header = RecordHeader._make(_RECORD_HEADER.unpack_from(data, offset))
+    header = RecordHeader(*_RECORD_HEADER.unpack_from(data, offset))
     checksum = crc32(data[offset + 4 : offset + RECORD_HEADER_BYTES], number & 0xFFFFFFFF)
     return header if header.checksum == checksum and header.kind in _KIND_BYTES else None
 

@@ -18,6 +18,7 @@ from caveau.storage.raft.interface import Server
 from caveau.storage.repair.check import check_files
 from caveau.storage.repair.location import Location
 from caveau.storage.repair.raft_files import read_position
+from caveau.storage.sqlite_wal import read_wal
 from caveau.tests.server import harness
 from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft
 
@@ -239,3 +240,11 @@ def test_a_failed_unseal_names_the_repair(history, caplog):
 
     asyncio.run(unseal())
     assert "run the repair" in caplog.text
+
+
+def test_a_torn_commit_that_was_never_acknowledged_is_not_damage(history, files):
+    location = files("sqlite", crashed=True)
+    wal = Path(f"{location.path}-wal")
+    overwrite(wal, read_wal(location.path).frames[-1].offset + 2048, b"\xff" * 512)
+    location.side_file("lock").write_bytes(b"")
+    assert not history.repair(location).has_damage
