@@ -69,14 +69,16 @@ class Driver:
         critical_keys: Collection[str] = (),
         timeouts: Timeouts | None = None,
         storage: NodeStorage | None = None,
+        create_raft: Callable[..., Raft] = Raft,
     ) -> None:
         """Without a ``transport``, the node has no peers. ``multiplier`` scales all timeouts; raises ValueError unless
-        it is from 1 to 10. For ``disk`` and ``critical_keys``, see ``NodeStorage``. Experiments replace ``timeouts``,
-        and simulations ``storage``."""
+        it is from 1 to 10. For ``disk`` and ``critical_keys``, see ``NodeStorage``. Experiments replace ``timeouts``
+        and ``create_raft``, and simulations also ``storage``."""
         self._node_id = node_id
         self._path = path
         self._transport = transport or NullTransport()
         self._timeouts = timeouts or Timeouts(multiplier)
+        self._create_raft = create_raft
         self._clock = clock
         self._random = random or SystemRandom().random
         self._events = EventDispatcher(self._transport, node_id)
@@ -131,6 +133,7 @@ class Driver:
             clock=self._clock,
             random=self._random,
             timeouts=self._timeouts,
+            create_raft=self._create_raft,
         )
         damage = self._node_loop.raft.damage
         damage.on_change, damage.on_damaged_snapshot = (

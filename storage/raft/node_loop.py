@@ -98,8 +98,9 @@ class NodeLoop:
         clock: Callable[[], float],
         random: Callable[[], float],
         timeouts: Timeouts,
+        create_raft: Callable[..., Raft] = Raft,
     ) -> None:
-        self.raft = Raft(
+        self.raft = create_raft(
             node_id,
             log,
             storage.state_machine,

@@ -67,6 +67,8 @@ class Election:
         """When each current or former leader was last heard from."""
         self.min_candidate_log = 0, 0
         """While this node's log is incomplete, the last term and index that a candidate's log must reach."""
+        self.started_at = 0.0
+        """When this node last became a candidate."""
         self._pre_vote_term = 0  # 0: this node is not a pre-candidate
         self._pre_vote_started_at = 0.0
         self._pre_votes: set[str] = set()
@@ -137,6 +139,7 @@ class Election:
         RequestVote to the other voters. A sole voter wins immediately."""
         self.reset_timer()
         self.leader_id = None
+        self.started_at = self._clock()
         self._votes.clear()
         for voter, request in self._adapter.start_election(leadership_transfer=self._received_timeout_now):
             self._outbox.send_after_sync(voter, request)

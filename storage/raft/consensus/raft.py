@@ -61,6 +61,10 @@ class RemovedFromCluster(Exception):
 class Raft:
     """One node. Not thread-safe."""
 
+    # Simulations replace these components in a subclass.
+    election_class: type[Election] = Election
+    replication_class: type[Replication] = Replication
+
     def __init__(
         self,
         node_id: str,
@@ -89,10 +93,12 @@ class Raft:
         self._adapter = adapter = PySyncObjAdapter(node_id, log)
         self.outbox = outbox = Outbox(log, send)
         self.damage = damage = Damage(log, outbox, clock)
-        self.election = election = Election(
+        self.election = election = self.election_class(
             node_id, log, adapter, damage, outbox, timeouts, clock, random, self._on_elected
         )
-        self.replication = replication = Replication(node_id, log, adapter, election, outbox, timeouts, can_send, clock)
+        self.replication = replication = self.replication_class(
+            node_id, log, adapter, election, outbox, timeouts, can_send, clock
+        )
         self.proposals = Proposals(log, election, replication, clock)
         self.reads = Reads(log, election, replication, outbox, clock, random)
         self.leadership_transfer = LeadershipTransfer(log, election, replication, damage, outbox, timeouts, clock)

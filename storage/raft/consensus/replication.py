@@ -97,6 +97,7 @@ class Replication:
         self._last_taken_index = log.last_applied  # the last entry that ``take_committed`` has returned
         self._lease_revoked = False
         self._next_heartbeat_at = 0.0
+        self._first_response_due_at = 0.0
 
     # All roles
 
@@ -148,6 +149,10 @@ class Replication:
         self.transferring_leadership = self._lease_revoked = False
         no_op_index, now = self._log.last_index, self._clock()
         self.progress = {peer: Progress(progress.voter, no_op_index, now) for peer, progress in self.progress.items()}
+        # The timeouts adapt only when responses arrive. If a round trip takes longer than the initial timeout, a new
+        # leader would step down before its first response, and the cluster would never commit. The election has just
+        # taken one round trip to a quorum, so CheckQuorum starts to count only after that much time.
+        self._first_response_due_at = now + self._timeouts.limit(now - self._election.started_at)
 
     @property
     def has_committed_in_term(self) -> bool:
@@ -174,6 +179,8 @@ class Replication:
     def check_quorum(self) -> None:
         """Step down if no quorum has responded recently, so that clients do not wait for a partitioned leader."""
         election, cutoff = self._election, self._clock() - self._timeouts.check_quorum
+        if cutoff < self._first_response_due_at:
+            return
         if not election.is_quorum(sum(self.progress[voter].last_contact > cutoff for voter in election.other_voters)):
             election.become_follower(election.term)
 

@@ -68,6 +68,10 @@ class Timeouts:
         """How long a leader waits for responses from a quorum before it steps down."""
         return self.election * 0.9
 
+    def limit(self, seconds: float) -> float:
+        """Limit a measured duration to the maximum election timeout."""
+        return min(seconds, _MAX_ELECTION_SECONDS * self._multiplier)
+
     def record_round_trip(self, peer: str, seconds: float) -> None:
         """Add a sample to ``peer``'s smoothed round trip (RFC 6298 §2), and update the election timeout."""
         smoothed, deviation = self._round_trips.get(peer, (seconds, seconds / 2))
@@ -101,5 +105,4 @@ class Timeouts:
             ),
             default=0.0,
         )
-        longest = max(self._min_election, self._leader_timeout, measured)
-        self.election = min(longest, _MAX_ELECTION_SECONDS * self._multiplier)
+        self.election = self.limit(max(self._min_election, self._leader_timeout, measured))

@@ -90,3 +90,12 @@ def test_a_seed_determines_the_run():
     messages = simulate_run(parse_experiment(text), 3).messages
     assert len(messages) > 100
     assert child_output == f"{messages}\n"
+
+
+@pytest.mark.parametrize(("nodes", "rtt"), [(3, "800ms"), (5, "1s")])
+def test_a_new_leader_commits_although_a_round_trip_exceeds_the_initial_timeout(nodes, rtt):
+    text = f"nodes = {nodes}\nrtt = {rtt}\nat 1s: kill n1\nat 2s: measure\nat 20s: end"
+    run = simulate_run(parse_experiment(text), 1)
+    assert measured(run, "elections") == 1
+    assert measured(run, "writes") >= 3
+    assert run.violations == []
