@@ -194,13 +194,16 @@ class CorruptEntry(StorageDamaged):
     def __init__(self, key: str) -> None:
         super().__init__(
             f"the entry at {key!r} failed authentication: it is damaged, or was changed outside the server; "
-            "run `caveau operator verify -repair`"
+            "run `caveau operator verify -repair` or, if the server does not unseal, stop it and run "
+            "`caveau operator repair`"
         )
         self.key = key
 
 
 class DamagedEntry(CorruptEntry):
-    """The entry does not decrypt although the current keys are loaded, so its value is lost on this node."""
+    """The entry does not decrypt although the current keys are loaded, and no healthy node can take over. Its value is
+    therefore lost, and callers may skip or replace it.
+    """
 
 
 class DamagedFile(StorageDamaged):

@@ -184,7 +184,7 @@ class Core:
             ha.attach(self.seal, self.metrics, self._audit_peer_unseal)
         self.snapshots = ServerSnapshots(self, self.seal, lambda: self.role.is_leader)
         self.schedules = Schedules(self.snapshots, self.seal, self.metrics)
-        self.storage_monitor = StorageMonitor(self, self.seal, self.metrics)
+        self.storage_monitor = StorageMonitor(self, self.seal, self.metrics, scheduled=role is Role)
         self._requests = self.metrics.timing("core.handle_request")
         self._logins = self.metrics.timing("core.handle_login_request")
         self._observed = 0  # requests since the metrics were last aggregated

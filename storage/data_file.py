@@ -9,13 +9,13 @@ import sqlite3
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from ..framework.errors import DamagedFile
 from ..framework.storage import Batch
-from .table import connect, damaged_file, sqlite_store_error
+from .table import Table, connect, damaged_file, sqlite_store_error
 
 Row = tuple[bytes, bytes]
 """A key and its ciphertext. The key is not decoded, because a damaged one may not be UTF-8."""
@@ -125,6 +125,9 @@ class HasDataFile(Protocol):
     def neighbors(self, key: str) -> Sequence[str]:
         """See ``Table.neighbors``. This is fast enough for the event loop."""
 
+    def check_structure(self, pause: Callable[[], bool]) -> None:
+        """Call ``check_structure`` on the current file."""
+
     def stored_rows(self) -> StoredRows:
         """Open the current state without writing anything. Until it is closed, SQLite's WAL can only grow. Raises
         StoreError.
@@ -142,13 +145,14 @@ def begin_reading(path: Path) -> sqlite3.Connection:
     return reader
 
 
-def check_structure(path: Path, pause: Callable[[], bool] = lambda: False) -> None:
+def check_structure(table: Table, pause: Callable[[], bool]) -> None:
     """Read the whole file, and check its pages and the order of its keys. Raises DamagedFile, or another StoreError.
 
     ``pause`` is called regularly. It may sleep, and it aborts the check by returning True.
     """
+    path = table.path
     try:
-        with closing(connect(path)) as reader:
+        with table.check_connection() as reader:
             reader.set_progress_handler(pause, _STEPS_PER_PAUSE)
             if problem := _page_problem(reader):
                 raise damaged_file(path, problem)

@@ -47,6 +47,8 @@ class StorageHealth:
 
     def __init__(self) -> None:
         self.now: Callable[[], float] = time.time  # the server replaces this with its clock
+        self.can_fail_over: Callable[[], bool] = lambda: False
+        """Whether this node leads a cluster in which a node with intact data can take over."""
         self._findings: dict[Kind, dict[str, Finding]] = {kind: {} for kind in KINDS}
         self._subscribers: list[Subscriber] = []
 

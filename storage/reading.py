@@ -90,7 +90,9 @@ class DurableView:
                 try:
                     value = None if ciphertext is None else self._cipher.decrypt(key, ciphertext)
                 except CorruptEntry:
-                    if self._barrier is not None and await self._barrier.check_entry(key):
+                    is_damaged = self._barrier is not None and await self._barrier.check_entry(key)
+                    # If another node has the value, replacing the entry here would destroy that copy too.
+                    if is_damaged and not self.health.can_fail_over():
                         raise DamagedEntry(key) from None
                     raise
                 self.cache.put(key, value)

@@ -12,7 +12,7 @@ from ..framework.errors import CorruptEntry, DamagedFile
 from ..framework.listing import list_recursive
 from ..framework.storage import ListsKeys, ReadsAhead
 from .barrier import Barrier
-from .data_file import HasDataFile, check_structure, evict_from_page_cache
+from .data_file import HasDataFile, evict_from_page_cache
 
 _PAGE_SIZE = 32  # entries per read; each can have many megabytes
 _COUNT_PAGE_SIZE = 500
@@ -58,7 +58,7 @@ class Scrub:
         if not isinstance(store, HasDataFile):
             return
         path = store.data_file()
-        checking = asyncio.ensure_future(asyncio.to_thread(check_structure, path, self._pause_in_thread))
+        checking = asyncio.ensure_future(asyncio.to_thread(store.check_structure, self._pause_in_thread))
         try:
             await asyncio.shield(checking)
         except DamagedFile as error:

@@ -29,7 +29,7 @@ from ..framework.files import sync_path
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
 from .checkpoint_scheduler import CheckpointScheduler
-from .data_file import StoredRows, begin_reading
+from .data_file import StoredRows, begin_reading, check_structure
 from .group_commit import MAX_GROUP_BYTES, CommitGroup, GroupCommitter, failed_commit
 from .large_files import copy_database
 from .repair.commit_counter import CREATE_COUNTER, READ_COUNTER, CommitCounter, find_loss
@@ -157,6 +157,9 @@ class SqliteStore:
 
     def neighbors(self, key: str) -> Sequence[str]:
         return self._require_table().neighbors(key)
+
+    def check_structure(self, pause: Callable[[], bool]) -> None:
+        check_structure(self._require_table(), pause)
 
     def stored_rows(self) -> StoredRows:
         return StoredRows(begin_reading(self.data_file()))

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from itertools import chain, pairwise
 from pathlib import Path
+from threading import Lock
 
 from ..framework.errors import DamagedFile, StoreError
 from .listing import child_name, key_range, prefix_end
@@ -84,6 +86,8 @@ class Table:
         self.path = path
         self.reader = reader
         self._thread_reader: sqlite3.Connection | None = None
+        self._check_reader: sqlite3.Connection | None = None
+        self._check_lock = Lock()
 
     @classmethod
     def open(cls, path: Path) -> Table:
@@ -131,11 +135,29 @@ class Table:
             raise sqlite_store_error(self.path, error) from error
         return None if row is None else as_ciphertext(row[0])
 
+    @contextmanager
+    def check_connection(self) -> Iterator[sqlite3.Connection]:
+        """Provide the connection for long checks in a worker thread, with an empty cache. Raises sqlite3.Error.
+
+        It stays open, because opening one as root makes SQLite set the owner of the WAL, which is a write to the disk.
+        """
+        with self._check_lock:
+            if self._check_reader is None:
+                self._check_reader = connect(self.path)
+            try:
+                yield self._check_reader
+            finally:
+                self._check_reader.set_progress_handler(None, 0)
+                self._check_reader.execute("PRAGMA shrink_memory")
+
     def close(self) -> None:
-        """Close the SQLite read connections of the event loop and of the worker thread."""
-        for connection in (self._thread_reader, self.reader):
-            if connection is not None:
-                connection.close()
+        """Close all read connections, after aborting a check that is in progress."""
+        if self._check_lock.locked() and self._check_reader is not None:
+            self._check_reader.interrupt()
+        with self._check_lock:
+            for connection in (self._check_reader, self._thread_reader, self.reader):
+                if connection is not None:
+                    connection.close()
 
     def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         """Return up to ``limit`` full keys under ``prefix`` that sort after ``after``, at any depth."""

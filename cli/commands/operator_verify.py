@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from .. import terminal
+from ..client import APIError, ClientError
 from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
@@ -50,6 +51,7 @@ _SERVER_ADVICE = {
 }
 _DIRECTORY_ADVICE = {"entry": _REPAIR_FILES_ADVICE, "file": _REPAIR_FILES_ADVICE}
 _SNAPSHOT_ADVICE = dict.fromkeys(("entry", "file"), "Use an earlier snapshot, or save a new one of intact storage.")
+_SEALED_ADVICE = "If the server does not unseal, stop it and run `caveau operator verify` on its data directory."
 _NOT_DECRYPTED_NOTE = "The entries were not decrypted. To check them too, add -keys-file or, with auto-unseal, -config."
 
 
@@ -78,7 +80,12 @@ def verify(run: Invocation) -> int:
 def _verify_server(run: Invocation) -> dict[str, Any]:
     """Verify the storage of the running server, repair it if requested, and return the report."""
     with run.on_error("Error verifying the storage"):
-        run.client.write(_VERIFY_PATH)
+        try:
+            run.client.write(_VERIFY_PATH)
+        except APIError as error:
+            if error.status == 503:
+                raise ClientError(f"{error}\n\n{_SEALED_ADVICE}") from None
+            raise
         while (status := run.client.request_data("GET", _VERIFY_PATH))["running"]:
             _show_progress(status["entries_checked"], status["entries_total"])
             time.sleep(_POLL_INTERVAL_SECONDS)

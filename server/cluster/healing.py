@@ -54,6 +54,7 @@ class Healer:
         self._tasks = tasks.Group()
         self._closed = False
         self._health.subscribe(self._on_finding)
+        self._health.can_fail_over = self._can_fail_over
         engine.on_damage_change = self.start
         engine.on_damaged_snapshot = lambda error: self._tasks.spawn(self._report(error))
         engine.check_snapshots_with(self._check_entry)
@@ -138,6 +139,14 @@ class Healer:
                     _log.warning("the leadership was not transferred: %s", error)
                     self._transfer_failed_at = now
             return not self._engine.is_leader
+
+    def _can_fail_over(self) -> bool:
+        """Return whether this node leads and is connected to an undamaged voter, even one that is behind."""
+        if not self._engine.is_leader:
+            return False
+        status = self._engine.status
+        voters = {server.id for server in status.configuration.voters}
+        return any(peer.id in voters and peer.connected and not peer.damaged for peer in status.peers)
 
     def _has_healthy_successor(self) -> bool:
         """Return whether an undamaged voter has responded to this leader recently, and can catch up from the log."""

@@ -52,8 +52,9 @@ class _Server(Protocol):
 class StorageMonitor:
     """The scrub of one node. ``scrub`` is the pass in progress, and the ``last_`` attributes describe the last one."""
 
-    def __init__(self, server: _Server, seal: SealCore, metrics: Metrics) -> None:
-        self._server, self._seal = server, seal
+    def __init__(self, server: _Server, seal: SealCore, metrics: Metrics, *, scheduled: bool) -> None:
+        """``scheduled`` is false in a worker process, which has no storage of its own."""
+        self._server, self._seal, self._scheduled = server, seal, scheduled
         self.health = seal.barrier.health
         self.scrub: Scrub | None = None
         self.last_end, self.last_entries, self.last_error = 0.0, 0, ""
@@ -73,7 +74,7 @@ class StorageMonitor:
                 size = (await asyncio.to_thread(store.data_file().stat)).st_size
                 if size <= _MAX_UNSEAL_CHECK_BYTES:
                     await Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
-        if self._scheduler is None and self._server.config.storage_scrub_interval:
+        if self._scheduled and self._scheduler is None and self._server.config.storage_scrub_interval:
             self._scheduler = asyncio.create_task(self._run_schedule(), name="storage scrub schedule")
 
     async def stop(self) -> None:
@@ -162,7 +163,7 @@ class StorageMonitor:
         elif finding.kind == "file" and present:
             _log.error("storage damage: %s", finding.detail)
             if namespaces is not None:
-                namespaces.store.cache.clear()  # it may say that a hidden policy does not exist
+                namespaces.store.invalidate()  # the caches may say that a hidden policy does not exist
         if namespaces is not None:
             details = {"kind": finding.kind, "name": name, "detail": finding.detail}
             namespaces.events.publish_storage_health("problem" if present else "resolved", details)

@@ -48,7 +48,7 @@ class MountTable:
     async def open(self) -> None:
         """Add all stored mounts to the router. The active node resumes interrupted deletions."""
         view = IntactView(self._store)
-        entries = await stored_mounts(view, self._prefix)
+        entries = await self._intact_entries(view)
         # A mount with a damaged entry is out of service. Its path is unknown, so a new mount could take it. Without
         # the cached points, every change of the table reads the damaged entry, and fails until that is repaired.
         if self._active and not view.skipped:
@@ -61,6 +61,17 @@ class MountTable:
             elif (mount := await self._load(entry)) is not None:
                 self._router.add(mount)
 
+    async def _intact_entries(self, view: IntactView) -> list[MountEntry]:
+        """Load the entries that are not damaged. Raises DamagedEntry if a built-in mount is among the damaged ones.
+
+        The namespace cannot work without its built-in mounts, and a new entry would lack the restrictions that the
+        damaged one may have had.
+        """
+        entries = await stored_mounts(view, self._prefix)
+        if view.skipped and not {*SINGLETONS, "auth/token/"} <= {entry.point for entry in entries}:
+            raise DamagedEntry(min(view.skipped))
+        return entries
+
     async def close(self) -> None:
         for mount in self._router:
             await _cleanup(mount)
@@ -68,8 +79,7 @@ class MountTable:
     async def ensure_defaults(self, txn: View) -> None:
         """Create the mounts that every namespace has, if they are missing."""
         kind = "" if self._tenant.namespace.id == ROOT.id else "ns_"
-        view = IntactView(txn)
-        present = {entry.point for entry in await stored_mounts(view, self._prefix)}
+        present = {entry.point for entry in await self._intact_entries(IntactView(txn))}
         for entry in (
             MountEntry.new(
                 "cubbyhole/", f"{kind}cubbyhole", local=True, description="per-token private secret storage"
@@ -98,8 +108,6 @@ class MountTable:
             ),
         ):
             if entry.point not in present:
-                if view.skipped:  # a new entry would lack the restrictions that the damaged one may have had
-                    raise DamagedEntry(min(view.skipped))
                 txn.put(self._prefix + entry.key, entry.dump())
 
     async def build(self, entry: MountEntry, view: ReadView) -> Mount:
@@ -151,7 +159,7 @@ class MountTable:
 
     async def sync_from_store(self) -> None:
         """Update the mounts from the store, on a standby."""
-        entries = await stored_mounts(IntactView(self._store), self._prefix)
+        entries = await self._intact_entries(IntactView(self._store))
         stored = {entry.uuid: entry for entry in entries if not entry.tainted}
         removed, added = [], []
         for mount in self._router:

@@ -47,6 +47,9 @@ class RaftStore:
     def neighbors(self, key: str) -> Sequence[str]:
         return self.engine.table.neighbors(key)
 
+    def check_structure(self, pause: Callable[[], bool]) -> None:
+        self.engine.table.check_structure(pause)
+
     def stored_rows(self) -> StoredRows:
         return self.engine.stored_rows()
 

@@ -7,12 +7,13 @@ written to the file later, in one transaction.
 from __future__ import annotations
 
 from bisect import bisect_left, insort
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from itertools import islice
 from pathlib import Path
 from threading import Lock
 
+from ...data_file import check_structure
 from ...listing import merge_changes, prefix_end
 from ...table import Table
 from .base import Update
@@ -103,6 +104,10 @@ class Overlay:
             return dict(self._rows), self._position
 
     # Reading
+
+    def check_structure(self, pause: Callable[[], bool]) -> None:
+        """Check the file. See ``check_structure``."""
+        check_structure(self._table, pause)
 
     def neighbors(self, key: str) -> Sequence[str]:
         """Return the keys next to ``key`` in the file. See ``Table.neighbors``."""

@@ -59,6 +59,16 @@ def test_snapshots_are_verified(caveau, tmp_path, monkeypatch):
     assert caveau("operator", "verify", "missing.snap").code == 1
 
 
+def test_progress_is_shown_on_a_terminal(caveau, tmp_path, monkeypatch):
+    stopped_server("sqlite", tmp_path)
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr("caveau.cli.commands.operator_verify._MIN_ENTRIES_FOR_BAR", 1)
+    monkeypatch.setattr("caveau.cli.commands.operator_verify._ENTRIES_PER_REDRAW", 1)
+    assert caveau("operator", "verify", "-keys-file=keys", "complete.snap").err == ""
+    monkeypatch.setattr("sys.stderr.isatty", lambda: True)
+    assert f"[{'#' * 30}]" in caveau("operator", "verify", "-keys-file=keys", "complete.snap").err
+
+
 def test_diagnose_reports_a_damaged_file(caveau, tmp_path):
     stopped_server("sqlite", tmp_path)
     with (tmp_path / "data/caveau.sqlite3").open("r+b") as file:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
 
+import hvac
 import pytest
 from caveau.tests.waiting import until
 
@@ -22,6 +23,7 @@ def cluster(tmp_path_factory):
         client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
         for name in ("wifi", "everywhere", "intact", "uncached"):
             client.write_data(f"kv/{name}", data={"password": name})
+        client.write_data("auth/token/roles/app", data={"orphan": True})
         until(lambda: all(applied_index(node) >= applied_index(three.nodes["a"]) for node in three.nodes.values()))
         for name in "abc":  # so that every entry is in the state files, and none is cached
             three.nodes[name].stop()
@@ -90,8 +92,21 @@ def test_a_damaged_leader_transfers_its_leadership_and_forwards_the_read(cluster
     until(lambda: HEALTHY_AGAIN in node.log, problem=lambda: node.log)
 
 
+def test_a_damaged_leader_does_not_replace_an_entry_that_its_peers_have(cluster):
+    node = cluster.nodes[cluster.leader()]
+    repairs = node.log.count(HEALTHY_AGAIN)
+    with closing(sqlite3.connect(state_file(node), timeout=60)) as state, state:
+        assert state.execute("UPDATE kv SET v = zeroblob(60) WHERE k LIKE '%/roles/app'").rowcount
+    node.client.token = cluster.token
+    with suppress(hvac.exceptions.VaultError):  # it succeeds if the scrub has already caused a failover
+        node.client.write_data("auth/token/roles/app", data={"renewable": False})
+    until(lambda: node.log.count(HEALTHY_AGAIN) > repairs, problem=lambda: node.log)
+    until(lambda: node.get("auth/token/roles/app", cluster.token)[0] == 200)
+    assert node.get("auth/token/roles/app", cluster.token)[1]["data"]["orphan"] is True
+
+
 def test_a_node_that_cannot_load_its_data_unseals_after_the_repair(cluster):
-    node = stop_and_damage(cluster, "c", "%sys/token/salt")
+    node = stop_and_damage(cluster, "c", "%core/mount%")
     node.start()
     with pytest.raises(Exception, match="unseals automatically"):
         node.client.sys.submit_unseal_key(cluster.key)

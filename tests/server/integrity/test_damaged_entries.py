@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from contextlib import suppress
 
@@ -9,6 +10,7 @@ import orjson
 import pytest
 from caveau.framework.errors import CaveauError, DamagedEntry, InvalidRequest, NotFound, PermissionDenied
 from caveau.storage.inmem import InmemStore
+from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server
 from caveau.tests.server.sockets import until
@@ -71,6 +73,21 @@ async def test_verification_bypasses_the_cache_and_is_reported_without_names(ser
     await server.call("update", "kv-v2/destroy/wifi", {"versions": [2]})
     assert "storage_damaged" not in await data(server, "sys/health")
     assert events == [("problem", "kv-v2/wifi, version 2"), ("resolved", "kv-v2/wifi, version 2")]
+
+
+@pytest.mark.slow
+async def test_postgresql_is_verified_and_repaired(postgresql):
+    store = PostgresqlStore(postgresql.url(await asyncio.to_thread(postgresql.create_database)))
+    await store.open()
+    server = await Server(store).start(("kv",))
+    try:
+        await server.call("update", "kv/wifi", {"password": "1"})
+        await damage(server, "v1/wifi", evict=False)
+        assert await verify(server) == ["kv/wifi"]
+        assert await repair(server, discard=True) == {"kv/wifi": "discarded"}
+    finally:
+        await server.core.stop()
+        await store.close()
 
 
 async def test_the_scrub_runs_without_a_request():
