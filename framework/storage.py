@@ -139,8 +139,8 @@ class SharedDatabase(Protocol):
     def is_connected(self) -> bool:
         """Whether the store has responded recently, so that a read is unlikely to wait."""
 
-    async def wait_for_standbys(self) -> None:
-        """Wait, for a limited time, until all standbys have noticed the commits so far. Raises StoreError."""
+    async def wait_for_standbys(self, key_term: int) -> None:
+        """Wait, for a limited time, until all standbys have loaded this encryption key. Raises StoreError."""
 
 
 @runtime_checkable

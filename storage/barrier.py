@@ -241,16 +241,18 @@ class Barrier:
             try:
                 keyring = await self._read_keyring(self.keyring.root_key)
             except WrongRootKey:
-                stored = await self.physical.get(ROOT)
-                if stored is None:
-                    raise
-                try:
-                    root_key = self.decrypt(ROOT, stored)
-                except CorruptEntry:
-                    raise WrongRootKey from None
-                keyring = await self._read_keyring(root_key)
+                keyring = await self._read_keyring_with_new_root_key()
             if not self.sealed:  # it may have been sealed while the store was read
                 self._install(keyring)
+
+    async def _read_keyring_with_new_root_key(self) -> Keyring:
+        """Read the root key that another node has stored, and then the keyring. Raises WrongRootKey."""
+        tried: bytes | None = None
+        while (stored := await self.physical.get(ROOT)) not in (None, tried):
+            tried = cast("bytes", stored)
+            with suppress(CorruptEntry, WrongRootKey):  # it may have been replaced again between the two reads
+                return await self._read_keyring(self.decrypt(ROOT, tried))
+        raise WrongRootKey
 
     async def rotate(self, now: float) -> int:
         """Install a new encryption key as the active term, and return the term's number."""
@@ -261,7 +263,7 @@ class Barrier:
         if isinstance(self.physical, SharedDatabase):
             # A standby needs the active term to decrypt the new root key. If that term was only just added, the standby
             # must read it from the keyring while the old root key still opens that.
-            await self.physical.wait_for_standbys()
+            await self.physical.wait_for_standbys(self.keyring.active)
         await self._update_keyring(lambda keyring: replace(keyring, root_key=root_key), raw, entries)
 
     async def configure_rotation(self, rotation: RotationConfig) -> None:

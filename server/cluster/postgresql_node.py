@@ -84,6 +84,7 @@ class PostgresqlNode(ClusterNode):
 
     def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
         self._seal = seal
+        self.engine.key_term = lambda: 0 if seal.sealed else seal.barrier.keyring.active
         self._leadership_lost = metrics.timing("core.leadership_lost")
 
     async def start(self) -> None:

@@ -62,7 +62,7 @@ class Member:
     info: Mapping[str, Any]  # what the server reports about itself
     heartbeat: int  # a counter
     leads: int  # the epoch whose lease it holds, or 0
-    applied: int  # the number of the last commit that it has applied
+    key_term: int  # the newest encryption key that it has loaded
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ import asyncio
 import logging
 import uuid
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from math import inf
 from typing import Any
@@ -56,6 +56,8 @@ class Coordinator(Follower):
         self.election = Election(self.node, multiplier)
         self.exclusive_address: str | None = None
         """The API address of ``EXCLUSIVE_SERVER`` while there is one, or "" if it has announced none."""
+        self.key_term: Callable[[], int] = lambda: 0
+        """Set this to a function that returns the term of the newest encryption key that this server has loaded."""
         self._writer = LeaseWriter(database, self._session_lock, self._abandon_lease)
         self._info: Mapping[str, Any] | None = None  # set between ``join`` and ``leave``
         self._address = ""
@@ -337,7 +339,7 @@ class Coordinator(Follower):
                 self._heartbeat, self._heartbeat_at, self._has_member_row = self._heartbeat + 1, now, True
                 leads = self._writer.lease.epoch if self._writer.lease else 0
                 await session.write_member(
-                    Member(self.node, self._address, info, self._heartbeat, leads, self.last_applied)
+                    Member(self.node, self._address, info, self._heartbeat, leads, self.key_term())
                 )
             if self._is_ready and now - self._pruned_at >= _PRUNE_INTERVAL_SECONDS:
                 self._pruned_at = now

@@ -78,13 +78,13 @@ class SharedStore(BaseStore):
         """Wait until no earlier commit of this server is in doubt, and all are applied. Raises StoreError."""
         await self.engine.settle()
 
-    async def wait_for_standbys(self) -> None:
-        """Wait until all standbys have applied the commits so far, or have been silent for too long."""
-        engine, number = self.engine, self.engine.last_applied
+    async def wait_for_standbys(self, key_term: int) -> None:
+        """Wait until all standbys have loaded this encryption key, or have been silent for too long."""
+        engine = self.engine
         with suppress(TimeoutError):
             async with asyncio.timeout(SILENCE_SECONDS * self._multiplier):
                 await engine.refresh(tick=True)
-                while any(member.applied < number for member in engine.members if member.node != engine.node):  # noqa: ASYNC110
+                while any(member.key_term < key_term for member in engine.members if member.node != engine.node):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     async def _write(self, commit: Commit) -> int:

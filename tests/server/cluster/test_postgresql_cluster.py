@@ -100,6 +100,31 @@ def test_new_keys_and_a_restored_snapshot_reach_the_standby(servers, tmp_path):
         assert "later/" not in servers.call(server, "GET", "sys/mounts")["data"]
 
 
+def test_a_snapshot_initializes_another_database_in_which_a_standby_finds_damage(servers, postgresql):
+    source = servers.add()
+    servers.call(source, "POST", "kv/a", {"a": "b"})
+    snapshot = servers.call(source, "GET", "sys/storage/raft/snapshot", raw=True)
+    target_database = postgresql.create_database()
+    servers.url = postgresql.url(target_database)
+    active = servers.launch().started()
+    servers.call(active, "POST", "sys/storage/raft/snapshot-force", snapshot)
+    servers.unseal(active)
+    standby = servers.add()
+    assert servers.call(standby, "GET", "kv/a")["data"] == {"a": "b"}
+
+    def verify():
+        servers.call(standby, "POST", "sys/storage/verify")
+        until(lambda: not servers.call(standby, "GET", "sys/storage/verify")["data"]["running"])
+        return [
+            problem["subject"] for problem in servers.call(standby, "GET", "sys/storage/verify")["data"]["problems"]
+        ]
+
+    assert verify() == []  # the cluster's own rows are not entries
+    damage = "UPDATE caveau_store SET value = value || 'x' WHERE key LIKE '%/a' RETURNING convert_from(key, 'UTF8')"
+    damaged_key = postgresql.psql(damage, target_database).splitlines()[0]
+    assert verify() == [damaged_key]
+
+
 def test_a_database_outage_neither_seals_nor_stops_a_server(servers, postgresql, database):
     first = servers.add()  # sets the cluster up, which must not be interrupted
     servers.call(first, "POST", "kv/a", {"written": "before"})
