@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import re
-import sqlite3
 import time
 from collections.abc import Callable
-from contextlib import closing, suppress
+from contextlib import closing
 from pathlib import Path
 
 from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, StoreError
+from ...framework.errors import InvalidRequest
 from ...framework.files import write_private
 from ...framework.records import dataclass
 from ...storage.barrier import Barrier
@@ -21,13 +20,11 @@ from ...storage.raft.log.wal import INCOMPLETE_MARKER
 from ...storage.raft.node_storage import REMOVED_MARKER
 from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY
 from ...storage.repair.check import check_location
-from ...storage.repair.header import is_from_later_version
-from ...storage.repair.location import Location
+from ...storage.repair.header import reject_later_version
+from ...storage.repair.location import Location, file_errors
 from ...storage.repair.replacement import finish_replacement, replace_files, work_directory
 from ...storage.repair.salvage import Salvage
-from ...storage.sqlite_wal import read_only
 from ...storage.store import Store
-from ...storage.table import sqlite_store_error
 from .. import lost_writes
 from ..cluster.settings import NODE_ID_FILE_NAME
 from ..mounts.entry_names import EntryNames
@@ -63,24 +60,13 @@ class Request:
 def repair(request: Request) -> Outcome:
     """Repair the storage if it is damaged. Raises CaveauError, and then has not replaced any file."""
     location = request.location
-    try:
-        with location.locked():
-            finish_replacement(location)
-            if request.without_peers and location.is_raft and not request.dry_run:
-                quarantine.take_back(location.directory)
-            _reject_later_version(location)
-            with work_directory(location) as work, closing(Salvage(location, work)) as salvage:
-                return _repair(request, salvage, work)
-    except OSError as error:
-        raise StoreError(f"{error.filename or location.directory}: {error.strerror}") from error
-    except sqlite3.Error as error:
-        raise sqlite_store_error(location.directory, error) from error
-
-
-def _reject_later_version(location: Location) -> None:
-    with suppress(sqlite3.Error, UnicodeDecodeError), read_only(location.database) as connection:
-        if is_from_later_version(connection):
-            raise InvalidRequest(f"{location.database} was written by a newer Caveau: repair it with that version")
+    with file_errors(location.directory), location.locked():
+        finish_replacement(location)
+        if request.without_peers and location.is_raft and not request.dry_run:
+            quarantine.take_back(location.directory)
+        reject_later_version(location.database)
+        with work_directory(location) as work, closing(Salvage(location, work)) as salvage:
+            return _repair(request, salvage, work)
 
 
 def _repair(request: Request, salvage: Salvage, work: Path) -> Outcome:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shutil
-import sqlite3
 from collections.abc import Iterator
 from functools import cached_property
 from pathlib import Path
@@ -56,8 +55,8 @@ class FallbackSnapshot:
         for file in [self._named] if self._named else self._local_snapshots():
             try:
                 return self._open(file)
-            except (CaveauError, sqlite3.Error) as error:
-                if self._named or not isinstance(error, InvalidRequest | sqlite3.Error):  # such as a full disk
+            except CaveauError as error:
+                if self._named or not isinstance(error, InvalidRequest):  # such as a full disk
                     raise InvalidRequest(f"{file}: {error}") from error
                 self._outcome.skipped_snapshots.append(f"{file}: {error}")
         return None

@@ -14,10 +14,9 @@ from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID
 from ..schema import SQLITE_APPLICATION_ID
 from ..sqlite_wal import read_only, read_wal, wal_path
-from ..table import sqlite_store_error
 from . import commit_counter, raft_files
 from .header import has_damaged_header
-from .location import Location
+from .location import Location, file_errors
 from .replacement import is_interrupted
 
 
@@ -49,12 +48,8 @@ def check_files(path: Path) -> list[Finding]:
     A torn write that a crash left behind is not a finding. This blocks while it reads all data. Raises StoreInUse if a
     server is using the storage, and StoreError if there is no storage or the files are not accessible.
     """
-    try:
-        location = Location.find(path)
-        with location.locked():
-            return check_location(location)
-    except (OSError, sqlite3.Error) as error:
-        raise sqlite_store_error(path, error) from error
+    with file_errors(path), (location := Location.find(path)).locked():
+        return check_location(location)
 
 
 def check_location(location: Location) -> list[Finding]:

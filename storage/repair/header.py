@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import sqlite3
+from contextlib import suppress
 from pathlib import Path
 
+from ...framework.errors import InvalidRequest
 from ..schema import FORMAT, has_expected_schema, version
+from ..sqlite_wal import read_only
 
 _PLAUSIBLE_LATER_FORMATS = range(FORMAT + 1, FORMAT + 4)
 """Any other unknown format number is taken for damage."""
@@ -17,13 +20,20 @@ _FIXED_FIELDS = {  # by offset: https://sqlite.org/fileformat.html#the_database_
 }
 
 
-def is_from_later_version(connection: sqlite3.Connection) -> bool:
+def reject_later_version(database: Path) -> None:
+    """Raise InvalidRequest if a later version wrote the store. A repair would drop what this version does not know."""
+    with suppress(sqlite3.Error, UnicodeDecodeError), read_only(database) as connection:
+        if _is_from_later_version(connection):
+            raise InvalidRequest(f"{database} was written by a newer Caveau: repair it with that version")
+
+
+def _is_from_later_version(connection: sqlite3.Connection) -> bool:
     return version(connection) in _PLAUSIBLE_LATER_FORMATS
 
 
 def has_damaged_header(database: Path, connection: sqlite3.Connection, application_id: int) -> bool:
     """Return whether the header or the schema of a store that nobody is using has changed."""
-    if is_from_later_version(connection):
+    if _is_from_later_version(connection):
         return False
     with database.open("rb") as file:
         header = file.read(100)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import shlex
+import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager
 from glob import escape
@@ -12,7 +13,7 @@ from pathlib import Path
 
 from ...framework.errors import DamagedFile, StoreError, StoreInUse
 from ...framework.records import dataclass
-from ..table import DATABASE_FILE_NAME
+from ..table import DATABASE_FILE_NAME, sqlite_store_error
 
 _DATABASE_SUFFIXES = {".db", ".sqlite", ".sqlite3"}
 _RAFT_PATTERNS = ("state-*.sqlite3*", "staged-*.sqlite3*", "*.wal")
@@ -91,6 +92,15 @@ class Location:
             yield
         finally:
             os.close(descriptor)
+
+
+@contextmanager
+def file_errors(path: Path) -> Iterator[None]:
+    """Convert OSError and sqlite3.Error in the block to a StoreError that names the file, or else ``path``."""
+    try:
+        yield
+    except (OSError, sqlite3.Error) as error:
+        raise sqlite_store_error(Path(getattr(error, "filename", None) or path), error) from error
 
 
 def location_of(physical: object) -> Location | None:

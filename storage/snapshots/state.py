@@ -128,7 +128,11 @@ class EntryReader:
     """Reads single entries of an unpacked state without an event loop. Raises sqlite3.Error and StoreError."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._reader = path, open_reader(path)
+        """Raises InvalidRequest if the file is not a database."""
+        try:
+            self._path, self._reader = path, open_reader(path)
+        except sqlite3.Error as error:
+            raise InvalidRequest(f"the state in the snapshot cannot be read: {error}") from None
 
     def get(self, key: str) -> bytes | None:
         value = _get(self._path, self._reader, key)
