@@ -249,7 +249,7 @@ class Barrier:
         """Read the root key that another node has stored, and then the keyring. Raises WrongRootKey."""
         tried: bytes | None = None
         while (stored := await self.physical.get(ROOT)) not in (None, tried):
-            tried = cast("bytes", stored)
+            tried = stored
             with suppress(CorruptEntry, WrongRootKey):  # it may have been replaced again between the two reads
                 return await self._read_keyring(self.decrypt(ROOT, tried))
         raise WrongRootKey
