@@ -100,8 +100,7 @@ class Userpass(Engine):
         if user is None and self.context.system is not None:
             self.context.system.user_created(req.storage, p.username)
         if user is None or p.password or p.password_hash:
-            user = await _with_reset_password(user or User(), p)
-            await self._revoke_refresh_tokens(req, p.username)
+            user = await self._reset_password(req, user or User(), p)
         elif "must_change_password" in p.given:
             user = replace(user, must_change=p.must_change_password)
         self._store_user(req, p, user.changed(p, req.data))
@@ -121,8 +120,21 @@ class Userpass(Engine):
     async def write_password(self, req: Request, p: NewPassword) -> None:
         """Change the password of a user."""
         user = await self._require_user(req.storage, p.username)
-        self._store_user(req, p, await _with_reset_password(user, p))
+        self._store_user(req, p, await self._reset_password(req, user, p))
+
+    async def _reset_password(self, req: Request, user: User, p: NewPassword) -> User:
+        """Return the user with a password that was set without the current one. This also unbinds the user's passkeys
+        and revokes the user's refresh tokens.
+
+        Writing the same password again is not a reset, because configuration tools do that on every run.
+        """
+        changed = await _with_password(user, p)
+        if changed.hash == user.hash:
+            return changed
+        if user.hash and p.password and await _verify_password(p.password, user.hash.encode()):
+            return changed
         await self._revoke_refresh_tokens(req, p.username)
+        return replace(changed, passkey_binding="")
 
     async def _revoke_refresh_tokens(self, req: Request, username: str) -> None:
         """Revoke the OIDC refresh tokens that applications hold for a user."""
@@ -158,6 +170,10 @@ class Userpass(Engine):
         user = await self._require_user(req.storage, username)
         _check_address(req, user, "invalid passkey")
         return _login_response(req, username, user)
+
+    async def has_user(self, storage: ReadView, username: str) -> bool:
+        """Return whether a user exists."""
+        return await self._get_user(storage, username) is not None
 
     async def passkey_binding(self, storage: ReadView, username: str) -> str:
         """Return the value that the user's passkeys must match, or "" if there is none."""
@@ -242,19 +258,6 @@ def _must_change_data(user: User) -> dict[str, Any]:
 async def _with_password(user: User, p: NewPassword) -> User:
     """Return the user with the hash of the new password and the requested ``must_change`` flag."""
     return replace(user, hash=await resolve_password_hash(p), must_change=p.must_change_password)
-
-
-async def _with_reset_password(user: User, p: NewPassword) -> User:
-    """Return the user with a password that was set without the current one, which also unbinds the user's passkeys.
-
-    Writing the same password again is not a reset, because configuration tools do that on every run.
-    """
-    changed = await _with_password(user, p)
-    if not user.passkey_binding or changed.hash == user.hash:
-        return changed
-    if p.password and await _verify_password(p.password, user.hash.encode()):
-        return changed
-    return replace(changed, passkey_binding="")
 
 
 @cache

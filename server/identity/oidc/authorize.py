@@ -138,7 +138,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             code_challenge=p.code_challenge,
             code_challenge_method=p.code_challenge_method if p.code_challenge else "",
             auth_time=int(login.creation_time) if "max_age" in p.given or client.uses_extensions else 0,
-            session=login.key if client.uses_extensions else "",
+            # A child token must not obtain refresh tokens, which would outlive its own expiry and revocation.
+            session=login.key if client.uses_extensions and login.key == req.caller.key else "",
             client_instance=client.instance,
         )
 

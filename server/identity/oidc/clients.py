@@ -92,10 +92,12 @@ class ClientRoutes(KeyRoutes):
         keys, providers = self.oidc.keys.items(req.storage), self.oidc.providers.items(req.storage)
         paths = [f"key/{name}" async for name, key in keys if client_id in key.allowed_client_ids]
         paths += [f"provider/{name}" async for name, provider in providers if client_id in provider.allowed_client_ids]
+        # Nor must it be enough to obtain signed tokens with the audience of a role's identity tokens.
+        paths += [
+            f"role/{name}" async for name, role in self.oidc.roles.items(req.storage) if role.client_id == client_id
+        ]
         if not all(Subrequests(req).may("update", f"{req.mount_point}oidc/{path}") for path in paths):
-            raise PermissionDenied(
-                hint="This client_id is in the allowed_client_ids of a key or provider that you may not update."
-            )
+            raise PermissionDenied(hint="This client_id is named by a key, provider or role that you may not update.")
 
     def add_client(self, view: View, name: str, client: Client) -> None:
         """Store a new client, and index it by client ID and signing key."""

@@ -169,7 +169,7 @@ class Code(Settings):
     code_challenge: str = ""
     code_challenge_method: str = ""
     auth_time: int = 0
-    # key of the user's login token; empty for a batch token, and unless the client uses extensions
+    # key of the user's login token; empty for a batch or child token, and unless the client uses extensions
     session: str = later_field("", ignorable=True)
     client_instance: str = later_field("")
     # Set once the code has been exchanged for a refresh token, which is revoked if the code is used again.

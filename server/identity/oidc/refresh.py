@@ -16,6 +16,7 @@ from typing import Final, NamedTuple
 from ....framework.base64text import encode_urlsafe
 from ...requests.request import CoreRequest
 from ...tokens.tokens import random_id
+from ..passkeys.accounts import account_on
 from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from .base import OAuthError
@@ -43,8 +44,11 @@ class RefreshToken(NamedTuple):
         return _hash(self.family)
 
 
-async def issue(req: CoreRequest, client: Client, code: Code, identity: Profile) -> RefreshToken:
+async def issue(req: CoreRequest, client: Client, code: Code, identity: Profile) -> RefreshToken | None:
     """Store a grant for a redeemed authorization code, and return its first refresh token.
+
+    Returns None if the alias or the userpass user of the session has been deleted. Such a session stays valid until it
+    expires, but must not be exchanged for access that lasts longer.
 
     Raises OAuthError if the user's session has been revoked since the code was issued.
     """
@@ -54,6 +58,10 @@ async def issue(req: CoreRequest, client: Client, code: Code, identity: Profile)
         raise OAuthError("invalid_grant", "the user has logged out since the authorization code was issued")
     mount = tenant.router.match(session.path)
     alias = identity.aliases.get(mount[0].entry.accessor) if mount else None
+    if mount and mount[0].entry.type.removeprefix("ns_") != "token":
+        account = account_on(mount[0], identity)
+        if alias is None or (account is not None and not await account.exists(req.root)):
+            return None
     token = RefreshToken(identity.id, random_id(_RANDOM_LENGTH), random_id(_RANDOM_LENGTH))
     grant = RefreshGrant(
         provider=code.provider,

@@ -137,9 +137,10 @@ class TokenRoutes(AuthorizeRoutes):
         if code.nonce:
             claims["nonce"] = code.nonce
         refresh_token = None
-        # A batch token has no session. It cannot be revoked, so it must not be exchanged for longer-lived access.
+        # The code of a batch or child token has no session, so it cannot be exchanged for longer-lived access.
         if client.refresh_token_ttl and code.session:
             refresh_token = await refresh.issue(req, client, code, identity)
+        if refresh_token is not None:
             self.store_code(req, p.code, replace(code, entity_id=identity.id, grant_name=refresh_token.grant_name))
         return await _user_tokens(req, p, provider, client, key, _Login(identity, code.scopes, claims, refresh_token))
 

@@ -38,10 +38,11 @@ async def test_invalid_settings_are_rejected(provider):
         await provider.register("wiki", refresh_token_reuse_interval=61)
 
 
-@pytest.mark.parametrize("kind", ["key", "provider"])
+@pytest.mark.parametrize("kind", ["key", "provider", "role"])
 async def test_choosing_an_id_does_not_bypass_an_allowlist(provider, kind):
     server, client = provider.server, {"client_id": "payroll", "key": "fast"}
-    await server.write(f"oidc/{kind}/restricted", allowed_client_ids="payroll", algorithm="ES256")
+    settings = client if kind == "role" else {"allowed_client_ids": "payroll", "algorithm": "ES256"}
+    await server.write(f"oidc/{kind}/restricted", **settings)
     await server.policy("clients", allow("identity/oidc/client/*"))
     token = await server.token(["clients"])
     await server.call("update", "identity/oidc/client/a", client | {"client_id": "unlisted"}, token)

@@ -225,6 +225,32 @@ async def test_changing_the_password_keeps_only_the_tokens_of_the_current_sessio
     assert not await is_revoked(ann, current)
 
 
+@pytest.mark.parametrize("token_type", ["service", "batch"])
+async def test_a_child_token_gets_no_refresh_token(ann, token_type):
+    await ann.server.policy("ann", allow("auth/token/create"))
+    child = await ann.server.call("update", "auth/token/create", {"ttl": "1m", "type": token_type}, ann.ada)
+    tokens = await ann.tokens(token=child.auth["client_token"])
+    assert "id_token" in tokens
+    assert "refresh_token" not in tokens
+
+
+@pytest.mark.parametrize("action", ["delete user", "delete alias"])
+async def test_the_remaining_session_of_a_deleted_account_gets_no_refresh_token(ann, action):
+    alias = (await ann.server.read(f"entity/id/{ann.id}"))["aliases"][0]["id"]
+    ((operation, path, _),) = REVOCATIONS[action]
+    await ann.server.call(operation, path.format(alias=alias))
+    tokens = await ann.tokens()
+    assert "id_token" in tokens
+    assert "refresh_token" not in tokens
+
+
+@pytest.mark.parametrize("path", ["auth/userpass/users/ann", "auth/userpass/users/ann/password"])
+async def test_writing_the_same_password_again_revokes_nothing(ann, path):
+    tokens = await ann.tokens()
+    await ann.server.call("update", path, {"password": PASSWORD})
+    assert "id_token" in await ann.refresh(tokens)
+
+
 async def test_a_batch_token_gets_no_refresh_token(app):
     tokens = await app.tokens(token=await app.server.token_of(app.id, type_="batch"))
     assert "id_token" in tokens
