@@ -11,8 +11,6 @@ from contextlib import AbstractAsyncContextManager
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
-from .errors import DamagedEntry, ReadOnlyStorage
-
 
 class ReadView(Protocol):
     """Reads below one prefix: the storage of a mount, or the whole store."""
@@ -37,41 +35,6 @@ class View(ReadView, Protocol):
 
     def delete(self, key: str) -> None:
         """Delete ``key``. It is not an error if it does not exist."""
-
-
-async def get_intact(view: ReadView, key: str) -> bytes | None:
-    """Return the value at ``key``, or None if it is absent or damaged. The damage is reported to the storage health.
-
-    Use this only where the absence of the entry grants nothing, and does not cause it to be overwritten.
-    """
-    try:
-        return await view.get(key)
-    except DamagedEntry:
-        return None
-
-
-class IntactView:
-    """A read-only view in which damaged entries read as absent, as in ``get_intact``. ``skipped`` has their keys."""
-
-    def __init__(self, view: ReadView) -> None:
-        self._view = view
-        self.skipped: set[str] = set()
-
-    async def get(self, key: str) -> bytes | None:
-        try:
-            return await self._view.get(key)
-        except DamagedEntry:
-            self.skipped.add(key)
-            return None
-
-    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
-        return await self._view.list(prefix, after, limit)
-
-    def put(self, key: str, value: bytes, *, new: bool = False) -> None:
-        raise ReadOnlyStorage("a request that is not marked as writing tried to write")
-
-    def delete(self, key: str) -> None:
-        raise ReadOnlyStorage("a request that is not marked as writing tried to delete")
 
 
 Batch = Mapping[str, bytes | None]

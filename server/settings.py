@@ -12,7 +12,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
-from ..framework.storage import IntactView, ReadView
+from ..framework.intact_reads import IntactView
+from ..framework.storage import ReadView
 from ..framework.stored_record import StoredRecord
 
 T = TypeVar("T")

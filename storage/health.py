@@ -1,7 +1,7 @@
 """The storage health of one node: what is damaged or failing, as far as this node has noticed.
 
-Findings are kept only in memory, because the disk is what cannot be trusted. Whoever notices a problem reports it, and
-whoever fixes the problem clears the finding. Use a ``StorageHealth`` only on the thread of the event loop.
+Findings are kept only in memory, because the disk is what cannot be trusted. The component that notices a problem
+reports it, and the one that fixes it clears the finding. Use a ``StorageHealth`` only on the thread of the event loop.
 """
 
 from __future__ import annotations

@@ -16,12 +16,13 @@ import orjson
 from ...framework.clock import rfc3339
 from ...framework.engine import Context
 from ...framework.errors import DamagedEntry, InvalidRequest, NotFound, Unavailable, existing
+from ...framework.intact_reads import get_intact
 from ...framework.jsontext import loads
 from ...framework.kv_backend import ExportedSecret, KvBackend
 from ...framework.messages import Caller, Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import delete, list_, read, scan, update
-from ...framework.storage import ReadView, View, get_intact
+from ...framework.storage import ReadView, View
 from ...framework.wire import parse_duration
 from . import paths
 from .records import Secret, SecretWithHistory

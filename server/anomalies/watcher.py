@@ -18,8 +18,8 @@ from ...framework import tasks
 from ...framework.clock import Clock
 from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import CaveauError
+from ...framework.intact_reads import get_intact
 from ...framework.metrics import Metrics, value
-from ...framework.storage import get_intact
 from ...storage.store import Store, Transaction
 from ..config.model import AnomalyDetectionConfig
 from ..logs.logs import values

@@ -19,8 +19,9 @@ import orjson
 
 from ...framework.clock import Clock
 from ...framework.errors import PermissionDenied, StoreError, Unavailable
+from ...framework.intact_reads import get_intact
 from ...framework.records import dataclass
-from ...framework.storage import ReadView, View, get_intact
+from ...framework.storage import ReadView, View
 from ...storage.store import Store
 from ...storage.transaction import on_commit
 from ..config.model import UserLockoutConfig

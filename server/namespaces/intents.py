@@ -25,8 +25,8 @@ from ...framework import Intent, Request, View
 from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoreError
 from ...framework.folder import Folder
+from ...framework.intact_reads import IntactView
 from ...framework.records import dataclass
-from ...framework.storage import IntactView
 from ...framework.stored_record import StoredRecord
 from ...framework.tasks import NamedLocks
 from ...storage.prefix import PrefixView

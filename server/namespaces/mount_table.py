@@ -13,8 +13,9 @@ from typing import TYPE_CHECKING
 from ...framework import Context, Engine, View
 from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, StoreUnreachable
 from ...framework.hosted import HostedEngine
+from ...framework.intact_reads import IntactView
 from ...framework.server_files import ServerFiles
-from ...framework.storage import IntactView, ReadView
+from ...framework.storage import ReadView
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit

@@ -17,9 +17,9 @@ from ...framework import View, tasks
 from ...framework.clock import Clock
 from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, Sealed, Unavailable
+from ...framework.intact_reads import IntactView
 from ...framework.listing import list_recursive
 from ...framework.metrics import Metrics
-from ...framework.storage import IntactView
 from ...storage.barrier import Barrier
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit

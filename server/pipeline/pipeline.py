@@ -36,9 +36,9 @@ from ...framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from ...framework.intact_reads import IntactView
 from ...framework.limits import min_limit
 from ...framework.metrics import Timing
-from ...framework.storage import IntactView
 from ...storage.store import Transaction
 from ..audit import Broker
 from ..clients.counter import ClientCounter

@@ -12,10 +12,11 @@ import orjson
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
+from ...framework.intact_reads import get_intact
 from ...framework.memo import Memo
 from ...framework.metrics import Timing
 from ...framework.records import dataclass
-from ...framework.storage import ReadView, View, get_intact
+from ...framework.storage import ReadView, View
 from ...storage.store import Store, Transaction, Watch, unchanged
 from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import escape, unescape

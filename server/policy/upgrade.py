@@ -17,7 +17,8 @@ from typing import Any, Final
 
 import orjson
 
-from ...framework.storage import ReadView, get_intact
+from ...framework.intact_reads import get_intact
+from ...framework.storage import ReadView
 from ...storage.store import Store, Transaction
 from ..expiry.lease_index import unescape
 from ..mounts.layout import AMBIGUOUS_POLICIES, Namespace

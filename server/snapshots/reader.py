@@ -20,9 +20,10 @@ from ... import VAULT_VERSION
 from ...framework import Context, Engine
 from ...framework.clock import SystemClock
 from ...framework.errors import InvalidRequest, NotFound
+from ...framework.intact_reads import IntactView
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
-from ...framework.storage import IntactView, ReadView
+from ...framework.storage import ReadView
 from ...storage.barrier import Barrier
 from ...storage.seals.group import ServerSeal
 from ...storage.seals.shamir import ShamirSeal

@@ -17,9 +17,10 @@ from typing import Any
 
 from ...framework import tasks
 from ...framework.errors import CaveauError, InvalidRequest, existing
+from ...framework.intact_reads import get_intact
 from ...framework.metrics import Metrics, Value, value
 from ...framework.records import dataclass
-from ...framework.storage import View, get_intact
+from ...framework.storage import View
 from ...framework.stored_record import StoredRecord
 from ...storage.large_files import IncrementalSyncFile
 from ...storage.repair.location import location_of

@@ -11,7 +11,8 @@ import asyncio
 from collections.abc import Iterable
 
 from ...framework.cooperative_yield import CooperativeYield
-from ...framework.storage import ReadView, View, get_intact
+from ...framework.intact_reads import get_intact
+from ...framework.storage import ReadView, View
 from ..mounts.layout import token_namespace_prefix
 from .entry import TokenEntry
 

@@ -17,9 +17,10 @@ from typing import Protocol
 
 from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import Sealed
+from ...framework.intact_reads import get_intact
 from ...framework.metrics import Timing
 from ...framework.records import dataclass
-from ...framework.storage import ReadView, View, get_intact
+from ...framework.storage import ReadView, View
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit
 from ..expiry.lease_index import escape, unescape

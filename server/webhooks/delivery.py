@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 from ...framework.clock import optional_rfc3339
 from ...framework.errors import CaveauError, NotActive, Sealed
 from ...framework.http_client import HttpClient, TransportError
-from ...framework.storage import get_intact
+from ...framework.intact_reads import get_intact
 from ...framework.tasks import wait_at_most
 from ..events.events import Event
 from ..events.subscription import EventSelector, path_names

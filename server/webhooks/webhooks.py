@@ -17,7 +17,7 @@ from ...framework import tasks
 from ...framework.errors import CaveauError, existing
 from ...framework.folder import Folder
 from ...framework.http_client import HttpClient
-from ...framework.storage import IntactView
+from ...framework.intact_reads import IntactView
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import Transaction
 from ..events.events import Event

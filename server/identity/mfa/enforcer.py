@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from ....framework.clock import Clock
 from ....framework.errors import DamagedEntry
-from ....framework.storage import IntactView, ReadView
+from ....framework.intact_reads import IntactView
+from ....framework.storage import ReadView
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
 from ..records import Profile

@@ -1,0 +1,41 @@
+"""Reads that skip damaged entries, so that one damaged entry does not break unrelated work."""
+
+from __future__ import annotations
+
+from .errors import DamagedEntry, ReadOnlyStorage
+from .storage import ReadView
+
+
+async def get_intact(view: ReadView, key: str) -> bytes | None:
+    """Return the value at ``key``, or None if it is absent or damaged. The damage is reported to the storage health.
+
+    Use this only where the absence of the entry grants nothing, and does not cause it to be overwritten.
+    """
+    try:
+        return await view.get(key)
+    except DamagedEntry:
+        return None
+
+
+class IntactView:
+    """A read-only view in which damaged entries read as absent, as in ``get_intact``. ``skipped`` has their keys."""
+
+    def __init__(self, view: ReadView) -> None:
+        self._view = view
+        self.skipped: set[str] = set()
+
+    async def get(self, key: str) -> bytes | None:
+        try:
+            return await self._view.get(key)
+        except DamagedEntry:
+            self.skipped.add(key)
+            return None
+
+    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
+        return await self._view.list(prefix, after, limit)
+
+    def put(self, key: str, value: bytes, *, new: bool = False) -> None:
+        raise ReadOnlyStorage("a request that is not marked as writing tried to write")
+
+    def delete(self, key: str) -> None:
+        raise ReadOnlyStorage("a request that is not marked as writing tried to delete")
