@@ -169,14 +169,14 @@ class Settings:
             authority_period=period,
         )
 
-    def resolve_node_id(self) -> str:
-        """Return the configured ``node_id``, or else the ID stored in ``path``, which is generated on first use. Raises
-        OSError.
+    def resolve_node_id(self, member_id: str = "") -> str:
+        """Return the configured ``node_id``, or else the ID stored in ``path``, which is generated on first use.
+        ``member_id`` is a copy with a checksum, and replaces a stored ID that is damaged or missing. Raises OSError.
         """
         file = self.path / NODE_ID_FILE_NAME
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         stored = file.read_text(errors="replace").strip() if file.exists() else ""
-        node = self.node_id or stored or str(uuid.uuid4())
+        node = self.node_id or member_id or stored or str(uuid.uuid4())
         if node != stored:
             try:
                 file.write_text(node + "\n")

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Mapping, Sequence
+from pathlib import Path
 from typing import Self
 
 from ...framework.errors import StoreError
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server
+from ...storage.raft.state_machine.unseal_copy import UnsealCopy
 from ...storage.raft.store import RaftStore
 from ...storage.raft.transport.base import Receiver, Transport
 from ...storage.raft.transport.messages import Message
@@ -35,7 +37,7 @@ class ClusterStore(RaftStore):
         self.settings = settings
         self.location = Location(settings.path, is_raft=True)
         try:
-            self.node = settings.resolve_node_id()
+            self.node = settings.resolve_node_id(_member_id(settings.path))
         except OSError as error:
             raise StoreError(f"{settings.path}: {error.strerror}") from None
         self.tls = TlsContexts((ALPN, FORWARD_ALPN, HELLO, UNSEAL_ALPN))
@@ -85,6 +87,12 @@ class ClusterStore(RaftStore):
                 await self.engine.bootstrap(address)
             finally:
                 await self.engine.open()
+
+
+def _member_id(directory: Path) -> str:
+    """Return the ID under which the node in ``directory`` is a member of a cluster with peers, or an empty string."""
+    copy = UnsealCopy.load(directory)
+    return copy.node_id if copy is not None and copy.configuration.find(copy.node_id) else ""
 
 
 class GatedTransport:

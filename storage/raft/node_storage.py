@@ -19,7 +19,7 @@ from . import quarantine
 from .interface import Configuration
 from .log.disk import Disk
 from .log.raft_log import RaftLog
-from .log.wal import REPAIR_HINT, Wal, probe_free_space
+from .log.wal import REPAIR_HINT, SEGMENT_BYTES, SEGMENT_SUFFIX, Wal, probe_free_space
 from .state_machine.base import INITIAL_INDEX, StateMachine
 from .state_machine.sqlite import SqliteStateMachine
 from .state_machine.unseal_copy import UnsealCopy
@@ -46,7 +46,7 @@ class NodeStorage:
         self._path = path
         self._open_disk = disk
         self._disk: Disk | None = None
-        self.state_machine = SqliteStateMachine(path, critical_keys)
+        self.state_machine = SqliteStateMachine(path, critical_keys, node_id)
 
     async def bootstrap(self, configuration: Configuration) -> None:
         """Store the initial configuration of a new cluster. Raises StoreError if the node is not new."""
@@ -70,10 +70,13 @@ class NodeStorage:
 
         def open_files() -> RaftLog:
             disk = self._lock_directory()
+            copy = UnsealCopy.load(self._path)  # before an outdated state machine can replace it
             try:
+                if copy is not None and self._has_other_voters(copy):
+                    _check_segment_sizes(self._path)
                 log = self._open_and_recover(disk)
             except (StoreError, ValueError, TypeError, struct.error) as error:
-                copy = UnsealCopy.load(self._path)
+                copy = copy or self.state_machine.unseal_copy
                 if copy is None or not (self._has_other_voters(copy) and quarantine.is_caused_by_damage(error)):
                     raise
                 return self._start_over(disk, copy, error)
@@ -216,6 +219,13 @@ class NodeStorage:
                 os.close(descriptor)
         except OSError as error:
             _log.error("failed to record that this node was removed: %s: %s", self._path, error.strerror)
+
+
+def _check_segment_sizes(directory: Path) -> None:
+    """Raise StoreError if a segment of the log was truncated, which ``Wal`` would take for the end of the log."""
+    for segment in directory.glob(f"*{SEGMENT_SUFFIX}"):
+        if (size := segment.stat().st_size) < SEGMENT_BYTES:
+            raise StoreError(f"{segment.name} of the Raft log is damaged: it is truncated at byte {size}")
 
 
 def recover_log(wal: Wal, state_machine: StateMachine) -> RaftLog:

@@ -42,10 +42,12 @@ _log = logging.getLogger(__name__)
 class SqliteStateMachine:
     """A ``StateMachine`` in a directory. ``table`` can be read at any time. ``apply`` is not reentrant."""
 
-    def __init__(self, path: Path, critical_keys: Collection[str] = ()) -> None:
+    def __init__(self, path: Path, critical_keys: Collection[str] = (), node_id: str = "") -> None:
         """``path`` is an existing directory. ``critical_keys`` are those that a restarted node needs before it can
-        contact a leader and replay its log, so changes to them are synced as soon as they are applied."""
+        contact a leader and replay its log, so changes to them are synced as soon as they are applied. They are also
+        saved in the ``UnsealCopy``, with ``node_id``."""
         self._path = path
+        self._node_id = node_id
         self._critical_keys = frozenset(critical_keys)
         self._generation = 0
         self._open_writer: Writer | None = None
@@ -108,7 +110,7 @@ class SqliteStateMachine:
         """Save the critical entries in ``rows`` and the current configuration, if they have changed. Errors are only
         logged, because the node works without the copy."""
         critical_rows = {key: value for key in self._critical_keys if (value := rows.get(key)) is not None}
-        copy = UnsealCopy(critical_rows, self.configuration)
+        copy = UnsealCopy(self._node_id, critical_rows, self.configuration)
         if copy != self.unseal_copy:
             self.unseal_copy = copy
             try:

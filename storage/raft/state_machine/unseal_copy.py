@@ -1,4 +1,5 @@
-"""A second copy of the entries that a cluster member needs to unseal and to reach its peers, with the configuration.
+"""A second copy of the entries that a cluster member needs to unseal and to reach its peers, with its ID and the
+configuration.
 
 Without these entries, a node with a damaged state machine could not request a good one. They are stored exactly as in
 the state machine, so the copy contains no secret in plaintext. The file is rewritten only when one of them changes.
@@ -29,6 +30,7 @@ _MAX_DAMAGED_BYTES = 2
 class UnsealCopy:
     """``state_format`` is the format of the state file from which the copy was taken."""
 
+    node_id: str
     rows: Mapping[str, bytes]
     configuration: Configuration
     state_format: int = FORMAT
@@ -45,7 +47,7 @@ class UnsealCopy:
             return None
         stored = msgpack.unpackb(content)
         configuration = commands.decode_configuration(stored["members"], stored["members_index"])
-        return cls(stored["rows"], configuration, stored["format"])
+        return cls(stored["node_id"], stored["rows"], configuration, stored["format"])
 
     def save(self, directory: Path) -> None:
         """Durably replace the file, or delete it if the node has no peers. Raises OSError."""
@@ -55,6 +57,7 @@ class UnsealCopy:
             return
         content = msgpack.packb(
             {
+                "node_id": self.node_id,
                 "format": self.state_format,
                 "members": commands.encode_configuration(self.configuration),
                 "members_index": self.configuration.index,
