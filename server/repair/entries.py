@@ -46,7 +46,7 @@ class EntryRecovery:
         for key, value in salvage.entries():
             if key not in _UNVERIFIABLE_KEYS and value != PLACEHOLDER and not self._is_intact(key, value):
                 self._recover(key, value)
-        if salvage.gaps:
+        if salvage.gaps or salvage.vanished:
             known_keys = {*salvage.earlier_keys(), *(key for gap in salvage.gaps for key in self._snapshot.keys(gap))}
             for key in sorted(known_keys - _UNVERIFIABLE_KEYS - self._outcome.fates.keys()):
                 if salvage.may_be_missing(key) and salvage.earlier_versions(key)[:1] != [None]:

@@ -159,7 +159,11 @@ def _prepare(location: Location, node_id: str, is_configured_id: bool) -> None:
     if configuration is not None and configuration.servers and configuration.find(node_id) is None:
         # A node that is joining or was removed is not a member either. But only the founder of a cluster has voted in
         # its first configuration. If the operator has merely changed ``node_id``, nothing is damaged.
-        if configuration.index == 0 and log.voted_for and (log.voted_for == node_id or not is_configured_id):
+        if (
+            configuration.index <= INITIAL_INDEX
+            and log.voted_for
+            and (log.voted_for == node_id or not is_configured_id)
+        ):
             raise RepairNeeded(location, f"the ID of this node in {location.directory} is damaged or missing")
         return
     obsolete: list[Path] = []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, suppress
+from itertools import takewhile
 from pathlib import Path
 
 from ..raft.interface import Configuration, Server
@@ -25,6 +26,7 @@ from .location import FIRST_STATE_FILE_NAME, Location
 from .pages import Column, PageFile
 from .raft_files import StatePosition, latest_configuration, read_log, read_position, write_log
 
+_MAX_TORN_COMMITS = 8
 _MAX_PLAUSIBLE_DISTANCE = 1 << 32
 """An index or a term that is this far ahead of the log is itself damaged."""
 _BATCH_SIZE = 100
@@ -53,6 +55,8 @@ class Salvage:
         """The damage in a state file that the Raft log has corrected."""
         self._index = self._term = 0
         self._connection = self._create_database()
+        self.vanished: set[str] = set()
+        """The keys that may be missing even if they are in no gap."""
         try:
             self._read_raft() if location.is_raft else self._read_sqlite()
         except BaseException:
@@ -107,7 +111,8 @@ class Salvage:
 
     def may_be_missing(self, key: str) -> bool:
         """Return whether the damage may be the reason that there is no entry at ``key``."""
-        return key not in self.deleted and any(gap.contains(key) for gap in self.gaps) and self.get(key) is None
+        is_affected = key in self.vanished or any(gap.contains(key) for gap in self.gaps)
+        return is_affected and key not in self.deleted and self.get(key) is None
 
     def _add_earlier(self, key: str, value: bytes | None) -> None:
         if is_text(key):
@@ -134,7 +139,24 @@ class Salvage:
                 else:
                     self.put(key, value)
         self.gaps, self.is_out_of_order = reader.gaps, reader.is_out_of_order
+        if wal.dropped_commits <= _MAX_TORN_COMMITS and not all(frame.page for frame in wal.frames):
+            self._find_vanished_keys(wal, kv_root)
         return reader.other_rows
+
+    def _find_vanished_keys(self, wal: WalContents, kv_root: int) -> None:
+        """Treat the entries as possibly missing that existed before the damage in the WAL, and exist no longer.
+
+        The last commits have lost some of their pages. If one of them has moved rows between pages, the remaining ones
+        can form a valid tree without those rows. After many commits, a deletion is the more likely explanation.
+        """
+        valid_frames = takewhile(lambda frame: frame.intact, wal.frames)
+        with closing(PageFile(self._location.database, valid_frames)) as file:
+            for key, value, _ in TreeReader(file, kv_root).rows():
+                if value is None or not is_text(key) or self.get(key) is not None:
+                    continue
+                if not self.earlier_versions(key):
+                    self._add_earlier(key, value)
+                self.vanished.add(key)
 
     def _read_sqlite(self) -> None:
         database, recorded = self._location.database, CommitCounter.recorded(self._location)
@@ -147,6 +169,8 @@ class Salvage:
         for row in other_rows:
             if recorded and len(row) == 2 and (lost := recorded.commits_since(tuple(row))):
                 self.lost_writes.append(f"the last {lost} commits were missing")
+        if self.lost_writes and not any(self.entries()):  # all data was still in the WAL
+            self.gaps = [KeyRange()]
 
     def _read_raft(self) -> None:
         database, log = self._location.database, read_log(self._location)
@@ -248,6 +272,7 @@ class Salvage:
         for table in ("kv", "earlier"):
             self._connection.execute(f"DELETE FROM {table}")  # noqa: S608 - a constant
         self.gaps, self.unreadable, self.deleted, self.is_out_of_order = [], {}, set(), False
+        self.vanished = set()
 
     # Writing
 

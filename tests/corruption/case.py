@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 from filecmp import cmp
 from functools import partial
 
+from caveau.server.seal.generate_root import decode_token
+
 from . import faults
 from .deployment import LAST_WRITES, TOKEN, read_files, wait_for
 
@@ -19,8 +21,9 @@ OUTCOMES = INTACT, REPAIRED, REPORTED_LOSS, SILENT_LOSS, DOWN, WRONG_VALUE = (
     "server unusable",
     "wrong value",
 )
-_REPAIR_COMMAND = "caveau operator repair"
+_REPAIR_COMMAND = re.compile("caveau operator (repair|verify -repair)")
 _UNREADABLE = object()
+_WAL_HEADER_BYTES, _WAL_FRAME_BYTES = 32, 24 + faults.PAGE_BYTES  # in SQLite's WAL
 _UNATTRIBUTED_LOSS = re.compile("Other entries may be missing|Writes may have been lost")
 
 
@@ -52,6 +55,7 @@ class Case:
         self._victim = self._rng.choice(deployment.nodes)
         self.result = Result(seed, fault or faults.FAULTS[seed % len(faults.FAULTS)])
         self.damaged_files = {}
+        self._token = deployment.token
         self._report = ""
         self._errors = []
         self._may_look_like_a_crash = False
@@ -108,15 +112,15 @@ class Case:
 
     # Requests
 
-    def _request(self, node, method, path, body=None, token=""):
+    def _request(self, node, method, path, body=None):
         """Send a request, and repeat it while the server is busy with an election or a repair."""
         responses = []
 
         def is_final():
-            responses.append(node.request(method, path, token or self._deployment.token, body))
+            responses.append(node.request(method, path, self._token, body))
             status, response = responses[-1]
             is_transient = status in (0, 412, 503) or "active node" in str(response) or "not active" in str(response)
-            return not is_transient or not node.is_running or _REPAIR_COMMAND in str(response)
+            return not is_transient or not node.is_running or _REPAIR_COMMAND.search(str(response))
 
         wait_for(is_final, self._seconds)
         if responses[-1][0] not in (200, 204, 404):
@@ -153,6 +157,23 @@ class Case:
             return False
         return self._request(node, "GET", "kv/secret-new")[1].get("data") == {"value": "new"}
 
+    def _scrub_finds_damage(self, node):
+        """Run the scrub now instead of a minute after the unseal, and add its findings to the errors.
+
+        Only the scrub finds a damaged key that is still in order. Until then, the secret seems not to exist.
+        """
+        self._request(node, "POST", "sys/storage/verify")
+        status = {}
+
+        def has_finished():
+            status.update(self._request(node, "GET", "sys/storage/verify")[1].get("data") or {})
+            return not status.get("running")
+
+        wait_for(has_finished, self._seconds)
+        problems = [problem for problem in status.get("problems", ()) if problem["kind"] in ("entry", "file")]
+        self._errors += problems
+        return bool(problems)
+
     def _lost(self, values):
         return sorted(name for name, value in self._deployment.history[-1].items() if values[name] != value)
 
@@ -187,7 +208,8 @@ class Case:
 
     def _cluster_is_healthy(self):
         state = self._request(self._victim, "GET", "sys/storage/raft/autopilot/state")[1].get("data") or {}
-        return state.get("healthy") and len(state["voters"]) == self._deployment.size
+        is_complete = state.get("healthy") and len(state["voters"]) == self._deployment.size
+        return is_complete and not self._scrub_finds_damage(self._victim)
 
     # A single node
 
@@ -197,15 +219,15 @@ class Case:
         values = self._start_and_read(node)
         is_usable = values is not None and _UNREADABLE not in values.values() and self._accepts_writes(node)
         self.result.outcome = INTACT
-        if self._deployment.product == "caveau" and (not is_usable or self._reports_damage(node)):
-            if _REPAIR_COMMAND not in " ".join(f"{self._errors} {node.log}".split()):
-                return self._fail(DOWN, "no error names the repair command")
-            if not self._repair(node):
-                return self._fail(DOWN, "the repair command failed")
+        if self._deployment.product == "caveau" and (not is_usable or self._scrub_finds_damage(node)):
+            commands = _REPAIR_COMMAND.findall(f"{self._errors} {node.log}")
+            if not commands:
+                return self._fail(DOWN, "no error names a repair command")
+            self.result.transcript += [*map(str, self._errors[-5:]), node.log]
+            self._errors.clear()
             self.result.outcome = REPAIRED
-            values = self._start_and_read(node)
-            is_usable = False
-        if values is None or not (is_usable or self._accepts_writes(node)):
+            values = self._repair_files(node) if "repair" in commands else self._repair_entries(node)
+        if values is None or not self._accepts_writes(node):
             return self._fail(DOWN, "the server does not serve requests")
         return self._judge_loss(values)
 
@@ -213,17 +235,35 @@ class Case:
         node.start()
         return self._read_all(node) if self._unseal(node) else None
 
-    def _reports_damage(self, node):
-        return _REPAIR_COMMAND in str(node.request("GET", "sys/storage/health", self._deployment.token)[1])
+    def _run_command(self, node, *arguments):
+        code, self._report = node.run("operator", *arguments)
+        self.result.transcript.append(self._report)
+        return code
 
-    def _repair(self, node):
-        self.result.transcript += [*map(str, self._errors[-5:]), node.log]
-        self._errors.clear()
+    def _repair_files(self, node):
+        """Run ``operator repair`` on the stopped node, start it, and return its secrets."""
         node.stop(crash=False)
         keys = self._deployment.directory / "keys"
-        code, self._report = node.run("operator", "repair", f"-config={node.config}", f"-keys-file={keys}")
-        self.result.transcript.append(self._report)
-        return code == 0
+        if self._run_command(node, "repair", f"-config={node.config}", f"-keys-file={keys}"):
+            return None
+        node.start()
+        return self._read_after_repair(node) if self._unseal(node) else None
+
+    def _repair_entries(self, node):
+        """Run ``operator verify -repair`` on the running node, and return its secrets."""
+        (node.home / ".vault-token").write_text(self._token)
+        self._run_command(node, "verify", f"-address=http://{node.host}:8200", "-repair")
+        return self._read_after_repair(node)
+
+    def _read_after_repair(self, node):
+        """Read the secrets, with a new root token if the repair has reported that the old one may be lost."""
+        may_be_lost = "token" in self._report.lower()
+        if may_be_lost and self._request(node, "GET", "auth/token/lookup-self")[0] == 403:
+            attempt = node.request("PUT", "sys/generate-root/attempt")[1]
+            share = {"key": self._deployment.key, "nonce": attempt["nonce"]}
+            generated = node.request("PUT", "sys/generate-root/update", body=share)[1]
+            self._token = decode_token(generated["encoded_token"], attempt["otp"])["token"]
+        return self._read_all(node)
 
     def _judge_loss(self, values):
         """Check that each loss was reported, and that the damaged files no longer had the lost value."""
@@ -241,8 +281,23 @@ class Case:
         return not (values[name] is _UNREADABLE or name in self._report or _UNATTRIBUTED_LOSS.search(self._report))
 
     def _is_readable(self, name):
-        """Return whether a damaged file has the secret's name, directly followed by its latest value."""
+        """Return whether a damaged file has the secret's name, directly followed by its latest value. A write whose
+        flush was dropped is not readable, even if some of its pages have reached the disk."""
+        history = self._deployment.history
+        if self.result.fault == faults.DROPPED_FLUSHES and history[-1][name] != history[-1 - LAST_WRITES][name]:
+            return False
         if (ciphertext := self._deployment.ciphertexts.get(name)) is None:
             return False
         record = re.compile(name.encode() + b".{0,3}" + re.escape(ciphertext), re.DOTALL)
-        return any(record.search(data) for file, data in self.damaged_files.items() if "spare" not in file)
+        return any(record.search(data) for data in map(_committed_part, self.damaged_files.items()))
+
+
+def _committed_part(file):
+    """Return the part of a file that belongs to complete commits, given its name and its contents."""
+    name, data = file
+    if not name.endswith("-wal"):
+        return b"" if name.startswith("spare") else data
+    ends = range(_WAL_HEADER_BYTES + _WAL_FRAME_BYTES, len(data) + 1, _WAL_FRAME_BYTES)
+    return data[
+        : max((end for end in ends if any(data[end - _WAL_FRAME_BYTES + 4 : end - _WAL_FRAME_BYTES + 8])), default=0)
+    ]

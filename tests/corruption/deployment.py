@@ -10,6 +10,7 @@ import sqlite3
 import time
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 from caveau.tests.peers import CAVEAU, _start_process, bao_binary
@@ -187,6 +188,8 @@ class Deployment:
             self._write(name, length)
         self.revoked_token = self._call("POST", "auth/token/create", {"policies": ["default"]})["auth"]["client_token"]
         self.history.append(self.history[-1] | {TOKEN: "valid"})
+        if self.product == "caveau" and self.size == 1:
+            self._take_snapshot()
         for _ in range(_FILLER_WRITES if self.storage == "raft" else 0):
             self._call("PUT", "kv/filler", {"value": "x" * 250_000})
         self._call("DELETE", "kv/filler")
@@ -200,6 +203,13 @@ class Deployment:
         self._save_image("crashed-1")
         self._write(names[-2], 50)
         self._save_image("crashed")
+
+    def _take_snapshot(self):
+        """Schedule daily snapshots, as ``caveau setup`` does, and wait for the first one."""
+        schedule = {"storage_type": "local", "path_prefix": str(self.nodes[0].home / "snapshots"), "interval": "24h"}
+        self._call("POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
+        status = partial(self._call, "GET", "sys/storage/raft/snapshot-auto/status/daily")
+        assert wait_for(lambda: status()["data"].get("last_snapshot_url"), 240), status()
 
     def _save_image(self, name):
         """Copy the files of all nodes, at a moment when every node has the last write and none is writing."""

@@ -60,7 +60,7 @@ def damage_at(path, fault, offset, rng):
 
 
 def drop_writes(path, earlier, rng, *, fraction):
-    """Undo the writes to ``path`` since it had the contents ``earlier``, for about ``fraction`` of the changed pages."""
+    """Undo the writes to ``path`` since it had the contents ``earlier``, for ``fraction`` of the changed pages."""
     if fraction == 1:
         path.write_bytes(earlier)
         return

@@ -8,6 +8,7 @@ The cases are divided evenly among the setups. ``--keep`` saves the damaged file
 from __future__ import annotations
 
 import argparse
+import signal
 import sys
 import tempfile
 from collections import Counter
@@ -15,6 +16,7 @@ from pathlib import Path
 
 from .case import OUTCOMES, Case
 from .deployment import Deployment
+from .faults import FAULTS
 
 SETUPS = {"one Raft node": ("raft", 1), "three Raft nodes": ("raft", 3), "sqlite": ("sqlite", 1)}
 
@@ -32,7 +34,7 @@ def run_setup(product, setup, seeds, options):
         deployment = Deployment(product, *SETUPS[setup], Path(directory))
         deployment.prepare()
         for seed in seeds:
-            case = Case(deployment, seed, seconds=options.timeout)
+            case = Case(deployment, seed, fault=options.fault, seconds=options.timeout)
             results.append(result := case.run())
             has_failed = result.violations and product == "caveau"
             if has_failed or options.verbose:
@@ -69,6 +71,7 @@ def main():
     parser.add_argument("--openbao-cases", type=int, default=0)
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--setup", action="append", choices=SETUPS, help="by default, all")
+    parser.add_argument("--fault", choices=FAULTS, help="by default, all")
     parser.add_argument("--timeout", type=float, default=30.0, help="seconds until a server counts as unusable")
     parser.add_argument("--by-fault", action="store_true", help="print a row for each fault")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY")
@@ -87,4 +90,5 @@ def main():
 
 
 if __name__ == "__main__":
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the servers are stopped
     sys.exit(main())

@@ -139,3 +139,6 @@ def test_if_all_nodes_are_damaged_one_keeps_leading_until_the_entry_is_overwritt
     assert not autopilot(cluster)["healthy"]
     until(lambda: all(read(cluster, name, "intact") == "intact" for name in "abc"))
     assert not any(HEALTHY_AGAIN in node.log for node in cluster.nodes.values())
+    cluster.nodes["b"].client.write_data("kv/everywhere", data={"password": "new"})
+    until(lambda: autopilot(cluster).get("healthy"))
+    assert read(cluster, "c", "everywhere") == "new"

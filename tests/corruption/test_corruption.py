@@ -1,0 +1,66 @@
+"""Damages a file of a server, and checks the guarantees of docs/storage-damage.md. ``run.py`` prints the table.
+
+No wrong value is served, and the server runs again, automatically or after the one command that its error names. A
+cluster loses nothing. A single node loses nothing that is still readable, and reports each loss that its files reveal.
+"""
+
+from __future__ import annotations
+
+import pytest
+
+from .case import INTACT, REPAIRED, REPORTED_LOSS, Case
+from .deployment import Deployment
+from .faults import DROPPED_FLUSHES, FLIPPED_BIT, MISSING, TRUNCATED, ZEROED_PAGE
+from .run import SETUPS, seeds_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.same_process("corruption")]
+
+ONE, THREE, SQLITE = SETUPS
+LOG, STATE, DATABASE_WAL = ".wal", "state-.sqlite3", "caveau.sqlite3-wal"
+
+
+@pytest.fixture(scope="module")
+def deployments(tmp_path_factory):
+    """Return a function that prepares each setup on first use."""
+    prepared = {}
+
+    def deployment_of(setup):
+        if setup not in prepared:
+            deployment = Deployment("caveau", *SETUPS[setup], tmp_path_factory.mktemp("corruption"))
+            deployment.prepare()
+            prepared[setup] = deployment
+        return prepared[setup]
+
+    return deployment_of
+
+
+def run(case):
+    result = case.run()
+    assert not result.violations, "\n".join([str(result), *result.transcript])
+    return result
+
+
+@pytest.mark.parametrize(
+    ("setup", "fault", "file", "outcome"),
+    [
+        (ONE, FLIPPED_BIT, LOG, INTACT),
+        (ONE, FLIPPED_BIT, "node-id", REPAIRED),
+        (ONE, MISSING, STATE, REPORTED_LOSS),
+        (THREE, TRUNCATED, LOG, INTACT),
+        (THREE, ZEROED_PAGE, STATE, INTACT),
+        (THREE, MISSING, "node-id", INTACT),
+        (SQLITE, FLIPPED_BIT, DATABASE_WAL, REPAIRED),
+        (SQLITE, DROPPED_FLUSHES, DATABASE_WAL, REPORTED_LOSS),
+        (SQLITE, MISSING, DATABASE_WAL, REPORTED_LOSS),
+    ],
+)
+def test_a_server_survives_damage(deployments, setup, fault, file, outcome):
+    assert run(Case(deployments(setup), 1, fault=fault, file=file)).outcome == outcome
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("setup", "seed"), [(setup, seed) for setup in SETUPS for seed in seeds_of(setup, SETUPS, 1000)]
+)
+def test_a_server_survives_random_damage(deployments, setup, seed):
+    run(Case(deployments(setup), seed))
