@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 
-from ...framework.errors import StorageDamaged, StoreError
+from ...framework.errors import DamagedFile, StorageDamaged, StoreError
 from ...framework.files import sync
 from ..schema import FORMAT
 from ..table import sqlite_store_error
@@ -93,7 +93,12 @@ class NodeStorage:
     def _open_and_recover(self, disk: Disk) -> RaftLog:
         self.state_machine.open()
         self.state_machine.compare_with_unseal_copy()
-        return self._recover(disk)
+        log = self._recover(disk)
+        try:
+            self.state_machine.compare_with_log(log.entries)
+        except DamagedFile as error:  # the node can still serve what is intact, and the scrub reports the rest
+            _log.warning("%s", error)
+        return log
 
     def _has_other_voters(self, copy: UnsealCopy) -> bool:
         """Return whether ``copy`` lists a voter that could repair this node. A copy from a newer version does not

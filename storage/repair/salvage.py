@@ -196,6 +196,8 @@ class Salvage:
             applied = next(iter(log.entries), INITIAL_INDEX)
         if log.end_is_lost or log.last_written_index < applied:
             self.lost_writes.append("the end of the Raft log was lost")
+            if self.is_out_of_order:  # the state file has pages from different times, so its position is not reliable
+                applied = min(applied, log.last_written_index)
         # The pages in a damaged WAL can be of any age back to its last checkpoint.
         if wal.dropped_commits and checkpointed:
             applied = min(applied, checkpointed.applied)

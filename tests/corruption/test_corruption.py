@@ -45,7 +45,7 @@ def run(case):
     [
         (ONE, FLIPPED_BIT, LOG, INTACT),
         (ONE, FLIPPED_BIT, "node-id", REPAIRED),
-        (ONE, MISSING, STATE, REPORTED_LOSS),
+        (ONE, MISSING, STATE, REPAIRED),
         (THREE, TRUNCATED, LOG, INTACT),
         (THREE, ZEROED_PAGE, STATE, INTACT),
         (THREE, MISSING, "node-id", INTACT),

@@ -39,7 +39,8 @@ TARGETS = {
         _files("storage/raft/consensus", "election pysyncobj_adapter replication raft"),
         _files(
             "storage/raft/consensus",
-            "test_raft_paper test_raft test_step test_election test_replication test_pysyncobj_adapter",
+            "test_raft_paper test_raft test_step test_election test_replication test_pysyncobj_adapter"
+            " test_log_recovery",
         ),
     ),
     "tokens": Target(

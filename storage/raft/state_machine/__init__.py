@@ -2,5 +2,6 @@
 
 ``base`` is its interface, and ``sqlite`` the implementation. That buffers recent changes in an ``overlay``, stores them
 in a ``state_file`` through a ``writer``, and collects a snapshot that is being restored in ``staging``.
-``verification`` checks snapshots, and ``unseal_copy`` duplicates the entries that a damaged node needs to be repaired.
+``verification`` checks snapshots, ``lost_pages`` compares the file with the log, and ``unseal_copy`` duplicates the
+entries that a damaged node needs to be repaired.
 """

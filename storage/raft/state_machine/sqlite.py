@@ -27,8 +27,10 @@ from ...large_files import copy_database, remove_gradually
 from ...table import Table, connect, sqlite_store_error
 from ..interface import Configuration
 from ..log import commands
+from ..log.wal import Entry
 from . import state_file
 from .base import INITIAL_INDEX, Update
+from .lost_pages import find_outdated_rows
 from .overlay import Overlay
 from .staging import StagedSnapshot
 from .state_file import POSITION, configuration_columns
@@ -105,6 +107,20 @@ class SqliteStateMachine:
                     _log.warning("%s: the entry %r was damaged, and is repaired from its second copy", path, key)
                     self._writer.write({key: copy.rows[key]}, (self.index, self.term))
             self._update_unseal_copy(read_rows(self._writer.connection, self._critical_keys))
+
+    def compare_with_log(self, entries: Sequence[Entry]) -> None:
+        """Apply the recent writes in ``entries`` again that the file has lost. Raises StoreError."""
+        applied = (entry for entry in reversed(entries) if entry.index <= self.index)
+        with self._translate_errors():
+            if rows := find_outdated_rows(self._writer.connection, applied):
+                _log.warning(
+                    "%s had lost %d recent changes, which were restored from the Raft log. The disk may be failing: "
+                    "check the other entries with `caveau operator verify`",
+                    self._writer.path,
+                    len(rows),
+                )
+                self._writer.write(rows, (self.index, self.term))
+                self.checkpoint()
 
     def _update_unseal_copy(self, rows: Rows) -> None:
         """Save the critical entries in ``rows`` and the current configuration, if they have changed. Errors are only

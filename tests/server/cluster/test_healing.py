@@ -21,6 +21,7 @@ def cluster(tmp_path_factory):
     with three_node_cluster(tmp_path_factory.mktemp("healing")) as three:
         client = three.nodes["a"].client
         client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
+        client.sys.enable_audit_device("file", options={"file_path": "discard"})
         for name in ("wifi", "everywhere", "intact", "uncached"):
             client.write_data(f"kv/{name}", data={"password": name})
         client.write_data("auth/token/roles/app", data={"orphan": True})
@@ -106,7 +107,7 @@ def test_a_damaged_leader_does_not_replace_an_entry_that_its_peers_have(cluster)
 
 
 def test_a_node_that_cannot_load_its_data_unseals_after_the_repair(cluster):
-    node = stop_and_damage(cluster, "c", "%core/mount%")
+    node = stop_and_damage(cluster, "c", "core/audit/device/%")
     node.start()
     with pytest.raises(Exception, match="unseals automatically"):
         node.client.sys.submit_unseal_key(cluster.key)

@@ -1,0 +1,68 @@
+"""Drivers with damaged files, over real sockets and disks."""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+from contextlib import closing
+
+import pytest
+from caveau.framework.errors import CorruptEntry
+
+from .cluster import cluster, until
+
+
+def execute(directory, statement, *values):
+    with closing(sqlite3.connect(max(directory.glob("state-*.sqlite3")))) as state, state:
+        state.execute(statement, values)
+
+
+@pytest.mark.parametrize("stored", [b"old", None])
+async def test_recent_writes_that_the_state_file_has_lost_are_applied_again(tmp_path, stored):
+    async with cluster(tmp_path, "a") as one:
+        for batch in ({"changed": b"old", "revoked": b"token"}, {"changed": b"new"}, {"revoked": None}):
+            await one.nodes["a"].propose(batch)
+        await one.nodes["a"].close()
+        lose_writes = "INSERT INTO entries VALUES ('changed', ?), ('revoked', x'01')"
+        await asyncio.to_thread(execute, tmp_path / "a", lose_writes, stored)
+        await (node := await one.create_node("a")).open()
+        assert (node.table.get("changed"), node.table.get("revoked")) == (b"new", None)
+
+
+async def test_a_leader_does_not_send_a_snapshot_that_fails_its_verification(tmp_path):
+    async with cluster(tmp_path, "a", "b", long_timeouts=True) as two:
+        leader, follower = two.nodes["a"], two.nodes["b"]
+        await leader.propose({"k": b"v"})
+        errors = []
+
+        def reject(key, value):
+            raise CorruptEntry(key)
+
+        leader.check_snapshots_with(reject)
+        leader.on_damaged_snapshot = errors.append
+        follower.set_state_damaged(True)
+        await until(lambda: leader.is_damaged)
+        assert [error.key for error in errors] == ["k"]
+        assert follower.is_damaged
+        leader.check_snapshots_with(lambda key, value: None)
+        leader.set_state_damaged(False)
+        await until(lambda: not follower.is_damaged)
+        await until(lambda: follower.table.get("k") == b"v")
+
+
+@pytest.mark.slow
+async def test_a_running_node_that_cannot_write_its_state_file_starts_over(tmp_path):
+    async with cluster(tmp_path, "a", "b", "c", long_timeouts=True) as three:
+        leader, damaged = three.nodes["a"], three.nodes["c"]
+
+        def destroy_the_table():
+            with closing(sqlite3.connect(max((tmp_path / "c").glob("state-*.sqlite3")), timeout=60)) as state, state:
+                state.execute("PRAGMA writable_schema = ON")
+                state.execute("UPDATE sqlite_schema SET rootpage = 9999 WHERE name = 'kv'")
+                state.execute("PRAGMA schema_version = 9999")
+
+        await asyncio.to_thread(destroy_the_table)
+        index = await leader.propose({"k": b"v"})
+        await until(lambda: any(event[0] == "failed" for event in three.listeners["c"].events))
+        await until(lambda: not damaged.status.failure and not damaged.is_damaged and damaged.last_applied >= index)
+        assert damaged.table.get("k") == b"v"
