@@ -265,8 +265,7 @@ class Driver:
     @property
     def is_damaged(self) -> bool:
         """Whether this node's state machine is damaged, or its log is incomplete."""
-        damage = self._node_loop and self._node_loop.raft.damage
-        return damage is not None and (damage.state_damaged or damage.log_incomplete)
+        return self._node_loop is not None and (self._raft.damage.state_damaged or self._raft.damage.log_incomplete)
 
     def set_state_damaged(self, is_damaged: bool) -> None:
         """Report whether reads have found damage in the state machine. If so, the node requests a snapshot."""
