@@ -100,6 +100,7 @@ def test_new_keys_and_a_restored_snapshot_reach_the_standby(servers, tmp_path):
         assert "later/" not in servers.call(server, "GET", "sys/mounts")["data"]
 
 
+@pytest.mark.long
 def test_a_snapshot_initializes_another_database_in_which_a_standby_finds_damage(servers, postgresql):
     source = servers.add()
     servers.call(source, "POST", "kv/a", {"a": "b"})
@@ -187,6 +188,7 @@ def test_servers_that_start_together_initialize_once_and_all_auto_unseal(servers
     assert sum("initialized automatically" in server.log for server in launched) == 1
 
 
+@pytest.mark.long
 def test_a_cluster_works_behind_pgbouncer_in_session_mode(servers, postgresql):
     with pgbouncer(postgresql, mode="session") as port:
         servers.url = servers.url.replace(f":{postgresql.port}/", f":{port}/")
