@@ -1,4 +1,4 @@
-"""Copies login MFA: methods, login enforcements, and the TOTP keys of users.
+"""Copies login MFA: methods, login enforcements, and the TOTP keys of users. Reports passkeys, which stay behind.
 
 Without its enforcement, a login on the new server would need only a password. Enforcements are therefore copied before
 users and roles, and if one cannot be copied, no auth methods are.
@@ -11,12 +11,16 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
+from ...server.apply.api_schema import ApiSchema
 from .servers import Data, NotCopied, ServerPair, differs
 
 _METHODS_PATH = "identity/mfa/method"
 _ENFORCEMENTS_PATH = "identity/mfa/login-enforcement"
 _ADMIN_GENERATE_PATH = f"{_METHODS_PATH}/totp/admin-generate"
 _TOTP_KEYS_PATH = "sys/mfa/totpkeys"  # in Vault's storage, by the ids of the method and of the entity
+_PASSKEY_CONFIG_PATH = "identity/passkey/config"
+_STATUS_PATH = "identity/mfa/status"
+_PASSKEY_METHOD_ID = "passkey"  # the same on every server that supports passkeys
 _PLACEHOLDER = "unset"
 _WRITE_ONLY_FIELDS = {
     "duo": ("integration_key", "secret_key"),
@@ -53,6 +57,8 @@ async def copy_login_mfa(servers: ServerPair, auth_types: Collection[str]) -> No
         if any(method["type"] == "totp" for method in methods.values()):
             with servers.record_errors("TOTP keys"):
                 await _copy_totp_keys(servers)
+    with servers.record_errors("passkeys"):
+        await _report_passkeys(servers)
 
 
 @contextmanager
@@ -126,8 +132,11 @@ async def _copy_enforcement(servers: ServerPair, name: str, auth_types: Collecti
     """Copy a login enforcement, omitting the auth methods that the new server lacks."""
     path = f"{_ENFORCEMENTS_PATH}/{name}"
     old = await servers.old.read(path) or {}
+    built_in_ids = {_PASSKEY_METHOD_ID} if _supports_passkeys(servers.target_description) else set()
     rule: Data = {
-        "mfa_method_ids": [servers.ids.translate(id) for id in old["mfa_method_ids"] if id in servers.ids],
+        "mfa_method_ids": [
+            servers.ids.translate(id) for id in old["mfa_method_ids"] if id in servers.ids or id in built_in_ids
+        ],
         "auth_method_accessors": [
             servers.ids.translate(id) for id in old["auth_method_accessors"] or () if id in servers.ids
         ],
@@ -189,3 +198,32 @@ async def _copy_totp_keys(servers: ServerPair) -> None:
             # the response is empty if the entity already has a key
             if await servers.new.write(_ADMIN_GENERATE_PATH, {**ids, "key": key}):
                 servers.written.append(_ADMIN_GENERATE_PATH)
+
+
+def _supports_passkeys(description: ApiSchema | None) -> bool:
+    return description is not None and bool(description.fields(_PASSKEY_CONFIG_PATH))
+
+
+async def _report_passkeys(servers: ServerPair) -> None:
+    """Report the passkey configuration and each user with passkeys, until the new server has a replacement.
+
+    The configuration is not copied, because its origins are the addresses of the old server.
+    """
+    if not _supports_passkeys(await servers.source_description()):
+        return
+    is_supported = _supports_passkeys(servers.target_description)
+    if await servers.old.read(_PASSKEY_CONFIG_PATH):
+        if not is_supported:
+            servers.report(_PASSKEY_CONFIG_PATH, "the new server does not support passkeys")
+        elif not await servers.read_target(_PASSKEY_CONFIG_PATH):
+            servers.report(_PASSKEY_CONFIG_PATH, "turn on passkeys again, with the origins of the new server")
+    target_users = await servers.new.list(_STATUS_PATH) if is_supported else {}
+    for id, user in (await servers.old.list(_STATUS_PATH)).items():
+        if not user.get("passkeys") or target_users.get(servers.ids.translate(id), {}).get("passkeys"):
+            continue
+        problem = "this command does not copy passkeys. If the user has no password, set one"
+        # Such a user's placeholder TOTP key is copied like any other, so that the password alone is never enough.
+        if user["enabled"] and not user["has_app"]:
+            remedy = "select Lost phone" if is_supported else "replace their TOTP key"
+            problem += f". The user has no authenticator app, and may be unable to log in until you {remedy}"
+        servers.report(f"identity/entity/name/{user['name']}", problem)

@@ -247,9 +247,13 @@ class ServerPair:
         body.
         """
         if data := await self.read_source(path):
-            existing = await self.read_target(path)
-            if not existing or differs(to_request(data), to_request(existing)):
-                await self.write_verified(path, to_request(data), to_request=to_request)
+            await self.copy_data(path, data, to_request)
+
+    async def copy_data(self, path: str, data: Data, to_request: RequestConverter) -> None:
+        """Write ``data``, which was read from the old server, if the object at ``path`` is missing or differs."""
+        existing = await self.read_target(path)
+        if not existing or differs(to_request(data), to_request(existing)):
+            await self.write_verified(path, to_request(data), to_request=to_request)
 
     async def read_raw(self, path: str) -> Data:
         """Read an entry from the old server's storage through ``sys/raw``, or return ``{}`` if it does not exist.
