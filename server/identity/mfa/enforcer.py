@@ -13,6 +13,7 @@ from ....framework.intact_reads import IntactView
 from ....framework.storage import ReadView
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
+from ..passkeys.records import PasskeyStore
 from ..records import Profile
 from .records import Enforcement, Method
 from .store import MfaStore
@@ -88,8 +89,13 @@ class MfaEnforcer:
         required = [rule for rule in matching if not rule.with_key_only]
         for optional in (rule for rule in matching if rule.with_key_only):
             # Vault's CLI only prompts for a passcode if there is a single constraint, so redundant ones are omitted.
-            redundant = any(set(rule.mfa_method_ids) <= set(optional.mfa_method_ids) for rule in required)
-            if not redundant and await self._has_key(view, namespace, optional, profile):
+            covering = [rule for rule in required if set(rule.mfa_method_ids) <= set(optional.mfa_method_ids)]
+            # Self-service 2FA also accepts passkeys without listing them. For a user who has one, it therefore does
+            # not cover an enforcement that insists on a code.
+            if profile is not None and covering and not optional.accepts_passkeys:
+                has_passkey = bool(await PasskeyStore(namespace.prefix).of(view, profile.id))
+                covering = [rule for rule in covering if not (has_passkey and rule.accepts_passkeys)]
+            if not covering and await self._has_key(view, namespace, optional, profile):
                 required.append(optional)
         return required
 

@@ -129,7 +129,9 @@ async def test_for_other_auth_methods_a_passkey_is_only_a_second_factor(server):
     await server.post("sys/auth/jwt", server.root, type="jwt")
     await server.post("auth/jwt/config", server.root, jwt_validation_pubkeys=[public_key], default_role="all")
     await server.post("auth/jwt/role/all", server.root, role_type="jwt", user_claim="sub", bound_subject="eve")
-    signed = jwt.encode({"sub": "eve", "nbf": int(server.clock.time()), "exp": int(server.clock.time()) + 3600}, key, "ES256")
+    signed = jwt.encode(
+        {"sub": "eve", "nbf": int(server.clock.time()), "exp": int(server.clock.time()) + 3600}, key, "ES256"
+    )
 
     async def jwt_login():
         return (await server.call("update", "auth/jwt/login", {"jwt": signed}, "")).auth
@@ -147,3 +149,18 @@ async def test_for_other_auth_methods_a_passkey_is_only_a_second_factor(server):
     assert await server.validate_with(await jwt_login(), device)
     with pytest.raises(InvalidRequest, match="invalid passkey"):
         await server.passkey_login(device)
+
+
+async def test_required_2fa_does_not_let_a_passkey_replace_the_code_of_another_enforcement(server):
+    await server.post("identity/mfa/require", server.root, mount_accessor=server.accessor)
+    codes = await server.enable_app()
+    rules = "identity/mfa/login-enforcement"
+    (method,) = (await server.call("read", f"{rules}/two-factor-required")).data["mfa_method_ids"]
+    await server.post(
+        f"{rules}/codes", server.root, mfa_method_ids=method, auth_method_types="userpass", with_key_only=True
+    )
+    assert len((await server.password_login())["mfa_requirement"]["mfa_constraints"]) == 1  # as Vault's CLI needs
+    device = await server.add_passkey(password=PASSWORD, current_code=codes[0])
+    auth = await server.passkey_login(device)
+    assert not auth["client_token"]
+    assert await server.validate(auth, **{method: [codes[1]]})
