@@ -125,9 +125,10 @@ const PROXMOX: Preset = {
         "username-claim": "username",
         scopes: "profile email groups",
         "groups-claim": "groups",
+        "groups-overwrite": "1", // otherwise Proxmox keeps a group after the user has left it in Caveau
         autocreate: "1",
       }),
-      note: "Run this command as root on one node, and then choose the realm “caveau” on the login page. New users have no permissions until you grant them in Proxmox. Before version 8.4, omit --groups-claim.",
+      note: "Run this command as root on one node, and then choose the realm “caveau” on the login page. New users have no permissions until you grant them in Proxmox. Each login replaces the user's Proxmox groups: a member of admins in Caveau joins admins-caveau, if you have created that group. Before version 8.4, omit --groups-claim and --groups-overwrite.",
     },
   ],
 };
