@@ -57,6 +57,9 @@ class Config(Settings):
     oidc_skip_userinfo: Annotated[
         bool, Field("Use only the claims in the ID token, and never query the provider's userinfo endpoint.")
     ] = later_field(False)
+    oidc_allow_azp_only: Annotated[
+        bool, Field("Accept ID tokens that name the client only in azp, if the role's bound_audiences has their aud.")
+    ] = later_field(False)
     namespace_in_state: Annotated[
         bool,
         Field("Accepted for older clients and ignored. The namespace is part of the callback path.", deprecated=True),
@@ -68,8 +71,9 @@ class Config(Settings):
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, with the secrets in ``provider_config`` redacted."""
         data = Settings.wire(self)
-        if not self.oidc_skip_userinfo:  # Vault does not have this setting.
-            del data["oidc_skip_userinfo"]
+        for name in ("oidc_skip_userinfo", "oidc_allow_azp_only"):  # Vault does not have these settings.
+            if not data[name]:
+                del data[name]
         return data | {
             "provider_config": redact_provider_config(self.provider_config),
             "status": "valid",

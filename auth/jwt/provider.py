@@ -93,8 +93,9 @@ class Provider:
         if payload.get("iss") != self._keys.issuer:
             raise claims.invalid_token("invalid issuer (iss) claim")
         client_id = self._config.oidc_client_id
-        # Some providers name an API as the audience, and the client only in azp. The role must allow that audience.
-        if not (role.bound_audiences and payload.get("azp") == client_id):
+        # Some providers name an API as the audience, and the client only in azp. OpenID Connect Core 3.1.3.7
+        # forbids such tokens, so the mount must opt in, and the role must allow that audience.
+        if not (self._config.oidc_allow_azp_only and role.bound_audiences and payload.get("azp") == client_id):
             claims.check_audience(payload, (client_id,))
         claims.check_authorized_party(payload, client_id)
         if role.bound_audiences:
@@ -135,7 +136,7 @@ class Provider:
             userinfo = await self._verify_signed_userinfo(response.body.decode(errors="replace").strip())
         if userinfo is None:
             raise InvalidRequest("Vault login failed. The provider's userinfo response is neither JSON nor a JWT.")
-        if userinfo.get("sub") is None or str(userinfo["sub"]) != str(id_claims.get("sub")):
+        if id_claims.get("sub") is None or userinfo.get("sub") != str(id_claims["sub"]):
             raise claims.invalid_token("the userinfo response is for a different user")
         return userinfo
 

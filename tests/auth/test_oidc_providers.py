@@ -139,7 +139,19 @@ async def test_signed_userinfo_is_verified(logins):
             await logins.log_in(userinfo=response(token))
 
 
-async def test_an_id_token_for_another_audience_needs_that_audience_bound_and_the_client_as_azp(logins):
+async def test_an_id_token_for_another_audience_is_rejected_by_default(logins):
+    await logins.server.call("update", "auth/oidc/role/r", {"bound_audiences": "api"})
+    with pytest.raises(InvalidRequest, match="audience"):
+        await logins.log_in(aud="api", azp="app")
+
+
+async def test_the_subject_in_userinfo_must_match_exactly(logins):
+    with pytest.raises(InvalidRequest, match="different user"):
+        await logins.log_in(sub="7", userinfo=StubResponse(200, {"sub": 7}))
+
+
+async def test_allow_azp_only_needs_the_audience_bound_and_the_client_as_azp(logins):
+    await logins.configure(oidc_allow_azp_only=True)
     with pytest.raises(InvalidRequest, match="audience"):
         await logins.log_in(aud="api", azp="app")
     await logins.server.call("update", "auth/oidc/role/r", {"bound_audiences": "api"})
