@@ -15,7 +15,7 @@ _SUDO_PATHS = re.compile(
     r"|sys/config/cors|sys/config/ui/headers(/.*)?|sys/internal/inspect/router/.+"
     r"|sys/leases(/lookup/?.*)?|sys/leases/revoke-(force|prefix)/.+|sys/plugins/catalog(/.*)?"
     r"|sys/raw(/.*)?|sys/remount|sys/revoke-(force|prefix)/.+|sys/rotate(/.*)?|sys/seal|sys/step-down"
-    r"|sys/storage/raft/snapshot-auto/config(/.*)?"
+    r"|sys/storage/raft/snapshot-auto/config(/.*)?|sys/storage/raft/scheduled-snapshots(/restore)?"
 )
 _CAPABILITIES = {
     "GET": ["read"], "HEAD": ["read"], "LIST": ["list"], "SCAN": ["scan"], "PATCH": ["patch"],

@@ -1,6 +1,8 @@
-"""``sys/storage/raft/snapshot-auto/snapshots`` and ``restore``: restore a snapshot that a schedule has taken.
+"""``sys/storage/raft/scheduled-snapshots``: list and restore the snapshots that the schedules have taken.
 
-Both routes require the permission to restore an uploaded snapshot, and no policy rule of their own.
+A caller of these routes can roll the server back without holding a snapshot file, which no other permission for
+snapshots allows. The paths therefore require ``sudo``, and do not start with ``snapshot``, so that rules such as
+``sys/storage/raft/snapshot*`` and ``sys/storage/raft/snapshot-auto/*`` do not match them.
 """
 
 from __future__ import annotations
@@ -12,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, PermissionDenied, StoreError
+from ...framework.errors import InvalidRequest, StoreError
 from ...framework.kv_backend import noop_handler
 from ..requests.request import CoreRequest
 from ..requests.subrequests import Subrequests
@@ -29,7 +31,7 @@ _MAX_LISTED_SNAPSHOTS: Final = 1000  # of each schedule
 
 class StoredSnapshotParams(Params):
     schedule: Annotated[str, Field("Name of the schedule that took the snapshot.")]
-    file: Annotated[str, Field("File name of the snapshot, as listed by snapshot-auto/snapshots.")]
+    file: Annotated[str, Field("File name of the snapshot, as listed by scheduled-snapshots.")]
     allow_incomplete: Annotated[bool, Field("If true, a snapshot of damaged storage is accepted.")] = False
 
 
@@ -40,17 +42,12 @@ class Dependencies(snapshot_auto.Dependencies, snapshots.Dependencies, Protocol)
 class StoredSnapshotRoutes(SystemRoutes):
     server: Dependencies
 
-    @read("storage/raft/snapshot-auto/snapshots", any_token=True)
+    @read("storage/raft/scheduled-snapshots", sudo=True)
     async def list_stored_snapshots(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the snapshots that the schedules have stored, newest first.
 
-        This requires the update capability on sys/storage/raft/snapshot. A destination that cannot be listed causes a
-        warning.
+        A destination that cannot be listed causes a warning.
         """
-        if not Subrequests(req).may("update", _RESTORE_PATH):
-            raise PermissionDenied(
-                f"permission denied: this request requires the capability update for {_RESTORE_PATH}"
-            )
         listed, warnings = list[dict[str, Any]](), list[str]()
         for name, schedule in sorted(self.server.schedules.all.items()):
             try:
@@ -67,12 +64,13 @@ class StoredSnapshotRoutes(SystemRoutes):
         listed.sort(key=lambda item: item["time"], reverse=True)
         return Response({"snapshots": listed}, warnings=warnings)
 
-    @update("storage/raft/snapshot-auto/restore", writes=False, any_token=True)
+    @update("storage/raft/scheduled-snapshots/restore", sudo=True, writes=False)
     async def restore_stored_snapshot(self, req: CoreRequest, p: StoredSnapshotParams) -> None:
         """Restore a snapshot that a schedule has stored. This resets all stored data to that time.
 
-        This requires the update capability on sys/storage/raft/snapshot, and checks the snapshot like that path does.
+        This also requires the update capability on sys/storage/raft/snapshot, and checks the snapshot like that path.
         """
+        # The subrequest applies the restrictions on uploads, such as a deny rule or a control group, to this route too.
         options = {"allow_incomplete": True} if p.allow_incomplete else {}
         await Subrequests(req).ask("update", _RESTORE_PATH, options, noop_handler)
         schedule = self.server.schedules.all.get(p.schedule)
@@ -85,11 +83,12 @@ class StoredSnapshotRoutes(SystemRoutes):
     async def _read_and_reauthorize(
         self, req: CoreRequest, schedule: Schedule, file: str
     ) -> AsyncGenerator[bytes, None]:
-        """Yield a stored snapshot, then check the caller's permission again. Raises PermissionDenied and Sealed.
+        """Yield a stored snapshot, then check the caller's permissions again. Raises PermissionDenied and Sealed.
 
         A download can take long, and restoring an older snapshot would undo the revocation of the caller's access.
         """
         async with aclosing(read_snapshot(schedule, req.tenant.clock, file)) as chunks:
             async for chunk in chunks:
                 yield chunk
+        await self.server.check_sender(req.incoming)
         await self.server.check_sender(replace(req.incoming, path=_RESTORE_PATH, data={}))

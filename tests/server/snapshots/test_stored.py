@@ -16,7 +16,9 @@ from caveau.tests.server.harness import Server
 
 from .bucket import KEY_ID, REGION, SECRET, serving_bucket
 from .snapshotting import KINDS, on_disk, put, value
-from .test_schedule import PATH, configure, local, take_due_snapshots
+from .test_schedule import configure, local, take_due_snapshots
+
+STORED = "sys/storage/raft/scheduled-snapshots"
 
 
 @pytest.fixture
@@ -31,11 +33,11 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
 
 
 async def listing(server: Server, token: str | None = None) -> list[dict[str, Any]]:
-    return (await server.call("read", f"{PATH}/snapshots", token=token)).data["snapshots"]
+    return (await server.call("read", STORED, token=token)).data["snapshots"]
 
 
 async def restore(server: Server, file: str, token: str | None = None, schedule: str = "daily", **fields: Any) -> None:
-    await server.call("update", f"{PATH}/restore", {"schedule": schedule, "file": file, **fields}, token=token)
+    await server.call("update", f"{STORED}/restore", {"schedule": schedule, "file": file, **fields}, token=token)
 
 
 async def token_with(server: Server, rules: str) -> str:
@@ -51,7 +53,9 @@ def in_bucket(address: str) -> dict[str, Any]:
     }  # fmt: skip
 
 
-RESTORE_RULE = 'path "sys/storage/raft/snapshot" { capabilities = ["update"] }'
+UPLOAD_RULE = 'path "sys/storage/raft/snapshot" { capabilities = ["update"] }\n'
+STORED_RULE = f'path "{STORED}*" {{ capabilities = ["read", "update", "sudo"] }}\n'
+RESTORE_RULES = UPLOAD_RULE + STORED_RULE
 
 
 @pytest.mark.parametrize("kind", KINDS)
@@ -79,8 +83,8 @@ async def test_a_snapshot_in_s3_can_be_restored(server: Server) -> None:
     assert await value(server, "app") == "after"
 
 
-async def test_the_permission_to_restore_is_sufficient(server: Server) -> None:
-    token = await token_with(server, RESTORE_RULE)
+async def test_the_documented_permissions_are_sufficient(server: Server) -> None:
+    token = await token_with(server, RESTORE_RULES)
     (snapshot,) = await listing(server, token)
     await restore(server, snapshot["file"], token)
     assert await value(server, "app") == "before"
@@ -89,9 +93,9 @@ async def test_the_permission_to_restore_is_sufficient(server: Server) -> None:
 @pytest.mark.parametrize(
     "rules",
     [
-        'path "sys/storage/raft/snapshot" { capabilities = ["read"] }',
-        'path "sys/storage/raft/snapshot-auto/*" { capabilities = ["read", "list", "update", "sudo"] }',
-        RESTORE_RULE + '\npath "sys/storage/raft/snapshot-auto/*" { capabilities = ["deny"] }',
+        UPLOAD_RULE,
+        'path "sys/storage/raft/snapshot*" { capabilities = ["create", "read", "list", "update", "sudo"] }',
+        'path "sys/storage/raft/*" { capabilities = ["create", "read", "list", "update"] }',
     ],
 )
 async def test_other_tokens_can_neither_list_nor_restore(server: Server, rules: str) -> None:
@@ -105,15 +109,31 @@ async def test_other_tokens_can_neither_list_nor_restore(server: Server, rules: 
     assert await value(server, "app") == "after"
 
 
+@pytest.mark.parametrize(
+    "upload_rule",
+    [
+        'capabilities = ["deny"]',
+        'capabilities = ["update"]\ncontrol_group = { factor "two" { identity { group_names = ["g"] } } }',
+    ],
+)
+async def test_restrictions_on_uploads_also_prevent_the_restore(server: Server, upload_rule: str) -> None:
+    token = await token_with(server, STORED_RULE + f'path "sys/storage/raft/snapshot" {{ {upload_rule} }}')
+    (snapshot,) = await listing(server, token)
+    with pytest.raises(PermissionDenied):
+        await restore(server, snapshot["file"], token)
+    assert await value(server, "app") == "after"
+
+
+@pytest.mark.parametrize("remaining_rule", [UPLOAD_RULE, STORED_RULE])
 async def test_access_that_is_revoked_during_the_download_stays_revoked(
-    server: Server, monkeypatch: pytest.MonkeyPatch
+    server: Server, monkeypatch: pytest.MonkeyPatch, remaining_rule: str
 ) -> None:
-    token, download = await token_with(server, RESTORE_RULE), Bucket.get
+    token, download = await token_with(server, RESTORE_RULES), Bucket.get
 
     async def download_and_revoke(*arguments: Any) -> AsyncIterator[bytes]:
         async for chunk in download(*arguments):
             yield chunk
-        await server.policy("restorer", "# nothing")
+        await server.policy("restorer", remaining_rule)
 
     monkeypatch.setattr(Bucket, "get", download_and_revoke)
     async with serving_bucket() as bucket:
@@ -167,7 +187,8 @@ async def test_an_incomplete_snapshot_needs_an_explicit_flag(server: Server) -> 
     with pytest.raises(InvalidRequest, match="incomplete"):
         await restore(server, newest["file"])
     constrained = await token_with(
-        server, 'path "sys/storage/raft/snapshot" { capabilities = ["update"], denied_parameters = {"*" = []} }'
+        server,
+        STORED_RULE + 'path "sys/storage/raft/snapshot" { capabilities = ["update"], denied_parameters = {"*" = []} }',
     )
     with pytest.raises(PermissionDenied):
         await restore(server, newest["file"], constrained, allow_incomplete=True)
@@ -179,6 +200,6 @@ async def test_an_incomplete_snapshot_needs_an_explicit_flag(server: Server) -> 
 async def test_an_unreadable_destination_does_not_hide_the_other_snapshots(server: Server, tmp_path: Path) -> None:
     await configure(server, "usb", **local(tmp_path / "usb"))
     await asyncio.to_thread(shutil.rmtree, tmp_path / "usb", ignore_errors=True)
-    response = await server.call("read", f"{PATH}/snapshots")
+    response = await server.call("read", STORED)
     assert [item["schedule"] for item in response.data["snapshots"]] == ["daily"]
     assert "The snapshots of the schedule usb cannot be listed" in response.warnings[0]

@@ -2,7 +2,7 @@
 
 import { AppWindow, BadgeCheck, Database, RotateCcw, Server, SquareTerminal } from "lucide-preact";
 import { lazy } from "../components/lazy";
-import { SNAPSHOT_PATH } from "../operations/paths";
+import { SCHEDULED_RESTORE_PATH } from "../operations/paths";
 import type { Guide } from "./guide";
 
 export const GUIDES: Guide[] = [
@@ -53,6 +53,6 @@ export const GUIDES: Guide[] = [
     description: "Return all data on this server to the time of one of its automatic snapshots.",
     icon: RotateCcw,
     page: lazy(async () => (await import("./restore-guide")).RestoreGuide),
-    capabilityPath: SNAPSHOT_PATH,
+    capabilityPath: SCHEDULED_RESTORE_PATH,
   },
 ];

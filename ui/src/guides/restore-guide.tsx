@@ -15,7 +15,7 @@ import { Steps } from "../components/steps";
 import { Table } from "../components/table";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo } from "../format";
-import { SNAPSHOT_PATH } from "../operations/paths";
+import { SCHEDULED_RESTORE_PATH, SCHEDULED_SNAPSHOTS_PATH, SNAPSHOT_PATH } from "../operations/paths";
 import { navigate } from "../router";
 
 const STEPS = [
@@ -67,7 +67,7 @@ export function RestoreGuide(): JSX.Element {
 
 function SnapshotList({ onSelect }: { onSelect: (snapshot: StoredSnapshot) => void }): JSX.Element {
   const query = useQuery(
-    () => apiRequest<{ snapshots: StoredSnapshot[] }>("GET", `${SNAPSHOT_PATH}-auto/snapshots`),
+    () => apiRequest<{ snapshots: StoredSnapshot[] }>("GET", SCHEDULED_SNAPSHOTS_PATH),
     [],
   );
   const [showAll, setShowAll] = useState(false);
@@ -136,7 +136,7 @@ function ConfirmForm({
     action: () => downloadFile(SNAPSHOT_PATH).then(saveFile),
   };
   const restore = async (): Promise<void> => {
-    await post(`${SNAPSHOT_PATH}-auto/restore`, { schedule, file, allow_incomplete: allowIncomplete });
+    await post(SCHEDULED_RESTORE_PATH, { schedule, file, allow_incomplete: allowIncomplete });
     onRestored();
   };
   return (

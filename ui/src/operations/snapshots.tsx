@@ -21,7 +21,7 @@ import type { SealStatus } from "../dashboard/seal-status";
 import { formatDuration } from "../format";
 import { GUIDES_ROUTE } from "../guides/guide";
 import { routeHref } from "../router";
-import { SNAPSHOT_CONFIG_PATH, SNAPSHOT_PATH } from "./paths";
+import { SCHEDULED_RESTORE_PATH, SNAPSHOT_CONFIG_PATH, SNAPSHOT_PATH } from "./paths";
 import { RestoreSnapshotButton } from "./restore-snapshot";
 import { deleteSchedule, listSchedules, type Schedule, takeSnapshotNow } from "./schedule";
 import { ScheduleForm } from "./schedule-form";
@@ -32,7 +32,7 @@ const POLL_INTERVAL_SECONDS = 5;
 export function SnapshotsPage(): JSX.Element {
   const query = useQuery(async () => {
     const [may, { storage_type }] = await Promise.all([
-      fetchCapabilities(SNAPSHOT_PATH, SNAPSHOT_CONFIG_PATH),
+      fetchCapabilities(SNAPSHOT_PATH, SNAPSHOT_CONFIG_PATH, SCHEDULED_RESTORE_PATH),
       get<SealStatus>("sys/seal-status"),
     ]);
     const mayManage = may(SNAPSHOT_CONFIG_PATH, "list", "update", "sudo");
@@ -41,6 +41,7 @@ export function SnapshotsPage(): JSX.Element {
       supported: storage_type !== "inmem",
       mayDownload: may(SNAPSHOT_PATH, "read"),
       mayRestore: may(SNAPSHOT_PATH, "update"),
+      mayRestoreScheduled: may(SCHEDULED_RESTORE_PATH, "update"),
       schedules: mayManage ? await listSchedules() : [],
     };
   }, []);
@@ -65,7 +66,7 @@ export function SnapshotsPage(): JSX.Element {
         {query.value?.mayDownload && query.value.supported ? <DownloadSnapshotButton /> : null}
       </PageTitle>
       <QueryResult query={query}>
-        {({ schedules, mayManage, mayRestore, supported }) =>
+        {({ schedules, mayManage, mayRestoreScheduled, supported }) =>
           !supported ? (
             <EmptyState
               icon={Archive}
@@ -79,7 +80,7 @@ export function SnapshotsPage(): JSX.Element {
               ))}
               <div class="buttons">
                 {addButton}
-                {mayRestore ? (
+                {mayRestoreScheduled ? (
                   <a class="button" href={routeHref(GUIDES_ROUTE, "restore")}>
                     <RotateCcw />
                     Restore a scheduled snapshot
