@@ -45,6 +45,8 @@ class TreeReader:
         self._visited: set[int] = set()
         self._intact_leaves: list[tuple[str, str]] = []  # their first and last keys
         self.gaps: list[KeyRange] = []
+        self.unreachable_keys: set[str] = set()
+        """The keys on pages that are in use, but that a tree with pages from different times does not lead to."""
         self.is_out_of_order = False
         """A key has changed, or the file combines pages from different points in time."""
         schema = (file.row(cell) for _, page in self._table_leaves(1, set()) for cell in page.cells)
@@ -61,6 +63,10 @@ class TreeReader:
         if self.gaps:
             yield from self._orphans(self._without_intact_leaves(self.gaps))
             self.gaps = self._without_intact_leaves(self.gaps)
+        if self.is_out_of_order:  # an old parent page can skip a whole page without leaving a gap
+            for row in self._orphans([KeyRange()]):
+                self.unreachable_keys.add(row.key)
+                yield row._replace(current=False)
 
     def _walk(self, number: int, exact: KeyRange, plausible: KeyRange, depth: int) -> Iterator[Row]:
         """Yield the rows of the subtree at page ``number``, for which its parent has the range ``exact``.

@@ -139,6 +139,7 @@ class Salvage:
                 else:
                     self.put(key, value)
         self.gaps, self.is_out_of_order = reader.gaps, reader.is_out_of_order
+        self.vanished |= reader.unreachable_keys
         if wal.dropped_commits <= _MAX_TORN_COMMITS and not all(frame.page for frame in wal.frames):
             self._find_vanished_keys(wal, kv_root)
         return reader.other_rows

@@ -155,7 +155,9 @@ class Case:
     def _accepts_writes(self, node):
         if self._request(node, "PUT", "kv/secret-new", {"value": "new"})[0] != 204:
             return False
-        return self._request(node, "GET", "kv/secret-new")[1].get("data") == {"value": "new"}
+        # The standbys of OpenBao are eventually consistent, so it gets time to apply the write.
+        seconds = 0 if self._deployment.product == "caveau" else self._seconds
+        return wait_for(lambda: self._request(node, "GET", "kv/secret-new")[1].get("data") == {"value": "new"}, seconds)
 
     def _scrub_finds_damage(self, node):
         """Run the scrub now instead of a minute after the unseal, and add its findings to the errors.
@@ -191,9 +193,12 @@ class Case:
             node.start()
         if not all([self._unseal(node) for node in nodes]):  # noqa: C419 - every node is unsealed
             return self._fail(DOWN, "a node did not start or unseal")
-        if not (self._serves_everything(self._victim) and all(map(self._accepts_writes, nodes))):
-            return None if self.result.violations else self._fail(DOWN, "a node does not accept writes")
-        if self._deployment.product == "caveau" and not wait_for(self._cluster_is_healthy, self._seconds):
+        is_caveau = self._deployment.product == "caveau"
+        if is_caveau and not self._serves_everything(self._victim):
+            return None
+        if not all(map(self._accepts_writes, nodes)):
+            return self._fail(DOWN, "a node does not accept writes")
+        if is_caveau and not wait_for(self._cluster_is_healthy, self._seconds):
             return self._fail(DOWN, "the damaged node has not become healthy")
         return all(map(self._serves_everything, nodes))
 
