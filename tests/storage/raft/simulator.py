@@ -398,6 +398,9 @@ class World:
         name = self.rng.choice(list(self.nodes))
         if kind == "change":
             kind = self.rng.choice(("add", "promote", "promote", "demote", "remove"))
+        is_recovering = any(other.lost_log for other in self.nodes.values())
+        if kind in ("demote", "remove") and is_recovering and len(node.log.configuration.voters) <= 3:
+            return  # one intact voter would remain, and the cluster may then need an operator after its next crash
 
         def done(index: int, error: Exception | None) -> None:
             self.counts[f"{kind}: {'done' if error is None else type(error).__name__}"] += 1
