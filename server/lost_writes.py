@@ -1,23 +1,17 @@
-"""The alarm that acknowledged writes may have been lost. A repair raises it, and it lasts until it is acknowledged.
-
-It is a file next to the data, because a repair may have no keys with which to write an entry.
-"""
+"""Reports the alarm that acknowledged writes may have been lost, until an operator acknowledges it."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from dataclasses import asdict, replace
+import shlex
+from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import TYPE_CHECKING
 
-import orjson
-
 from ..framework.errors import StoreError
-from ..framework.files import sync_path, write_private
-from ..framework.records import dataclass
 from ..storage.health import StorageHealth
+from ..storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from ..storage.repair.location import Location
 
 if TYPE_CHECKING:
@@ -26,41 +20,9 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-FILE_NAME = "lost-writes"
 ACKNOWLEDGE_COMMAND = "caveau delete sys/storage/lost-writes"
 _REMINDER_INTERVAL_SECONDS = 3600.0
 _BATCH_SIZE = 200  # tokens in one transaction
-
-
-@dataclass(frozen=True, slots=True)
-class Alarm:
-    """``time`` is that of the repair (RFC 3339). With ``revoke_tokens``, the next unseal revokes all tokens."""
-
-    time: str = "an unknown time"
-    revoke_tokens: bool = False
-
-    @classmethod
-    def load(cls, location: Location) -> Alarm | None:
-        """Return the alarm, or None if there is none. A damaged file still is an alarm."""
-        try:
-            stored = orjson.loads(location.side_file(FILE_NAME).read_bytes())
-            return cls(str(stored["time"]), bool(stored["revoke_tokens"]))
-        except FileNotFoundError:
-            return None
-        except (OSError, ValueError, KeyError, TypeError):
-            return cls()
-
-    def save(self, file: Path) -> None:
-        """Write the alarm durably. Raises OSError."""
-        write_private(file, orjson.dumps(asdict(self)))
-        sync_path(file.parent)
-
-    def __str__(self) -> str:
-        return (
-            f"acknowledged writes may have been lost when the storage was repaired at {self.time}. Revoked tokens and "
-            "deleted permissions may be valid again. Check them as described in docs/storage-damage.md, and then "
-            f"acknowledge this with: {ACKNOWLEDGE_COMMAND}"
-        )
 
 
 class LostWrites:
@@ -75,12 +37,26 @@ class LostWrites:
         if self._location is not None:
             self._alarm = await asyncio.to_thread(Alarm.load, self._location)
         if self._alarm is not None:
-            self._health.report("lost_writes", detail=str(self._alarm))
+            self._health.report("lost_writes", detail=self._describe(self._alarm))
+
+    def _describe(self, alarm: Alarm) -> str:
+        assert self._location is not None
+        if alarm.cause:
+            return (
+                f"acknowledged writes may have been lost before the server started at {alarm.time}: {alarm.cause}. If "
+                f"you have replaced or deleted the file on purpose, acknowledge this with: {ACKNOWLEDGE_COMMAND}. "
+                f"Otherwise, stop the server and run: caveau operator repair {shlex.quote(str(self._location.path))}"
+            )
+        return (
+            f"acknowledged writes may have been lost when the storage was repaired at {alarm.time}. Revoked tokens and "
+            "deleted permissions may be valid again. Check them as described in docs/storage-damage.md, and then "
+            f"acknowledge this with: {ACKNOWLEDGE_COMMAND}"
+        )
 
     async def remind(self) -> None:
         """Log the alarm now, and then every hour until it is acknowledged."""
         while self._alarm is not None:
-            _log.error("%s", self._alarm)
+            _log.error("%s", self._describe(self._alarm))
             await asyncio.sleep(_REMINDER_INTERVAL_SECONDS)
 
     async def acknowledge(self) -> None:
@@ -109,7 +85,7 @@ class LostWrites:
 
     async def _store(self, alarm: Alarm | None) -> None:
         assert self._location is not None
-        file = self._location.side_file(FILE_NAME)
+        file = self._location.side_file(ALARM_FILE_NAME)
         try:
             await asyncio.to_thread(
                 partial(file.unlink, missing_ok=True) if alarm is None else partial(alarm.save, file)

@@ -32,9 +32,9 @@ from .checkpoint_scheduler import CheckpointScheduler
 from .data_file import StoredRows, begin_reading, check_structure
 from .group_commit import MAX_GROUP_BYTES, CommitGroup, GroupCommitter, failed_commit
 from .large_files import copy_database
-from .repair.commit_counter import CREATE_COUNTER, READ_COUNTER, CommitCounter, find_loss
-from .repair.location import Location, RepairNeeded
-from .repair.replacement import finish_replacement
+from .repair.commit_counter import CREATE_COUNTER, READ_COUNTER, CommitCounter
+from .repair.location import Location
+from .repair.sqlite_files import prepare_sqlite
 from .schema import CREATE, FORMAT, REMOVE, SQLITE_APPLICATION_ID, convert, run_in_transaction, version
 from .table import (
     CACHE_SIZE_PRAGMA,
@@ -298,9 +298,7 @@ class SqliteStore:
                 raise StoreInUse(f"{self._path} is in use by another process: stop that process first") from None
             raise
         self._lock = lock
-        finish_replacement(self.location)
-        if loss := find_loss(self.location):
-            raise RepairNeeded(self.location, loss)
+        prepare_sqlite(self.location)
         if (
             self._path.name == DATABASE_FILE_NAME
             and not self._path.exists()

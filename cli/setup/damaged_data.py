@@ -34,10 +34,10 @@ def stop_if_damaged(site: Site, runner: Service) -> None:
 def _is_damaged(site: Site) -> bool:
     """Return whether the data needs a repair, or has lost writes in an earlier one."""
     from ...server.config import load
-    from ...server.lost_writes import Alarm
     from ...server.process.parts import make_seal
     from ...server.repair.keys import Credentials
     from ...server.repair.run import HasPeers, Request, repair
+    from ...storage.repair.alarm import Alarm
     from ...storage.repair.location import Location
 
     location = Location(site.data, is_raft=True)

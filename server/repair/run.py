@@ -19,13 +19,14 @@ from ...storage.raft.interface import Server
 from ...storage.raft.log.wal import INCOMPLETE_MARKER
 from ...storage.raft.node_storage import REMOVED_MARKER
 from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY
+from ...storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from ...storage.repair.check import check_location
 from ...storage.repair.header import reject_later_version
 from ...storage.repair.location import Location, file_errors
 from ...storage.repair.replacement import finish_replacement, replace_files, work_directory
 from ...storage.repair.salvage import Salvage
+from ...storage.repair.sqlite_files import files_to_salvage
 from ...storage.store import Store
-from .. import lost_writes
 from ..cluster.settings import NODE_ID_FILE_NAME
 from ..mounts.entry_names import EntryNames
 from . import membership
@@ -65,13 +66,14 @@ def repair(request: Request) -> Outcome:
         if request.without_peers and location.is_raft and not request.dry_run:
             quarantine.take_back(location.directory)
         reject_later_version(location.database)
-        with work_directory(location) as work, closing(Salvage(location, work)) as salvage:
-            return _repair(request, salvage, work)
+        source = files_to_salvage(location)
+        with work_directory(location) as work, closing(Salvage(source, work)) as salvage:
+            return _repair(request, source, salvage, work)
 
 
-def _repair(request: Request, salvage: Salvage, work: Path) -> Outcome:
+def _repair(request: Request, source: Location, salvage: Salvage, work: Path) -> Outcome:
     location = request.location
-    outcome = Outcome([str(finding) for finding in check_location(location)] or salvage.corrections)
+    outcome = Outcome([str(finding) for finding in check_location(source)] or salvage.corrections)
     servers = _plan_membership(request, salvage, outcome) if location.is_raft else []
     if not (salvage.gaps or salvage.unreadable or any(salvage.entries())):
         raise InvalidRequest(f"the server in {location.directory} is not initialized, so it has no data to repair")
@@ -90,16 +92,14 @@ def _repair(request: Request, salvage: Salvage, work: Path) -> Outcome:
     if not (outcome.has_damage or outcome.revokes_tokens):
         return outcome
     salvage.finish(servers)
-    old_files = location.data_files()
+    old_files = location.data_files() + ([] if source == location else [source.directory])
     if location.is_raft:
         write_private(work / NODE_ID_FILE_NAME, f"{servers[0].id}\n".encode())
         old_files += [file for pattern in _CLUSTER_FILE_PATTERNS for file in location.directory.glob(pattern)]
     if outcome.has_loss or outcome.revokes_tokens:
-        earlier = lost_writes.Alarm.load(location)
-        alarm = lost_writes.Alarm(
-            rfc3339(int(time.time())), outcome.revokes_tokens or bool(earlier and earlier.revoke_tokens)
-        )
-        alarm.save(work / location.side_file(lost_writes.FILE_NAME).name)
+        earlier = Alarm.load(location)
+        alarm = Alarm(rfc3339(int(time.time())), outcome.revokes_tokens or bool(earlier and earlier.revoke_tokens))
+        alarm.save(work / location.side_file(ALARM_FILE_NAME).name)
     outcome.saved_in = replace_files(location, old_files, format_sections(outcome))
     return outcome
 

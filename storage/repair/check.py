@@ -68,7 +68,7 @@ def _check_sqlite(location: Location) -> list[Finding]:
     if not findings and (loss := commit_counter.find_loss(location)):
         in_wal = read_wal(database).dropped_commits > 0
         file, kind = (wal_path(database), FindingKind.DAMAGED) if in_wal else (database, FindingKind.OUTDATED)
-        findings.append(Finding(file, kind, loss.removeprefix(f"{file}: "), needed=True))
+        findings.append(Finding(file, kind, loss.description.removeprefix(f"{file}: "), needed=True))
     return findings
 
 

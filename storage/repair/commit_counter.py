@@ -61,28 +61,35 @@ class CommitCounter(NamedTuple):
         return max(self.commits - commits, 0) if store == self.store and isinstance(commits, int) else 0
 
 
-def find_loss(location: Location) -> str:
-    """Describe how an ``sqlite`` store has lost acknowledged commits, or return an empty string. Changes no file.
+class Loss(NamedTuple):
+    """Missing commits. Unless ``is_damage``, the files are intact, and an operator may have replaced or deleted one."""
 
-    Raises OSError.
-    """
+    description: str
+    is_damage: bool
+
+
+def find_loss(location: Location) -> Loss | None:
+    """Return how an ``sqlite`` store has lost acknowledged commits, if it has. Changes no file. Raises OSError."""
     database, recorded = location.path, CommitCounter.recorded(location)
     if not (database.exists() and database.stat().st_size):
         state = "empty" if database.exists() else "missing"
         had_data = recorded is not None or has_wal(database)
-        return f"{database}: the file had data, and is now {state}" if had_data else ""
+        return Loss(f"{database}: the file had data, and is now {state}", is_damage=False) if had_data else None
     # Each commit is synced before the next one starts, so a crash can tear only the last one.
     if (dropped := read_wal(database).dropped_commits) > 1:
-        return f"{wal_path(database)}: the file is damaged, and SQLite would drop its last {dropped} commits"
+        description = f"{wal_path(database)}: the file is damaged, and SQLite would drop its last {dropped} commits"
+        return Loss(description, is_damage=True)
     try:
         with read_only(database) as connection:
             if recorded and has_damaged_header(database, connection, SQLITE_APPLICATION_ID):
-                return f"{database}: its header or its schema is damaged"
+                return Loss(f"{database}: its header or its schema is damaged", is_damage=True)
             stored = connection.execute("SELECT store, count FROM commits").fetchone()
+            if not (recorded and stored and (lost := recorded.commits_since(stored))):
+                return None
+            # A disk that drops some writes leaves pages from different times, whereas a backup is consistent.
+            is_damage = dropped > 0 or connection.execute("PRAGMA integrity_check(1)").fetchone() != ("ok",)
     except (sqlite3.Error, UnicodeDecodeError) as error:  # SQLite's message can quote the damaged schema
         if isinstance(error, UnicodeDecodeError) or is_corruption(error) or "unsupported file format" in str(error):
-            return f"{database}: the file is damaged or is not a database"
-        return ""  # an earlier release wrote the store, or opening it will report the error
-    if recorded and stored and (lost := recorded.commits_since(stored)):
-        return f"{database}: the file has gone back in time, and lacks {lost} acknowledged commits"
-    return ""
+            return Loss(f"{database}: the file is damaged or is not a database", is_damage=True)
+        return None  # an earlier release wrote the store, or opening it will report the error
+    return Loss(f"{database}: the file has gone back in time, and lacks {lost} acknowledged commits", is_damage)

@@ -20,6 +20,7 @@ from ..schema import CREATE, SQLITE_APPLICATION_ID, run_in_transaction
 from ..sqlite_wal import WalContents, read_wal, wal_path
 from ..table import PUT_SQL
 from . import commit_counter, raft_files
+from .alarm import Alarm
 from .btree import DEFAULT_KV_ROOT, KeyRange, TreeReader
 from .commit_counter import CommitCounter
 from .location import FIRST_STATE_FILE_NAME, Location
@@ -170,6 +171,8 @@ class Salvage:
         for row in other_rows:
             if recorded and len(row) == 2 and (lost := recorded.commits_since(tuple(row))):
                 self.lost_writes.append(f"the last {lost} commits were missing")
+        if (alarm := Alarm.load(self._location)) and alarm.cause:  # the server has started since, and reset the counter
+            self.lost_writes.append(alarm.cause)
         if self.lost_writes and not any(self.entries()):  # all data was still in the WAL
             self.gaps = [KeyRange()]
 

@@ -283,6 +283,8 @@ class Case:
                 self._fail(SILENT_LOSS, f"the loss of {unreported} was not reported")
 
     def _is_unreported(self, values, name):
+        if "the file has gone back in time" in self._victim.log:  # the server has started, and raised the alarm
+            return False
         return not (values[name] is _UNREADABLE or name in self._report or _UNATTRIBUTED_LOSS.search(self._report))
 
     def _is_readable(self, name):

@@ -9,18 +9,18 @@ from pathlib import Path
 import orjson
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError, StoreInUse
-from caveau.server.lost_writes import Alarm
 from caveau.server.repair.outcome import Fate, format_sections
 from caveau.server.repair.run import HasPeers
 from caveau.server.snapshots.local_directories import remember_directory
 from caveau.storage.inmem import InmemStore
 from caveau.storage.raft.interface import Server
+from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.check import check_files
 from caveau.storage.repair.location import Location
 from caveau.storage.repair.raft_files import read_position
 from caveau.storage.sqlite_wal import read_wal
 from caveau.tests.server import harness
-from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft
+from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft, write_sqlite
 
 from .conftest import write_snapshot
 
@@ -139,6 +139,17 @@ def test_a_missing_database_needs_a_snapshot_for_its_keys(history, files, kind):
         return await read_secret(server, "kv/001")
 
     assert history.run(location, read) == {"value": "x" * 10}
+
+
+@pytest.mark.parametrize("suffix", ["", "-wal"])
+def test_a_repair_still_works_after_sqlite_has_started_without_a_file(history, files, suffix):
+    location = files("sqlite", crashed=True)
+    Path(f"{location.path}{suffix}").unlink()
+    asyncio.run(write_sqlite(location.path, []))
+    assert history.repair(location, snapshot=history.snapshot).has_damage
+    stored = history.stored(location)
+    assert history.key("/001") in stored
+    assert (history.key("/late-11") in stored) == (suffix == "")  # it is only in the WAL
 
 
 def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_path):

@@ -9,6 +9,7 @@ import pytest
 from caveau.storage import checkpoint_scheduler
 from caveau.storage.raft.log.wal import Wal
 from caveau.storage.raft.repair import force
+from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.location import Location, RepairNeeded
 from caveau.storage.repair.raft_files import prepare_single_node
 from caveau.storage.sqlite import SqliteStore
@@ -95,18 +96,32 @@ def open_sqlite(path):
         lambda wal: flip(wal, 2000),
         lambda wal: flip(wal, 9),
         lambda wal: flip(wal, b"value 0019"),
-        lambda wal: truncate(wal, b"value 0010"),
-        lambda wal: wal.unlink(),
-        lambda wal: [wal.unlink(), wal.with_name("caveau.sqlite3").unlink()],
         lambda wal: [flip(wal, 2000), wal.with_name("caveau.sqlite3.lock").unlink()],
     ],
 )
-def test_sqlite_detects_lost_commits(tmp_path, damage):
+def test_sqlite_does_not_drop_the_commits_in_a_damaged_wal(tmp_path, damage):
     path = asyncio.run(write_sqlite(tmp_path / "data", batches(20), crashed=True))
     damage(path / "caveau.sqlite3-wal")
     for _ in range(2):  # the first attempt must not destroy the evidence
         with pytest.raises(RepairNeeded):
             open_sqlite(path)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda wal: truncate(wal, b"value 0010"),
+        lambda wal: wal.unlink(),  # like a database file that is restored from a backup
+        lambda wal: wal.with_name("caveau.sqlite3").unlink(),
+        lambda wal: [wal.unlink(), wal.with_name("caveau.sqlite3").unlink()],
+    ],
+)
+def test_sqlite_starts_with_an_alarm_if_its_file_is_older_or_deleted(tmp_path, change):
+    path = asyncio.run(write_sqlite(tmp_path / "data", batches(20), crashed=True))
+    change(path / "caveau.sqlite3-wal")
+    for _ in range(2):  # the alarm outlasts a restart
+        open_sqlite(path)
+        assert Alarm.load(Location.find(path)).cause
 
 
 def test_a_crash_followed_by_a_downgrade_raises_no_alarm(tmp_path):
@@ -115,6 +130,7 @@ def test_a_crash_followed_by_a_downgrade_raises_no_alarm(tmp_path):
     with closing(sqlite3.connect(path / "caveau.sqlite3")) as earlier_release, earlier_release:
         earlier_release.execute("INSERT INTO entries VALUES ('other', x'01')")
     open_sqlite(path)
+    assert Alarm.load(Location.find(path)) is None
 
 
 def test_an_idle_store_empties_its_wal(tmp_path, monkeypatch):

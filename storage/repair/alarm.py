@@ -1,0 +1,45 @@
+"""The stored alarm that acknowledged writes may have been lost.
+
+It is a file next to the data, because neither a repair nor a sealed server may have keys with which to write an entry.
+"""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+from pathlib import Path
+
+import orjson
+
+from ...framework.files import sync_path, write_private
+from ...framework.records import dataclass
+from .location import Location
+
+ALARM_FILE_NAME = "lost-writes"
+
+
+@dataclass(frozen=True, slots=True)
+class Alarm:
+    """``time`` is when the loss was found (RFC 3339). With ``revoke_tokens``, the next unseal revokes all tokens.
+
+    ``cause`` describes what a starting server has found. It is empty if a repair has raised the alarm.
+    """
+
+    time: str = "an unknown time"
+    revoke_tokens: bool = False
+    cause: str = ""
+
+    @classmethod
+    def load(cls, location: Location) -> Alarm | None:
+        """Return the alarm, or None if there is none. A damaged file still is an alarm."""
+        try:
+            stored = orjson.loads(location.side_file(ALARM_FILE_NAME).read_bytes())
+            return cls(str(stored["time"]), bool(stored["revoke_tokens"]), str(stored.get("cause", "")))
+        except FileNotFoundError:
+            return None
+        except (OSError, ValueError, KeyError, TypeError):
+            return cls()
+
+    def save(self, file: Path) -> None:
+        """Write the alarm durably. Raises OSError."""
+        write_private(file, orjson.dumps(asdict(self)))
+        sync_path(file.parent)
