@@ -15,6 +15,7 @@ from typing import Any, NamedTuple
 from multidict import CIMultiDictProxy
 
 from ...framework.library_parts import needs
+from .head_normalizer import HeadNormalizer
 
 _PACKAGE_NAME = "aiohttp"
 
@@ -69,9 +70,10 @@ class BadHead(ValueError):
 class HeadParser:
     """Parses the head of one request, which may arrive in pieces. It accepts only the methods that llhttp knows."""
 
-    __slots__ = ("_parser",)
+    __slots__ = ("_normalizer", "_parser")
 
     def __init__(self, max_line_bytes: int, max_headers: int) -> None:
+        self._normalizer = HeadNormalizer()
         unused: Any = _PACKAGE_NAME  # stands in for the connection and event loop, which only bodies need
         self._parser = HttpRequestParser(
             unused,
@@ -89,13 +91,14 @@ class HeadParser:
         ``data`` must not extend beyond the head. Raises BadHead if the head is invalid.
         """
         try:
-            messages, _, _ = self._parser.feed_data(data)
+            messages, _, _ = self._parser.feed_data(self._normalizer.feed(data))
         except HttpProcessingError as error:
             raise BadHead(long_line=isinstance(error, LineTooLong)) from None
         if not messages:
             return None
         message = messages[0][0]
-        return Head(message.path, message.version, message.headers, message.should_close)
+        headers = self._normalizer.without_repeats(message.headers)
+        return Head(message.path, message.version, headers, message.should_close)
 
 
 def _self_test() -> None:

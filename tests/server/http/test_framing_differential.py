@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import re
 from collections import Counter
+from collections.abc import Callable
 from contextlib import suppress
 from random import Random
 from typing import NamedTuple
@@ -42,7 +43,7 @@ class Leniency(NamedTuple):
     reason: str
     example: bytes
     pattern: bytes
-    replacement: bytes
+    replacement: bytes | Callable[[re.Match[bytes]], bytes]
 
 
 LENIENCIES = [
@@ -57,6 +58,12 @@ LENIENCIES = [
         b"GET  /  HTTP/1.1\r\nHost: h\r\n\r\n",
         rb"\A(\S+) +(\S+) +",
         rb"\1 \2 ",
+    ),
+    Leniency(
+        "Non-ASCII bytes in the target are percent-encoded, because Vault accepts them.",
+        b"GET /?a=\xc3\xa9 HTTP/1.1\r\nHost: h\r\n\r\n",
+        rb"\A[^\n]*",
+        lambda line: re.sub(rb"[\x80-\xff]", lambda byte: b"%%%02X" % ord(byte[0]), line[0]),
     ),
     Leniency(
         "Trailers are discarded, so the values of Content-Length and Transfer-Encoding in them are not checked.",
@@ -87,6 +94,7 @@ HEADERS = [
     b"X-A: b\rContent-Length: 3", b"Content-Length : 3", b"Content_Length: 3", b"Transfer-Encoding : chunked",
     b"Transfer-Encoding:\r\n chunked", b"Content-Length:\r\n 3", b"Content-Length: 3, 3", b"Content-Length:", b": b",
     b"Connection: close", b"Connection: keep-alive", b"Expect: 100-continue", b"X-A: \xff",
+    b"User-Agent: a\r\nUser-Agent: b", b"Content-Type: a\r\nContent-Type: b\nContent-Length: 3",
 ]  # fmt: skip
 NOISE = [b"", b"\r", b"\n", b"\r\n", b" ", b"\t", b"\0", b"\x0b", b"\x7f", b"\xff", b":", b";", b",", b"0", b"1", b"f"]
 
