@@ -210,7 +210,8 @@ class Params:
                         if raw not in _EMPTY_VALUES:
                             raise InvalidRequest(f"{key} is not supported: {cls.refused[key]}")
                     elif key not in cls._path_keys:
-                        ignored.append(key)
+                        if not _repeats_name(key, raw, captures):
+                            ignored.append(key)
                     elif raw != captures.get(key):
                         replaced.append(key)
                 elif field_spec.name in captures:
@@ -279,6 +280,15 @@ def _spec(cls: type[Any], name: str, hint: Any, default: Any) -> Spec:
     plain = wire in (STRING, ANY_CASE, COMMA_TEXT) and not meta[0].choices
     frozen = typing.get_origin(base) is tuple or not issubclass(cls, Params)
     return Spec(name, name.rstrip("_"), meta[0], wire, default, factory, plain, frozen, metadata)
+
+
+def _repeats_name(key: str, value: Any, captures: Mapping[str, str]) -> bool:
+    """Return whether an unknown field only repeats the object's name from the path.
+
+    Clients that send a whole object do that, and expect 204, which a warning would turn into 200. The value alone is
+    not enough to tell, because a role often has the same name as the policy in a misspelled ``token_policies``.
+    """
+    return key in ("name", "role_name") and value in captures.values()
 
 
 def _format_warnings(ignored: list[str], replaced: list[str]) -> list[str]:

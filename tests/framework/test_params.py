@@ -112,6 +112,19 @@ def test_unknown_parameters_are_reported_sorted():
     assert warnings == ["Endpoint ignored these unrecognized parameters: [Alpha bit zip]"]
 
 
+@pytest.mark.parametrize(
+    ("body", "warns"),
+    [
+        ({"role_name": "k"}, False),
+        ({"role_name": "other"}, True),
+        ({"role_name": ["k"]}, True),
+        ({"polices": "k"}, True),
+    ],
+)
+def test_a_field_that_only_repeats_the_name_causes_no_warning(body, warns):
+    assert bool(Key.load(body, {"name": "k"})[1]) == warns
+
+
 def test_the_path_wins_over_the_body():
     p, warnings = Key.load({"name": "other"}, {"name": "k"})
     assert p.name == "k"
