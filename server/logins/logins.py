@@ -212,10 +212,14 @@ async def identity_policies(req: CoreRequest, entry: TokenEntry) -> tuple[str, .
     return () if profile is None else profile.policies
 
 
+def ttl_bucket(entry: TokenEntry) -> str:
+    """Return the metric label ``creation_ttl`` of a token, which is Vault's name for a range of TTLs."""
+    return _TTL_BUCKET_NAMES[bisect_left(_TTL_BUCKET_LIMITS, entry.creation_ttl or math.inf)]
+
+
 def count_token_creation(req: CoreRequest, entry: TokenEntry) -> None:
     """Count a new token once the request that creates it is committed."""
-    # Vault's label for a range of TTLs
-    bucket = _TTL_BUCKET_NAMES[bisect_left(_TTL_BUCKET_LIMITS, entry.creation_ttl or math.inf)]
+    bucket = ttl_bucket(entry)
     counters = req.mount.tokens
     counter = counters.get((entry.type, bucket))
     if counter is None:

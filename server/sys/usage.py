@@ -1,4 +1,4 @@
-"""Usage gauges: counts of tokens, entities and leases, and the gauges of engines.
+"""Usage gauges: counts of tokens, entities, secrets and leases, and the gauges of engines.
 
 They are updated periodically, because counting scans the store.
 """
@@ -33,24 +33,25 @@ def parse_period(text: str) -> float:
 
 
 async def measure(namespaces: Namespaces | None) -> list[Value]:
-    """Collect token and entity counts by namespace, lease counts by expiry time, and the gauges of engines.
+    """Collect the object counts of each namespace, lease counts by expiry time, and the gauges of engines.
 
     Returns nothing if the server is sealed. Covers at most ``maximum_gauge_cardinality`` namespaces.
     """
     if namespaces is None:
         return []
+    from .object_counts import count_objects, count_secrets
+
     values, entities = [], 0
     covered = [ROOT, *namespaces.live.values()][: namespaces.current.config.telemetry.maximum_gauge_cardinality]
     cluster = namespaces.current.cluster["cluster_name"]
     for namespace in covered:
         labels = {"cluster": cluster, "namespace": namespace.path or "root"}
-        values.append(
-            value("token.count", await count_keys(namespaces.store, f"{namespace.prefix}sys/token/id/"), **labels)
-        )
+        values += await count_objects(namespaces, namespace, labels)
         entity_count = await count_keys(namespaces.store, f"{namespace.prefix}identity/entity/")
         values.append(value("identity.entity.count", entity_count, **labels))
         entities += entity_count
     for tenant in namespaces.tenants()[: len(covered)]:
+        values += await count_secrets(tenant, {"cluster": cluster, "namespace": tenant.namespace.path or "root"})
         for mount in tenant.router:
             values += await mount.engine.usage(PrefixView(tenant.store, mount.prefix))
     values += await _expiration_gauges(namespaces)

@@ -266,3 +266,26 @@ async def test_leases_are_counted_by_the_time_when_they_expire(labelled):
 @pytest.mark.parametrize(("text", "seconds"), [("10m", 600), ("none", 0), ("", 0), ("0", 0)])
 def test_the_usage_gauge_period_is_parsed(text, seconds):
     assert usage.parse_period(text) == seconds
+
+
+async def test_the_gauges_of_common_alert_rules_have_the_labels_of_vault(server):
+    async def counts(name, label):
+        metrics = [metric for metric in await usage.measure(server.core.namespaces) if metric.key.name == name]
+        labelled = [(dict(metric.key.labels), metric.value) for metric in metrics]
+        return {labels[label]: count for labels, count in labelled if labels["namespace"] == "team/"}
+
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "team/sys/auth/staff/berlin", {"type": "userpass"})
+    await server.call("update", "team/auth/staff/berlin/users/ann", {"password": "x", "token_ttl": "1m"})
+    await server.call("update", "team/auth/staff/berlin/login/ann", {"password": "x"})
+    for ttl in ("61s", "10m", "721h"):
+        await server.token(["shop"], ttl=ttl, at="team/auth/token/create")
+    for version, folder in (("1", ""), ("2", "data/")):
+        await server.call("update", f"team/sys/mounts/v{version}", {"type": "kv", "options": {"version": version}})
+        for name in ("a", "a/b", "a/c/d"):
+            await server.call("update", f"team/v{version}/{folder}{name}", {"data": {"x": "y"}})
+    assert await counts("token.count.by_ttl", "creation_ttl") == {"1m": 1, "10m": 2, "+Inf": 1}
+    assert await counts("token.count.by_auth", "auth_method") == {"userpass": 1, "ns_token": 3}
+    assert await counts("token.count.by_policy", "policy") == {"default": 4, "shop": 3}
+    assert await counts("identity.entity.alias.count", "mount_point") == {"auth/staff/berlin/": 1}
+    assert await counts("secret.kv.count", "mount_point") == {"v1/": 3, "v2/": 3}
