@@ -27,6 +27,7 @@ ROOT = Group(
         Lazy("kv", "Manage key-value secrets", ".commands.kv:KV"),
         Lazy("lab", "Measure the commit latency of a Raft cluster", "..lab.command:LAB"),
         Lazy("lease", "Manage leases", ".commands.lease:LEASE"),
+        Lazy("link-vault", "Create a vault executable that runs Caveau", ".commands.link_vault:LINK_VAULT"),
         Lazy("mfa", "Manage two-factor authentication", ".commands.mfa:MFA"),
         Lazy("monitor", "Stream the log of a server", ".commands.monitor:MONITOR"),
         Lazy("namespace", "Manage namespaces", ".commands.namespace:NAMESPACE"),

@@ -41,7 +41,7 @@ CAVEAU_ONLY_COMMANDS = {
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can",
     "operator repair",
-    "operator verify",
+    "link-vault", "operator verify",
     "grant add", "grant convert", "grant list", "grant remove",
     "user accept", "user add", "user change-password", "user lost-phone", "user offboard", "user reset-password",
     "user revoke-sessions", "user sessions",
