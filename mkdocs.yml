@@ -86,6 +86,7 @@ nav:
           - events.md
           - sops.md
           - testing.md
+          - testing-scenarios.md
       - Plugins:
           - vault-plugins.md
           - plugins.md

@@ -36,9 +36,8 @@ _LOG_FLAGS = {
 # Flags of Vault and OpenBao that are not supported here, with the alternative, which the error message names.
 _UNSUPPORTED_FLAGS = {
     "recovery": ("bool", "recovery mode is not available: restore a snapshot instead"),
-    "dev-ha": ("bool", 'a dev server is a single node: configure storage "raft" for a cluster'),
-    "dev-three-node": ("bool", 'a dev server is a single node: configure storage "raft" for a cluster'),
-    "dev-four-cluster": ("bool", 'a dev server is a single node: configure storage "raft" for a cluster'),
+    "dev-ha": ("bool", "use -dev-three-node for a dev cluster"),
+    "dev-four-cluster": ("bool", "use -dev-three-node for a dev cluster"),
     "dev-consul": ("bool", "Consul is not supported as a storage backend"),
     "dev-auto-seal": ("bool", "add a seal block with -config instead"),
     "dev-leased-kv": ("bool", "the KV engine does not create leases"),
@@ -109,6 +108,12 @@ _FLAGS = (
         placeholder="directory",
     ),
     Flag("dev-cluster-json", "string", "Write the dev server's address, CA and root token to this JSON file."),
+    Flag(
+        "dev-three-node",
+        "bool",
+        "Run a dev server that is a Raft cluster of three nodes. They listen on consecutive ports, and keep their "
+        "data in a temporary directory.",
+    ),
     Flag("dev-skip-init", "bool", "Leave the dev server uninitialized."),
     Flag("dev-kv-v1", "bool", "Mount KV version 1 at secret/."),
     Flag(
@@ -158,7 +163,7 @@ def _serve(run: Invocation, signals: Signals) -> int:
     for name, (_, reason) in _IGNORED_FLAGS.items():
         if flags.is_set(name):
             terminal.warn(f"-{name} has no effect: {reason}")
-    dev = flags.get_bool("dev") or flags.get_bool("dev-tls") or bool(flags.get_string("dev-persist"))
+    dev = any(map(flags.get_bool, ("dev", "dev-tls", "dev-three-node"))) or bool(flags.get_string("dev-persist"))
     if not dev and (
         stray := [flag.name for flag in _FLAGS if flag.name.startswith("dev-") and flags.is_set(flag.name)]
     ):
@@ -203,6 +208,10 @@ def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
         flags.get_string("dev-persist") or flags.get_bool("dev-skip-init") or config.storage
     ):
         raise CommandError("-dev-control requires an initialized, in-memory dev server", 1)
+    if flags.get_bool("dev-three-node") and (
+        flags.get_string("dev-persist") or flags.get_bool("dev-skip-init") or config.sources or config.seals
+    ):
+        raise CommandError("-dev-three-node cannot be combined with -config, -dev-persist, -dev-skip-init or a seal", 1)
     seed: Mapping[str, Mapping[str, Any]] | Path = {}
     if flags.get_string("dev-seed"):
         if flags.get_bool("dev-skip-init"):
@@ -218,8 +227,14 @@ def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
             raise CommandError(f"-dev-plugin-dir: {plugin_directory} is not a directory", 1)
         config = replace(config, plugin_directory=str(Path(plugin_directory).absolute()))
     persist = Path(flags.get_string("dev-persist")) if flags.get_string("dev-persist") else None
-    with _certificate_directory(flags) as tls:
+    with _certificate_directory(flags) as tls, contextlib.ExitStack() as cleanup:
         config = check(dev_config(config, address, persist=persist, tls=tls))
+        peers: list[ServerConfig] = []
+        if flags.get_bool("dev-three-node"):
+            from ..server.process.dev_cluster import node_configs
+
+            directory = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="caveau-cluster-"))
+            config, *peers = map(check, node_configs(config, Path(directory)))
         if persist:
             _create_private_directory(persist)
         if tls:
@@ -231,12 +246,14 @@ def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
             store_token=None if flags.get_bool("dev-no-store-token") else _store_token,
             persist=persist,
             ca_file=tls / CA_FILE if tls else None,
+            ca_pem=(tls / CA_FILE).read_text() if tls else "",
             cluster_json=Path(flags.get_string("dev-cluster-json")) if flags.get_string("dev-cluster-json") else None,
             initialize=not flags.get_bool("dev-skip-init"),
             kv_version="1" if flags.get_bool("dev-kv-v1") else "2",
             control=flags.get_bool("dev-control"),
             seed=seed,
             plugins=bool(plugin_directory),
+            peers=peers,
         )
         return serve(config, signals, dev=options)
 

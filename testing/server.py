@@ -11,7 +11,7 @@ import sys
 import tempfile
 import time
 import warnings
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Self
 from urllib.parse import quote
@@ -27,7 +27,8 @@ class Server:
     """An unsealed server with KV version 2 at ``secret/``.
 
     ``address`` and ``token`` are what Vault's clients need; ``environment`` has them as variables. Use it in a ``with``
-    statement, or call ``close``.
+    statement, or call ``close``. With ``-dev-three-node``, ``addresses`` lists the nodes of the cluster, and
+    ``address`` is the node that was active at the start, or after the last ``failover`` or ``unseal``.
     """
 
     def __init__(self, *arguments: str) -> None:
@@ -67,6 +68,7 @@ class Server:
                 time.sleep(0.005)
             cluster = json.loads(cluster_file.read_bytes())
         self.address: str = cluster["nodes"][0]["api_address"]
+        self.addresses: list[str] = [node["api_address"] for node in cluster["nodes"]]
         self.token: str = cluster["root_token"]
         self._ca_file: str = cluster["ca_cert_path"]  # of -dev-tls
         self._fault_depth = 0
@@ -176,8 +178,67 @@ class Server:
         self.write("sys/dev/reset", {})
 
     def seal(self) -> None:
-        """Seal the server. It returns 503 for every request until ``reset``."""
+        """Seal the server. It returns 503 for every request until ``unseal`` or ``reset``."""
         self.write("sys/seal", {})
+
+    def unseal(self) -> None:
+        """Unseal the server, or all nodes of a cluster. Unlike ``reset``, this keeps all data and tokens."""
+        self.write("sys/dev/unseal", {})
+        self.address = self._send("GET", "sys/dev/active")["active"]
+
+    def failover(self) -> str:
+        """Seal the active node of a cluster, and wait until another node is active. Returns the new ``address``.
+
+        The sealed node rejoins the cluster with ``unseal`` or the next ``failover``.
+        """
+        self.address = self.write("sys/dev/failover", {})["active"]
+        return self.address
+
+    def kubernetes_auth(
+        self,
+        role: str,
+        *,
+        policies: Sequence[str] | None = None,
+        namespace: str | None = None,
+        service_account: str | None = None,
+        claims: Mapping[str, Any] | None = None,
+        mount: str | None = None,
+    ) -> str:
+        """Set up the Kubernetes auth method and ``role``, and return a service account token to log in with.
+
+        By default, the service account has the name of the role, and is in the namespace ``default``.
+        """
+        options = {"namespace": namespace, "service_account": service_account, "claims": claims, "mount": mount}
+        jwt: str = self.write("sys/dev/auth/kubernetes", {"role": role, "policies": policies, **options})["jwt"]
+        return jwt
+
+    def jwt_auth(
+        self,
+        role: str,
+        *,
+        policies: Sequence[str] | None = None,
+        claims: Mapping[str, Any] | None = None,
+        mount: str | None = None,
+    ) -> str:
+        """Set up the JWT auth method and ``role``, and return a JWT to log in with. ``claims`` are added to it."""
+        body = {"role": role, "policies": policies, "claims": claims, "mount": mount}
+        jwt: str = self.write("sys/dev/auth/jwt", body)["jwt"]
+        return jwt
+
+    def oidc_auth(
+        self,
+        role: str,
+        *,
+        policies: Sequence[str] | None = None,
+        claims: Mapping[str, Any] | None = None,
+        redirect_uris: Sequence[str] | None = None,
+        mount: str | None = None,
+    ) -> None:
+        """Set up the OIDC auth method and ``role``, with a provider that approves every login as a user with
+        ``claims``.
+        """
+        options = {"claims": claims, "redirect_uris": redirect_uris, "mount": mount}
+        self.write("sys/dev/auth/oidc", {"role": role, "policies": policies, **options})
 
     def expired_token(self) -> str:
         """Return a token that is no longer valid."""
@@ -200,6 +261,15 @@ class Server:
     def slow(self, seconds: float, path: str = "*", times: int | None = None) -> Iterator[None]:
         """Delay responses by ``seconds``. ``path`` and ``times`` are the same as for ``failing``."""
         with self._inject_fault({"delay": seconds, "path": path}, times):
+            yield
+
+    @contextlib.contextmanager
+    def dropping(self, path: str = "*", times: int | None = None, *, processed: bool = False) -> Iterator[None]:
+        """Close the connection instead of responding. ``path`` and ``times`` are the same as for ``failing``.
+
+        With ``processed``, the request takes effect first, and only its response is lost.
+        """
+        with self._inject_fault({"drop": "response" if processed else "request", "path": path}, times):
             yield
 
     @contextlib.contextmanager

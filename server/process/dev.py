@@ -8,7 +8,7 @@ import hashlib
 import logging
 import os
 from base64 import b64encode
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, field, replace
 from pathlib import Path
 from typing import Any
@@ -43,18 +43,21 @@ class DevOptions:
     ``persist`` is the directory for data and keys. ``store_token`` is called with the root token. ``control`` enables
     ``DevControl``. ``seed`` maps paths to the initial secrets, or is a directory of declarative configuration.
     ``kv_version`` applies to the ``secret/`` mount. ``plugins`` registers every binary in the plugin directory.
+    ``peers`` are the configurations of the other nodes of ``-dev-three-node``.
     """
 
     root_token_id: str = ""
     store_token: Callable[[str], None] | None = None
     persist: Path | None = None
     ca_file: Path | None = None
+    ca_pem: str = ""  # the content of ``ca_file``
     cluster_json: Path | None = None
     initialize: bool = True
     kv_version: str = "2"
     control: bool = False
     seed: Mapping[str, Mapping[str, Any]] | Path = field(default_factory=dict)
     plugins: bool = False
+    peers: Sequence[ServerConfig] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -251,10 +254,11 @@ def _write_private(path: Path, content: Mapping[str, object]) -> None:
         raise ConfigError(f"{path}: cannot be written: {error.strerror}") from None
 
 
-def write_cluster_json(path: Path, url: str, ca_file: Path | None, keys: DevKeys | None) -> None:
-    """Write the server's address, CA and root token for test harnesses (``-dev-cluster-json``)."""
+def write_cluster_json(path: Path, urls: Sequence[str], ca_file: Path | None, keys: DevKeys | None) -> None:
+    """Write the nodes' addresses, the CA and the root token for test harnesses (``-dev-cluster-json``)."""
     token = keys.root_token if keys else ""
-    _write_private(path, {"nodes": [{"api_address": url}], "ca_cert_path": str(ca_file or ""), "root_token": token})
+    nodes = [{"api_address": url} for url in urls]
+    _write_private(path, {"nodes": nodes, "ca_cert_path": str(ca_file or ""), "root_token": token})
 
 
 def remove_cluster_json(path: Path, url: str = "") -> None:

@@ -2,11 +2,14 @@
 
 - ``POST mark`` (or ``PUT``, which most clients use): save the current data as a checkpoint.
 - ``POST reset``: restore the checkpoint and unseal, so that no test affects the next. Other requests wait.
-- ``POST fail`` with ``status`` or ``delay`` (seconds), and a ``path`` in which ``*`` matches any text: fail or
-  delay matching requests, or only the first ``times`` of them. Without either, they are handled normally. In a
+- ``POST fail`` with ``status``, ``delay`` (seconds) or ``drop``, and a ``path`` in which ``*`` matches any text: fail,
+  delay or drop matching requests, or only the first ``times`` of them. Without any, they are handled normally. In a
   list, all objects apply and the last status wins; ``null`` keeps the fault at that position.
 - ``POST advance`` with ``seconds``: advance the server's clock, and expire whatever is then due.
-    - ``GET requests``: return the method and path of each request since the last reset.
+- ``POST unseal``: unseal the server, or all nodes of a cluster, without changing any data.
+- ``POST failover``: seal the active node of a cluster. Like ``GET active``, it returns the active node's address.
+- ``POST auth/kubernetes``, ``auth/jwt`` and ``auth/oidc``: set up a login with the built-in issuer (``DevIssuer``).
+- ``GET requests``: return the method and path of each request since the last reset.
 
 The server exits when its standard input is closed, which happens however the test suite terminates.
 """
@@ -20,25 +23,34 @@ import stat
 import sys
 import time
 from collections import deque
-from typing import Any
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote
 
 import orjson
 
-from ...framework.errors import InvalidRequest
+from ...framework.errors import CaveauError, InvalidRequest, NotFound
 from ...framework.globs import matches
-from ...framework.records import dataclass
 from ...framework.tasks import wait_at_most
 from ...storage.inmem import InmemStore
+from ..apply.api import ApiError
+from ..apply.internal_api import InternalApi
 from ..core import Core
 from ..http.connection import Handler
 from ..http.http_request import HttpRequest
 from ..http.response import HttpResponse
+from ..seal.shares import decode_share
 from .dev import DevKeys
+from .dev_faults import Fault, drop_connection
 from .os_integration import print_line
 
+if TYPE_CHECKING:
+    from .dev_cluster import DevCluster
+    from .dev_issuer import DevIssuer
+
 _PREFIX = "/v1/sys/dev/"
-_MAX_DELAY_SECONDS = 60.0
+_ISSUER_PREFIX = "issuer/"
+_MAX_BODY_BYTES = 1 << 20
 _MAX_CLOCK_OFFSET_SECONDS = 100 * 365 * 86400.0
 _MAX_RECORDED_REQUESTS = 10_000
 _FINISH_SECONDS = 0.25  # a reset waits this long for in-flight requests; an event subscription never finishes
@@ -76,33 +88,59 @@ class MovableClock:
         return time.time() + self.ahead
 
 
+class _Checkpoint(NamedTuple):
+    """The state that a reset restores."""
+
+    entries: dict[str, bytes]
+    clock_ahead: float
+    unseal_key: bytes
+    oidc_users: Mapping[str, Any]
+
+
 class DevControl:
     """Serves the ``sys/dev/`` endpoints, and injects faults into other requests.
 
-    ``store`` is the storage of ``core``, which must have a ``MovableClock``. The endpoints return 403 until ``ready``
-    is called.
+    ``store`` is the storage of ``core``, which must have a ``MovableClock``. It is None for a cluster, whose nodes
+    share one ``DevControl``. The endpoints return 403 until ``ready`` is called.
     """
 
-    def __init__(self, core: Core, store: InmemStore) -> None:
+    def __init__(self, core: Core, store: InmemStore | None) -> None:
         assert isinstance(core.clock, MovableClock)
         self._core, self._store, self._clock = core, store, core.clock
-        self._keys: DevKeys | None = None
-        self._checkpoint: dict[str, bytes] = {}
-        self._checkpoint_ahead = 0.0
-        self._faults: list[_Fault] = []
+        self._cores = [core]
+        self._cluster: DevCluster | None = None
+        self._root_token = self._url = self._ca_pem = ""
+        self._unseal_key = b""  # the combined shares
+        self._issuer: DevIssuer | None = None
+        self._oidc_users: dict[str, Any] = {}  # see ``DevIssuer``
+        self._checkpoint = _Checkpoint({}, 0.0, b"", {})
+        self._faults: list[Fault] = []
         self._requests: deque[str] = deque(maxlen=_MAX_RECORDED_REQUESTS)
         self._resetting = asyncio.Lock()
+        self._changing = asyncio.Lock()  # serializes failovers, unsealing, and the setup of auth methods
         self._in_progress = 0  # requests
         self._idle = asyncio.Event()
 
-    def ready(self, keys: DevKeys) -> None:
-        """Enable the endpoints with the server's keys, and save the initial checkpoint."""
-        self._keys = keys
-        self._save_checkpoint()
+    def ready(self, keys: DevKeys, url: str, ca_pem: str, cluster: DevCluster | None) -> None:
+        """Enable the endpoints, and save the initial checkpoint. ``url`` and ``ca_pem`` are the server's own."""
+        self._root_token, self._unseal_key = keys.root_token, decode_share(keys.unseal_key)
+        self._url, self._ca_pem, self._cluster = url, ca_pem, cluster
+        if cluster is None:
+            self._save_checkpoint()
+        else:
+            self._cores = [node.core for node in cluster.nodes]
+            self._requests.clear()  # the nodes' requests to join
+        for core in self._cores:
+            core.seal.root_key.on_unseal_key = self._remember_unseal_key
+
+    async def _remember_unseal_key(self, key: bytes) -> None:
+        """Keep the current unseal key, so that ``unseal`` also works after a test has rekeyed the server."""
+        self._unseal_key = key
 
     def _save_checkpoint(self) -> None:
-        """Save the current data and clock offset as the checkpoint that a reset restores."""
-        self._checkpoint, self._checkpoint_ahead = self._store.copy(), self._clock.ahead
+        """Save the current state as the checkpoint that a reset restores."""
+        assert self._store is not None
+        self._checkpoint = _Checkpoint(self._store.copy(), self._clock.ahead, self._unseal_key, dict(self._oidc_users))
 
     def wrap(self, inner: Handler) -> Handler:
         """Wrap a handler so that it serves the control endpoints, and records and injects faults into other
@@ -116,11 +154,25 @@ class DevControl:
             self._requests.append(f"{request.method} {request.raw_path.removeprefix('/v1/')}")
             api_path = unquote(path.removeprefix("/v1/")) if self._faults else ""
             if faults := [fault for fault in self._faults if fault.remaining and matches(api_path, [fault.path])]:
-                for fault in faults:
-                    fault.remaining -= 1
-                await asyncio.sleep(sum(fault.delay for fault in faults))
-                if statuses := [fault.status for fault in faults if fault.status]:
-                    return HttpResponse(statuses[-1], orjson.dumps({"errors": ["this failure was injected by a test"]}))
+                return await handle_with_faults(request, faults)
+            return await handle_normally(request)
+
+        async def handle_with_faults(request: HttpRequest, faults: list[Fault]) -> HttpResponse:
+            for fault in faults:
+                fault.remaining -= 1
+            await asyncio.sleep(sum(fault.delay for fault in faults))
+            drops = {fault.drop for fault in faults}
+            if "request" in drops:
+                drop_connection(request)
+            if statuses := [fault.status for fault in faults if fault.status]:
+                response = HttpResponse(statuses[-1], orjson.dumps({"errors": ["this failure was injected by a test"]}))
+            else:
+                response = await handle_normally(request)
+            if "response" in drops:
+                drop_connection(request)
+            return response
+
+        async def handle_normally(request: HttpRequest) -> HttpResponse:
             async with self._resetting:  # wait for a reset instead of finding the server sealed
                 self._in_progress += 1
             try:
@@ -133,37 +185,85 @@ class DevControl:
         return handle
 
     async def _handle_control_request(self, request: HttpRequest, action: str) -> HttpResponse:
-        """Handle a request to the control endpoint ``action``, which requires the root token."""
-        token = request.headers.get("X-Vault-Token", "")
-        if self._keys is None or not hmac.compare_digest(token.encode(), self._keys.root_token.encode()):
-            return HttpResponse(403, orjson.dumps({"errors": ["permission denied"]}))
-        body = request.inline_body  # if it arrived together with the head, ``content`` is empty
-        if body is None:
-            body = await request.content.read()
+        """Handle a request to the control endpoint ``action``. All but the issuer's require the root token."""
         try:
-            match request.method, action:
-                case "POST" | "PUT", "mark":
-                    self._save_checkpoint()
-                case "POST" | "PUT", "reset":
-                    async with self._resetting:
-                        await self._reset()
-                case "POST" | "PUT", "fail":
-                    self._set_faults(orjson.loads(body or b"{}"))
-                case "POST" | "PUT", "advance":
-                    await self._advance_clock(orjson.loads(body or b"{}"))
-                case "GET", "requests":
-                    return HttpResponse(200, orjson.dumps({"requests": list(self._requests)}))
-                case _:
-                    return HttpResponse(404, orjson.dumps({"errors": []}))
-        except (InvalidRequest, orjson.JSONDecodeError) as error:
+            if self._issuer is not None and action.startswith(_ISSUER_PREFIX):
+                path, query = action.removeprefix(_ISSUER_PREFIX), request.raw_path.partition("?")[2]
+                body = await _read_body(request)
+                return await self._issuer.handle(request.method, path, query, body, self._oidc_users)
+            token = request.headers.get("X-Vault-Token", "").encode(errors="replace")
+            if not (self._root_token and hmac.compare_digest(token, self._root_token.encode())):
+                return HttpResponse(403, orjson.dumps({"errors": ["permission denied"]}))
+            data = await self._perform(request.method, action, await _read_body(request) or b"{}")
+        except orjson.JSONDecodeError as error:
             return HttpResponse(400, orjson.dumps({"errors": [str(error)]}))
-        return HttpResponse(204)
+        except ApiError as error:
+            return HttpResponse(error.status, orjson.dumps({"errors": [str(error)]}))
+        except CaveauError as error:
+            return HttpResponse(error.status, orjson.dumps({"errors": [text for text in error.messages if text]}))
+        return HttpResponse(204) if data is None else HttpResponse(200, orjson.dumps(data))
+
+    async def _perform(self, method: str, action: str, body: bytes) -> Mapping[str, Any] | None:
+        """Perform a control action, and return the body of its response, if it has one. Raises CaveauError."""
+        match "POST" if method == "PUT" else method, action.split("/"):
+            case "POST", ["mark" | "reset" | "advance"] if self._cluster is not None:
+                raise InvalidRequest(f"{action} is not available with -dev-three-node: start a new cluster instead")
+            case "POST", ["mark"]:
+                self._save_checkpoint()
+            case "POST", ["reset"]:
+                async with self._resetting:
+                    await self._reset()
+            case "POST", ["fail"]:
+                self._set_faults(orjson.loads(body))
+            case "POST", ["advance"]:
+                await self._advance_clock(orjson.loads(body))
+            case "POST", ["unseal"]:
+                async with self._changing:
+                    await self._unseal()
+            case "POST", ["failover"]:
+                async with self._changing:
+                    return await self._failover()
+            case "POST", ["auth", kind]:
+                async with self._changing:
+                    return await self._set_up_auth(kind, orjson.loads(body))
+            case "GET", ["active"]:
+                return {"active": self._url if self._cluster is None else (await self._cluster.active()).url}
+            case "GET", ["requests"]:
+                return {"requests": list(self._requests)}
+            case _:
+                raise NotFound("")
+        return None
+
+    async def _unseal(self) -> None:
+        """Unseal every sealed node, and wait until a cluster has an active node."""
+        for core in self._cores:
+            await core.seal.unseal_with_shares(self._unseal_key)
+        if self._cluster is not None:
+            await self._cluster.active()
+
+    async def _failover(self) -> dict[str, str]:
+        """Seal the active node, and return the address of its successor. Raises InvalidRequest without a cluster."""
+        if self._cluster is None:
+            raise InvalidRequest("a failover requires a cluster: start the server with -dev-three-node")
+        await self._unseal()  # the node of the previous failover is needed for a quorum
+        await self._cluster.failover()
+        return {"active": (await self._cluster.active()).url}
+
+    async def _set_up_auth(self, kind: str, body: Any) -> dict[str, str]:
+        """Set up an auth method with the built-in issuer, which is created on first use."""
+        from .dev_issuer import DevIssuer
+
+        if self._issuer is None:
+            url = f"{self._url}{_PREFIX}{_ISSUER_PREFIX}".removesuffix("/")
+            self._issuer = await DevIssuer.create(url, self._ca_pem, self._clock)
+        core = self._core if self._cluster is None else (await self._cluster.active()).core
+        return await self._issuer.set_up(InternalApi(core.handle, self._root_token), kind, body, self._oidc_users)
 
     def _set_faults(self, body: Any) -> None:
         """Replace the injected faults with those in the body of a ``fail`` request."""
-        faults: list[_Fault] = []
+        faults: list[Fault] = []
         for index, spec in enumerate(body if isinstance(body, list) else [body]):
-            faults += self._faults[index : index + 1] if spec is None else [_Fault.parse(spec)]
+            faults += self._faults[index : index + 1] if spec is None else [Fault.parse(spec)]
         self._faults = faults
 
     async def _advance_clock(self, body: Any) -> None:
@@ -190,38 +290,28 @@ class DevControl:
                 for operation in (core.rekey, core.rekey_recovery, core.generate_root):
                     operation.cancel()
                 await core.suspend()
-                self._store.replace(self._checkpoint)
-                self._clock.ahead = self._checkpoint_ahead
+                self._restore_checkpoint()
                 await core.seal.barrier.reload()
                 await core.resume()
                 return
-        self._store.replace(self._checkpoint)
-        self._clock.ahead = self._checkpoint_ahead
-        assert self._keys is not None
-        await core.seal.unseal(self._keys.unseal_key)
+        self._restore_checkpoint()
+        await self._unseal()
+
+    def _restore_checkpoint(self) -> None:
+        assert self._store is not None
+        entries, self._clock.ahead, self._unseal_key, oidc_users = self._checkpoint
+        self._store.replace(entries)
+        self._oidc_users = dict(oidc_users)
 
 
-@dataclass(slots=True)
-class _Fault:
-    """An injected failure or delay for the requests that match ``path``."""
-
-    path: str
-    status: int
-    delay: float  # seconds
-    remaining: int  # number of requests still to affect; negative for no limit
-
-    @classmethod
-    def parse(cls, spec: Any) -> _Fault:
-        """Parse a fault from a JSON object. Raises InvalidRequest if it is invalid."""
-        try:
-            path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), float(spec.get("delay", 0))
-            times = int(spec.get("times", -1))
-        except (AttributeError, TypeError, ValueError):
-            raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
-        if unknown := spec.keys() - {"path", "status", "delay", "times"}:
-            raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are path, status, delay and times")
-        if status and not 400 <= status <= 599:
-            raise InvalidRequest("status must be between 400 and 599")
-        if not 0 <= delay <= _MAX_DELAY_SECONDS:
-            raise InvalidRequest(f"delay must be between 0 and {_MAX_DELAY_SECONDS:g} seconds")
-        return cls(path.removeprefix("/").removeprefix("v1/"), status, delay, times)
+async def _read_body(request: HttpRequest) -> bytes:
+    """Read the body of a control request. Raises InvalidRequest if it is too large."""
+    if request.inline_body is not None:  # if it arrived together with the head, ``content`` is empty
+        return request.inline_body
+    request.send_continue()
+    body = b""
+    while piece := await request.content.readany():
+        body += piece
+        if len(body) > _MAX_BODY_BYTES:
+            raise InvalidRequest(f"the body of a control request must not exceed {_MAX_BODY_BYTES} bytes")
+    return body

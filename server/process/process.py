@@ -7,6 +7,7 @@ requests are served only after the core has started.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import gc
 import logging
 import os
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from ..http.connection import Handler
     from ..http.listeners import Listener
     from ..workers.pool import WorkerPool
+    from .dev_cluster import DevCluster
     from .dev_control import DevControl
     from .registration import Registration
 
@@ -140,6 +142,8 @@ class _Process:
         self.tasks = tasks.Group()
         self.deposed: Exception | None = None
         self.control: DevControl | None = None
+        self.dev_cluster: DevCluster | None = None
+        self.dev_peers = contextlib.AsyncExitStack()  # stops the other nodes of ``dev_cluster``
         self.parent: asyncio.ReadTransport | None = None  # standard input
         self.registration: Registration | None = None
         self.shutdown_requested = asyncio.Event()
@@ -296,6 +300,7 @@ class _Process:
             self.parent.close()  # with warnings as errors, uvloop would otherwise wait for it forever
         if self.dev and self.dev.cluster_json:
             await asyncio.to_thread(remove_cluster_json, self.dev.cluster_json, self.url)
+        await self.dev_peers.aclose()
         core.close_streams()
         await tasks.cancel_and_wait(*self.tasks)
         shutdowns = [listener.stop(DRAIN_SECONDS) for listener in self.listeners]
@@ -372,9 +377,39 @@ class _Process:
         from ...storage.inmem import InmemStore
         from .dev_control import DevControl, watch_parent_exit
 
-        assert isinstance(self.physical, InmemStore), "-dev-control is rejected for other storage backends"
-        self.control = DevControl(core, self.physical)
+        self.control = DevControl(core, self.physical if isinstance(self.physical, InmemStore) else None)
         self.parent = await watch_parent_exit(self.shutdown_requested)
+
+    async def complete_dev_setup(self, core: Core, dev: DevOptions, keys: DevKeys) -> None:
+        """Start and join the other nodes of ``-dev-three-node``, and then enable the ``-dev-control`` endpoints."""
+        if dev.peers:
+            from .dev_cluster import DevCluster, DevNode
+
+            nodes = [DevNode(self.url, core)]
+            for config in dev.peers:
+                peer = _Process(config, None, None)
+                peer.control = self.control
+                peer_core = await peer.start_as_dev_peer(self.dev_peers)
+                nodes.append(DevNode(peer.url, peer_core))
+            self.dev_cluster = DevCluster(nodes)
+            await self.dev_cluster.form(keys.unseal_key, dev.ca_pem)
+        if self.control is not None:
+            self.control.ready(keys, self.url, dev.ca_pem, self.dev_cluster)
+
+    async def start_as_dev_peer(self, cleanup: contextlib.AsyncExitStack) -> Core:
+        """Start as an uninitialized node that shares a dev server's process. ``cleanup`` stops the node."""
+        self.prepare()
+        assert self.ha is not None
+        cleanup.push_async_callback(self.ha.close)
+        await self.physical.open()
+        cleanup.push_async_callback(self.physical.close)
+        core = self.new_core()
+        await self.attach_storage(core)
+        self.start_background_tasks(core)
+        cleanup.push_async_callback(self.stop, core)
+        await core.start()
+        await self.serve_requests(core)
+        return core
 
     async def start(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server if it is configured to, start serving, and report readiness."""
@@ -397,8 +432,8 @@ class _Process:
         if not self.dev and (warning := unauthenticated_access_warning(self.config)):
             _log.warning("%s", warning)
         await self.serve_requests(core)
-        if self.control is not None and keys is not None:
-            self.control.ready(keys)
+        if self.dev and keys is not None:
+            await self.complete_dev_setup(core, self.dev, keys)
         asyncio.get_running_loop().call_later(_GC_TUNING_DELAY_SECONDS, lambda: memory.tune_gc(core.namespaces))
         notify_systemd("READY=1")
         if not sys.stdout.isatty() and "JOURNAL_STREAM" not in os.environ:  # set by systemd
@@ -411,8 +446,11 @@ class _Process:
 
     def announce_dev_server(self, dev: DevOptions, keys: DevKeys | None, *, auto_unseal: bool) -> None:
         """Write the ``-dev-cluster-json`` file if it was requested, and print the dev mode banner."""
+        urls = [node.url for node in self.dev_cluster.nodes] if self.dev_cluster else [self.url]
+        if self.dev_cluster:
+            print_line(f"Cluster nodes: {' '.join(urls)}\n")
         if dev.cluster_json:
-            write_cluster_json(dev.cluster_json, self.url, dev.ca_file, keys)
+            write_cluster_json(dev.cluster_json, urls, dev.ca_file, keys)
         store = self.config.storage
         in_memory = store is None or store.type == "inmem"
         print_line(dev_banner(self.url, dev, keys, in_memory=in_memory, auto_unseal=auto_unseal))

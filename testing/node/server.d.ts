@@ -1,12 +1,16 @@
 type Secrets = Record<string, Record<string, unknown>>;
 type Work<T> = () => T | Promise<T>;
+type AuthOptions = { policies?: string[]; claims?: Record<string, unknown>; mount?: string };
 
 /** An unsealed server with KV version 2 at `secret/`. It stops when this process exits. */
 export class Server {
   /** Start a server. `flags` are added to `caveau server -dev`, such as `-dev-seed=seed.yaml`. */
   static start(...flags: string[]): Promise<Server>;
 
+  /** In a cluster, the node that was active at the start, or after the last `failover` or `unseal`. */
   readonly address: string;
+  /** The addresses of all nodes. There are three with the flag `-dev-three-node`. */
+  readonly addresses: string[];
   /** A root token. */
   readonly token: string;
   /** `VAULT_ADDR` and `VAULT_TOKEN`, for a subprocess that the test starts. */
@@ -25,12 +29,25 @@ export class Server {
   failing<T>(fault: { status?: number; path?: string; times?: number }, work: Work<T>): Promise<T>;
   /** While `work` runs, delay the responses for `path` by `seconds`, at most `times` times. */
   slow<T>(fault: { seconds: number; path?: string; times?: number }, work: Work<T>): Promise<T>;
+  /** While `work` runs, close the connection instead of responding. With `processed`, the request takes effect first. */
+  dropping<T>(fault: { path?: string; times?: number; processed?: boolean }, work: Work<T>): Promise<T>;
   /** Advance the server's clock until the next reset, so that tokens and leases expire. */
   advance(seconds: number): Promise<void>;
-  /** Respond like a sealed server until the next reset. */
+  /** Respond like a sealed server until `unseal` or the next reset. */
   seal(): Promise<void>;
+  /** Unseal the server, or all nodes of a cluster, and keep all data and tokens. */
+  unseal(): Promise<void>;
+  /** Seal the active node of a cluster, and wait until another node is active. Returns the new `address`. */
+  failover(): Promise<string>;
   /** Return a token that is no longer valid. */
   expiredToken(): Promise<string>;
+
+  /** Set up the Kubernetes auth method and `role`, and return a service account token to log in with. */
+  kubernetesAuth(role: string, options?: AuthOptions & { namespace?: string; serviceAccount?: string }): Promise<string>;
+  /** Set up the JWT auth method and `role`, and return a JWT to log in with. */
+  jwtAuth(role: string, options?: AuthOptions): Promise<string>;
+  /** Set up the OIDC auth method and `role`, with a provider that approves every login as a user with `claims`. */
+  oidcAuth(role: string, options?: AuthOptions & { redirectUris?: string[] }): Promise<void>;
 
   /** Make `reset` return to the current state instead of the initial one. */
   mark(): Promise<void>;

@@ -38,10 +38,14 @@ export class Server {
     }
     const { nodes, root_token } = JSON.parse(readFileSync(file));
     this.address = nodes[0].api_address;
+    this.addresses = nodes.map((node) => node.api_address);
     this.token = root_token;
-    this.environment = { VAULT_ADDR: this.address, VAULT_TOKEN: this.token };
     // Do not keep the test process alive. The server exits with it, because its stdin is closed.
     for (const item of [child, child.stdin, child.stdout, child.stderr]) item.unref();
+  }
+
+  get environment() {
+    return { VAULT_ADDR: this.address, VAULT_TOKEN: this.token };
   }
 
   async request(method, path, body) {
@@ -71,6 +75,8 @@ export class Server {
 
   failing = ({ status = 503, path = "*", times }, work) => this.#faulty({ status, path, times }, work);
   slow = ({ seconds, path = "*", times }, work) => this.#faulty({ delay: seconds, path, times }, work);
+  dropping = ({ path = "*", times, processed }, work) =>
+    this.#faulty({ drop: processed ? "response" : "request", path, times }, work);
 
   // Run `work` with a fault injected. Faults can be nested; null tells the server to keep an outer fault unchanged.
   async #faulty(fault, work) {
@@ -89,6 +95,28 @@ export class Server {
   seal = () => this.request("POST", "sys/seal", {});
   mark = () => this.request("POST", "sys/dev/mark", {});
   reset = () => this.request("POST", "sys/dev/reset", {});
+
+  async unseal() {
+    await this.request("POST", "sys/dev/unseal", {});
+    this.address = (await this.request("GET", "sys/dev/active")).active;
+  }
+
+  async failover() {
+    this.address = (await this.request("POST", "sys/dev/failover", {})).active;
+    return this.address;
+  }
+
+  async kubernetesAuth(role, { serviceAccount, ...options } = {}) {
+    return (await this.request("POST", "sys/dev/auth/kubernetes", { role, service_account: serviceAccount, ...options })).jwt;
+  }
+
+  async jwtAuth(role, options = {}) {
+    return (await this.request("POST", "sys/dev/auth/jwt", { role, ...options })).jwt;
+  }
+
+  async oidcAuth(role, { redirectUris, ...options } = {}) {
+    await this.request("POST", "sys/dev/auth/oidc", { role, redirect_uris: redirectUris, ...options });
+  }
 
   async expiredToken() {
     const { client_token: token } = (await this.request("POST", "auth/token/create", {})).auth;

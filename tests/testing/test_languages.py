@@ -36,7 +36,7 @@ def example(tmp_path):
             pytest.skip(f"{command[0]} is not installed")
         if password:
             (tmp_path / "seed.yaml").write_text(f"secret/shop/db:\n  password: {password}\n")
-        if command == NODE:
+        if command[0] == "node":
             package = PAGE.parents[1] / "testing" / "node"
             subprocess.run(["npm", "install", "--offline", "--save-dev", package], cwd=tmp_path, check=True)
             test = tmp_path / "shop.test.mjs"
@@ -118,3 +118,30 @@ def test_the_fixture_for_node(example, tmp_path):
     (tmp_path / "shop.test.mjs").write_text(NODE_TEST)
     status, output = example(NODE, "hunter2")
     assert status == 0, output
+
+
+SCENARIOS = PAGE.with_name("testing-scenarios.md")
+
+
+def blocks(language, page):
+    return re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.S | re.M)
+
+
+@pytest.mark.parametrize("language", ["python", "js", "console"])
+def test_scenarios_have_at_most_ten_lines(language):
+    assert max(block.count("\n") for block in blocks(language, SCENARIOS)) <= 10
+
+
+@pytest.mark.slow
+def test_the_scenarios_for_pytest(example, tmp_path):
+    plain_client = [block for block in blocks("python", PAGE) if "caveau_env" in block]
+    (tmp_path / "test_examples.py").write_text("\n".join(plain_client + blocks("python", SCENARIOS)))
+    status, output = example([sys.executable, "-m", "pytest", "-q", "test_examples.py"], "")
+    assert (status, "7 passed" in output) == (0, True), output
+
+
+@pytest.mark.slow
+def test_the_scenarios_for_node(example, tmp_path):
+    (tmp_path / "scenarios.test.mjs").write_text("\n".join(blocks("js", SCENARIOS)))
+    status, output = example(["node", "--test", "--test-reporter=tap", "scenarios.test.mjs", "env.test.mjs"], "")
+    assert (status, "# pass 7" in output) == (0, True), output

@@ -101,7 +101,7 @@ def test_paths_of_failures_as_people_write_them(caveau, client, path):
 
 
 def test_failure_with_an_unknown_field_is_rejected(caveau):
-    with pytest.raises(RuntimeError, match="unknown field code: valid fields are path, status, delay and times"):
+    with pytest.raises(RuntimeError, match="unknown field code: valid fields are path, status, delay, drop and times"):
         caveau.write("sys/dev/fail", {"code": 503})
 
 
