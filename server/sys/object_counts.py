@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 
 from ...framework.cooperative_yield import CooperativeYield
 from ...framework.errors import CorruptEntry
+from ...framework.intact_reads import IntactView
 from ...framework.kv_backend import KvBackend
 from ...framework.metrics import Value, value
-from ...framework.storage import IntactView
 from ...storage.prefix import PrefixView
 from ..logins.logins import ttl_bucket
 from ..mounts.layout import Namespace
