@@ -16,15 +16,18 @@ from .snapshots import FallbackSnapshot, is_same_write
 PLACEHOLDER = b"lost in a repair"
 """The value of a lost entry that must not look absent. It does not decrypt, so requests that depend on it fail."""
 _DENYING = re.compile(
-    r"namespaces/[^/]+/(sys/policy/|identity/(?!mfa/(method|enforcement)/|oidc/|invitation/)|auth/[^/]+/crls?/)"
+    r"namespaces/[^/]+/(sys/policy/|identity/(?!mfa/method/|oidc/|invitation/|refresh-)"
+    r"|auth/[^/]+/(crls?|denied|instance)/)"
 )
-"""Entries that can both grant and restrict access. An older version could grant too much, and so could their absence:
-a policy may contain a deny rule, and an entity may be disabled."""
+"""Entries that restrict access. An older version could grant too much, and so could their absence: a policy may contain
+a deny rule, and an entity may be disabled. ``denied`` and ``instance`` are the deny list and the access list of the AWS
+auth method."""
 _WITHHELD = re.compile(
-    r"namespaces/[^/]+/(sys/token/(id|role)/|sys/cubbyhole/|auth/|core/auth/|identity/(oidc|invitation)/)"
-    r"|core/(raft/(node|join-token)/|webhooks/|deletions/|first-start)"
+    r"namespaces/[^/]+/(sys/token/id/|sys/cubbyhole/|auth/|core/auth/|identity/(oidc|invitation|refresh-grant)/"
+    r"|logical/[^/]+/(otp|acme/eab)/)|core/(raft/(node|join-token)/|webhooks/|deletions/|first-start)"
 )
-"""Entries that grant access or trigger an action. An older version could undo a revocation."""
+"""Entries that grant access or trigger an action. An older version could undo a revocation, or make a one-time
+credential valid again. Token roles are under ``auth/``."""
 _UNVERIFIABLE_KEYS = {*UNENCRYPTED_KEYS, MARKER_KEY}
 _MAX_SEARCHED_BITS = 2_000_000
 """Limits the search for flipped bits in one repair. So many damaged entries have another cause."""

@@ -1,0 +1,37 @@
+"""A repair must not bring back a credential or lift a restriction."""
+
+from dataclasses import replace
+
+import pytest
+from caveau.server.repair.entries import PLACEHOLDER
+from caveau.server.repair.outcome import Fate
+from caveau.tests.storage.repair.stores import overwrite
+
+from .conftest import write_snapshot
+
+MOUNT, AUTH = "namespaces/root/logical/1234/", "namespaces/root/auth/1234/"
+
+
+@pytest.mark.parametrize(
+    ("key", "fate"),
+    [
+        (f"{MOUNT}otp/consumed", Fate.WITHHELD),
+        (f"{MOUNT}acme/eab/consumed", Fate.WITHHELD),
+        (f"{MOUNT}v1/otp/secret", Fate.FROM_SNAPSHOT),
+        ("namespaces/root/identity/refresh-grant/entity/rotated", Fate.WITHHELD),
+        ("namespaces/root/identity/refresh-session/token", Fate.FROM_SNAPSHOT),
+        ("namespaces/root/identity/mfa/enforcement/admins", Fate.DENIED),
+        (f"{AUTH}denied/role-tag", Fate.DENIED),
+        (f"{AUTH}instance/i-1234", Fate.DENIED),
+    ],
+)
+def test_an_entry_comes_from_a_snapshot_only_if_that_cannot_widen_access(history, files, tmp_path, key, fate):
+    async def encrypt(server):
+        return [server.core.seal.barrier.encrypt(key, value) for value in (b"old", b"new")]
+
+    old, new = history.run(files("sqlite"), encrypt)
+    write_snapshot(tmp_path / "old.snap", [(key.encode(), old)])
+    location = replace(history, batches=[history.entries | {key: new}]).write("sqlite", tmp_path / "damaged")
+    overwrite(location.database, new, bytes(len(new)))
+    assert history.repair(location, snapshot=tmp_path / "old.snap").fates == {key: fate}
+    assert history.stored(location).get(key) == {Fate.FROM_SNAPSHOT: old, Fate.DENIED: PLACEHOLDER}.get(fate)
