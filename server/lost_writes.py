@@ -67,7 +67,7 @@ class LostWrites:
             _log.warning("an operator has acknowledged that writes may have been lost")
 
     async def revoke_tokens_if_requested(self, namespaces: Namespaces) -> None:
-        """Revoke the service tokens of all namespaces, with their leases. Call this before serving any request."""
+        """Revoke the service, batch and OIDC refresh tokens of all namespaces. Call this before serving any request."""
         if self._alarm is None or not self._alarm.revoke_tokens:
             return
 
@@ -75,9 +75,15 @@ class LostWrites:
             for key in keys:
                 await namespaces.tokens.trees.revoke(txn, key)
 
-        for folder in await namespaces.store.list("namespaces/"):  # including those whose record is damaged
+        from .identity.refresh_grants import RefreshGrants  # a sealed server does not import the identity engine
+
+        # This includes the namespaces whose record is damaged.
+        prefixes = [f"namespaces/{folder}" for folder in await namespaces.store.list("namespaces/")]
+        await namespaces.tokens.revoke_batch_tokens(namespaces.store, prefixes)
+        for prefix in prefixes:
+            await RefreshGrants(prefix).revoke_all(namespaces.store)  # a grant can outlive the token of its session
             after = ""
-            while keys := list(await namespaces.store.list(f"namespaces/{folder}sys/token/id/", after, _BATCH_SIZE)):
+            while keys := list(await namespaces.store.list(f"{prefix}sys/token/id/", after, _BATCH_SIZE)):
                 await namespaces.store.run(partial(revoke, keys))
                 after = keys[-1]
         await self._store(replace(self._alarm, revoke_tokens=False))

@@ -23,8 +23,8 @@ namespaces/<id>/sys/policy/<name>         ACL policies
 namespaces/<id>/sys/password/<name>       password policies
 namespaces/<id>/sys/applied/<hash>        hashes of hidden values, see server/sys/applied.py; the key is in applied-key
 namespaces/<id>/adopted/<uuid>/           data of an old server for a later version, see server/adoption/new_mount.py
-namespaces/<id>/sys/token/...             tokens: id/, parent/, entity/, role/, visited/, accessor/, batch-keys; in the
-                                          root namespace also ending/ and disabled/
+namespaces/<id>/sys/token/...             tokens: id/, parent/, entity/, visited/, accessor/, batch-keys; in the
+                                          root namespace also ending/, disabled/ and batch-generation
 namespaces/<id>/sys/cubbyhole/<token>/    cubbyholes of tokens
 namespaces/<id>/sys/expire/<time>...      expiry index
 namespaces/<id>/sys/lease/...             leases: id/, token/, irrevocable/

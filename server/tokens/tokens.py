@@ -34,7 +34,7 @@ from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import Store, Transaction
 from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import LeaseIndexes
-from ..mounts.layout import Namespace, cubbyholes_prefix, token_namespace_prefix
+from ..mounts.layout import ROOT, Namespace, cubbyholes_prefix, token_namespace_prefix
 from . import adopted
 from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH
@@ -54,6 +54,8 @@ _ID_LENGTH = 24
 _MAX_DESCENDANTS_ON_EXPIRY = 8
 _BACKDATING_DIVISOR = 1000  # maps the current time to January 1970
 _BATCH_KEY = "sys/token/batch"  # associated data for encrypting batch tokens
+_BATCH_GENERATION_KEY = f"{ROOT.prefix}sys/token/batch-generation"
+"""A random suffix for ``_BATCH_KEY``. It exists only if all batch tokens have been revoked at some time."""
 _MIN_NAMESPACE_DOT_INDEX = len(SERVICE_PREFIX)  # minimum length of the text before the dot and the namespace's id
 
 
@@ -87,6 +89,7 @@ class TokenStore:
         self._keyed = hashlib.blake2b(key=salt, digest_size=KEY_SIZE)
         self._accessors = Accessors(salt)
         self._barrier = barrier
+        self._batch_key = _BATCH_KEY
         self._clock = clock
         self._namespaces = namespaces
         self._leases = leases
@@ -103,6 +106,30 @@ class TokenStore:
     def is_revoking(self) -> bool:
         """Whether there are tokens that are revoked, but not deleted yet."""
         return bool(self.trees.frontier or self.disabled)
+
+    async def open(self, store: Store) -> None:
+        """Load the state of earlier revocations."""
+        try:
+            self._batch_key = _BATCH_KEY + (await store.get(_BATCH_GENERATION_KEY) or b"").decode()
+        except DamagedEntry:  # it is unknown which batch tokens were revoked, so none of them is accepted
+            self._batch_key = _BATCH_KEY + random_id()
+        await self.trees.open(store)
+
+    async def revoke_batch_tokens(self, store: Store, prefixes: Iterable[str]) -> None:
+        """Invalidate all batch tokens, including those migrated into the namespaces with the storage ``prefixes``.
+
+        Existing tokens no longer decrypt. A cutoff time would not work on a machine that starts with a wrong clock.
+        Standbys do not reload the change, so call this only on a node without peers, before it serves requests.
+        """
+        generation, migrated_keys = random_id(), [*map(adopted.batch_keys, prefixes)]
+
+        async def start_generation(txn: Transaction) -> None:
+            txn.put(_BATCH_GENERATION_KEY, generation.encode())
+            for key in migrated_keys:
+                txn.delete(key)
+
+        await store.run(start_generation)
+        self._batch_key = _BATCH_KEY + generation
 
     def hash(self, text: str) -> str:
         """Return a token's key: a 128-bit keyed BLAKE2b hash (RFC 7693) in hex, plus ``.<id>`` of its namespace."""
@@ -195,7 +222,7 @@ class TokenStore:
             entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
         if entry.type == "batch":
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
-            return entry, BATCH_PREFIX + encode_urlsafe(self._barrier.encrypt(_BATCH_KEY, entry.dump())) + suffix
+            return entry, BATCH_PREFIX + encode_urlsafe(self._barrier.encrypt(self._batch_key, entry.dump())) + suffix
         began = perf_counter()
         random = not text
         text = text or SERVICE_PREFIX + random_id() + suffix
@@ -358,7 +385,7 @@ class TokenStore:
         entry: TokenEntry | None
         try:
             sealed = adopted.decode_base64url(body)
-            entry = TokenEntry.load("", self._barrier.decrypt(_BATCH_KEY, sealed))
+            entry = TokenEntry.load("", self._barrier.decrypt(self._batch_key, sealed))
         except ValueError:
             return None
         except CaveauError:
