@@ -9,13 +9,14 @@ from __future__ import annotations
 import asyncio
 import struct
 from collections.abc import Callable, Collection, Coroutine, Sequence
+from functools import partial
 from itertools import takewhile
 from operator import attrgetter
 from typing import NamedTuple
 
 from ..framework.errors import StoreError
 from ..storage.raft.driver import Driver
-from ..storage.raft.interface import Configuration, Server
+from ..storage.raft.interface import Configuration, Overloaded, Server
 from .experiments.run import STAGES
 from .trace import Record
 
@@ -25,12 +26,17 @@ _STAGES = attrgetter(*STAGES)
 
 
 class Writers(NamedTuple):
-    """The writers numbered ``first`` to ``last``. Each writes ``size`` bytes and then waits ``pause`` seconds."""
+    """The writers numbered ``first`` to ``last``. Each writes ``size`` bytes and then waits ``pause`` seconds.
+
+    A writer with a ``rate`` is open-loop: that many writes are due per second, from the time ``start`` on.
+    """
 
     first: int
     last: int
     size: int
     pause: float
+    rate: int = 0
+    start: float = 0.0
 
 
 class Readers(NamedTuple):
@@ -52,6 +58,7 @@ class Clients:
         self._is_leader = asyncio.Event()
         self._generation = object()  # identifies the current set of clients; older ones stop
         self._tasks: set[asyncio.Task[None]] = set()
+        self._next_writes: dict[int, int] = {}  # by open-loop writer: the number of its next write in this term
         self._recorded = 0  # the last entry whose stages were recorded
         engine.subscribe(self)
 
@@ -60,7 +67,11 @@ class Clients:
         self._generation = object()
         for write in writers:
             for number in range(write.first, write.last + 1):
-                self._spawn(self._write(number, bytes(max(write.size - _TIME.size, 0)), write.pause, self._generation))
+                padding = bytes(max(write.size - _TIME.size, 0))
+                if write.rate:
+                    self._spawn(self._write_open_loop(number, padding, write, self._generation))
+                else:
+                    self._spawn(self._write(number, padding, write.pause, self._generation))
         for read in readers:
             for number in range(read.first, read.last + 1):
                 self._spawn(self._read(number, read, self._generation))
@@ -89,11 +100,43 @@ class Clients:
                 index = await self._engine.propose({key: _TIME.pack(began) + padding})
             except StoreError:
                 index = 0
-            self._record(("write", number, self._node, began, clock(), index))
-            if index > self._recorded:
-                self.record_stages()
+            self._record_write(number, began, index)
             if pause or not index:
                 await asyncio.sleep(pause if index else _RETRY_INTERVAL_SECONDS)
+
+    async def _write_open_loop(self, number: int, padding: bytes, writers: Writers, generation: object) -> None:
+        """Propose each write when it is due, without waiting for earlier ones, until ``generation`` is replaced.
+
+        A new leader continues after the last committed write. It therefore retries the writes that have failed, and
+        those that became due while there was no leader.
+        """
+        while True:
+            await self._is_leader.wait()
+            if generation is not self._generation:
+                return
+            if number not in self._next_writes:
+                self._next_writes[number] = max(round((self.value(number) - writers.start) * writers.rate) + 1, 0)
+            due = writers.start + self._next_writes[number] / writers.rate
+            if (remaining := due - self._clock()) > 0:
+                await asyncio.sleep(remaining)
+                continue
+            try:
+                self._engine.admit()
+            except Overloaded:
+                await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
+                continue
+            self._next_writes[number] += 1
+            committed = self._engine.propose({_key(number): _TIME.pack(due) + padding})
+            committed.add_done_callback(partial(self._on_open_loop_response, number, due))
+
+    def _on_open_loop_response(self, number: int, due: float, committed: asyncio.Future[int]) -> None:
+        self._record_write(number, due, 0 if committed.exception() else committed.result())
+
+    def _record_write(self, number: int, began: float, index: int) -> None:
+        """Record an attempt that has just ended. ``index`` is its entry, or 0 if it has failed."""
+        self._record(("write", number, self._node, began, self._clock(), index))
+        if index > self._recorded:
+            self.record_stages()
 
     async def _read(self, number: int, readers: Readers, generation: object) -> None:
         """Run one reader until its ``generation`` is replaced, and record each linearizable read."""
@@ -121,6 +164,7 @@ class Clients:
     # Listener
 
     def on_leader_ready(self, term: int) -> None:
+        self._next_writes.clear()
         self._is_leader.set()
 
     def on_follower(self, term: int, leader: Server | None) -> None:

@@ -14,7 +14,7 @@ from ..cli import durations, terminal
 from ..cli.errors import CommandError
 from ..cli.invocation import Invocation
 from ..framework.files import decode_file_text
-from .experiments.experiment import Experiment
+from .experiments.experiment import ACTIONS, Experiment
 from .experiments.language import ExperimentErrors, parse_experiment
 from .experiments.outcomes import Outcome, summarize_runs
 from .experiments.report import build_report, compare_programs, compare_reports, load
@@ -66,6 +66,12 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
     simulates, programs = run.flags.is_set("seed"), _programs(run)
     if simulates and run.flags.get_bool("netem"):
         raise CommandError("-seed cannot be combined with -netem, because it also simulates the links", 1)
+    if parsed.switched_off and not simulates:
+        raise CommandError(
+            f"{parsed.switched_off[0]} = off is unsafe, so it works only in a simulation. Add -seed=1", 1
+        )
+    if programs and (unsupported := sorted(parsed.keywords & {"drop", *ACTIONS})):
+        raise CommandError(f"{unsupported[0]} cannot be used with -program, because it needs bare Raft nodes", 1)
     if simulates:
         setup = {"simulated": "nodes, links and disks", "seed": f"starting at {run.flags.get_int('seed')}"}
         run_outcomes, last = _simulate(parsed, run.flags.get_int("seed"), count)
@@ -184,7 +190,7 @@ def _measure(
     runs: list[Run] = []
     by_program: dict[str, list[Outcome]] = {program: [] for program in programs}
 
-    async def work() -> None:
+    async def work(numbers: range) -> None:
         async with AsyncExitStack() as stack:
             running: dict[str, System] = {}
             for program in programs:
@@ -197,14 +203,18 @@ def _measure(
                     else raft_cluster(parsed, disk, netem=netem)
                 )
                 running[program] = await stack.enter_async_context(context)
-            for number in range(1, count + 1):
+            for number in numbers:
                 prefix = f"run {number} of {count}, " * (count > 1)
                 print(f"{prefix}{parsed.end * len(programs):g} s ...", file=sys.stderr, flush=True)
                 for program in programs if number % 2 else reversed(programs):
                     runs[:] = [await perform(parsed, running[program])]
                     by_program[program].append(Outcome.from_run(runs[0], number))
 
-    wait(work())
+    async def work_on_new_clusters() -> None:
+        for number in range(1, count + 1):
+            await work(range(number, number + 1))
+
+    wait(work_on_new_clusters() if parsed.alters_cluster else work(range(1, count + 1)))
     return by_program, runs[0]
 
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import shutil
 import signal
 import time
 from collections.abc import Iterator, Sequence
@@ -10,7 +12,9 @@ from pathlib import Path
 from typing import Any
 
 from ..server.cluster.certificates import ClusterCa
+from ..storage.raft.log.wal import SEGMENT_SUFFIX
 from .child_process import CommandProcess, python_command
+from .cluster import CORRUPT_BYTES, CORRUPT_OFFSET
 from .links import Network
 from .trace import read
 
@@ -44,6 +48,9 @@ class ProcessHost(CommandProcess):
 
     kill = CommandProcess.stop
 
+    async def damage_disk(self, *, erase: bool) -> None:
+        await asyncio.to_thread(_damage_directory, Path(self._config["path"], "raft"), erase=erase)
+
     def drain_rows(self) -> Iterator[Sequence[Any]]:
         """Yield the trace rows that the node has written since the last call, from the trace files of all its
         launches.
@@ -52,6 +59,17 @@ class ProcessHost(CommandProcess):
             if trace.exists():  # the process may have exited before creating it
                 rows, self._traces[trace] = read(trace, offset)
                 yield from rows
+
+
+def _damage_directory(directory: Path, *, erase: bool) -> None:
+    """Delete a node's data directory, or overwrite the first record of its log."""
+    if erase:
+        if directory.exists():
+            shutil.rmtree(directory)
+    elif segments := sorted(directory.glob(f"*{SEGMENT_SUFFIX}")):
+        with segments[0].open("r+b") as segment:
+            segment.seek(CORRUPT_OFFSET)
+            segment.write(CORRUPT_BYTES)
 
 
 def create_hosts(

@@ -34,7 +34,7 @@ async def raft_cluster(
         network,
     ):
         node_hosts = create_hosts(names, work_dir, network, experiment.election, experiment.heartbeat)
-        system = Cluster(names, node_hosts, network)
+        system = Cluster(names, node_hosts, network, experiment.joining)
         try:
             await system.start()
             yield system

@@ -3,21 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ..storage.raft.driver import Driver
-from ..storage.raft.interface import MembershipRefused, Server
+from ..storage.raft.interface import MembershipRefused, Role, Server
 from .clients import Clients, Readers, Writers
-from .trace import Record
+from .membership import MembershipChanges
+from .trace import Record, TracingTransport
+from .traced_raft import TracedDriver
 
 
 class Node:
     """The commands that the lab can call on a node by name. ``record`` receives its trace rows."""
 
-    def __init__(self, name: str, engine: Driver, record: Record, clock: Callable[[], float] = time.monotonic) -> None:
-        self._engine = engine
+    def __init__(
+        self, name: str, engine: TracedDriver, transport: TracingTransport, record: Record, clock: Callable[[], float]
+    ) -> None:
+        self._engine, self._transport = engine, transport
+        self._membership = MembershipChanges(name, engine)
         self._clients = Clients(name, engine, record, clock)
 
     async def bootstrap(self, address: str) -> None:
@@ -40,10 +43,30 @@ class Node:
         await self._engine.transfer_leadership(node)
 
     async def state(self) -> dict[str, Any]:
-        """Return whether this node is the leader, its term, and the peers that have its whole log."""
+        """Return what the lab needs to know about this node. A ``ready`` leader accepts writes. The ``current`` peers
+        have its whole log. ``changing`` means that its latest configuration is not committed."""
         status = self._engine.status
         current = [peer.id for peer in status.peers if peer.connected and peer.match_index == status.last_index]
-        return {"leading": self._engine.is_leader, "term": status.term, "current": current}
+        return {
+            "leading": status.role is Role.LEADER and not status.failure,
+            "ready": self._engine.is_leader,
+            "term": status.term,
+            "peers": [peer.id for peer in status.peers],
+            "voters": [voter.id for voter in status.configuration.voters],
+            "changing": status.configuration.index > status.commit_index,
+            "current": current,
+            "stopped": bool(status.failure),
+            "removed": status.removed,
+        }
+
+    async def instruct(self, drops: Mapping[str, Sequence[str]], members: Mapping[str, str]) -> None:
+        """Replace the types of the messages that this node discards, by receiver, and the membership changes that it
+        carries out while it leads (see ``MembershipChanges``)."""
+        self._transport.drops = drops
+        self._membership.request(members)
+
+    async def time_out(self) -> None:
+        self._engine.force_election_timeout()
 
     async def serve(self, writers: Sequence[Sequence[Any]], readers: Sequence[Sequence[Any]]) -> None:
         """Replace the running clients with these ``Writers`` and ``Readers``, given as plain sequences."""

@@ -5,18 +5,22 @@ from __future__ import annotations
 import asyncio
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from math import inf
+from dataclasses import replace
 from typing import Any, Protocol
 
 from .clients import Readers, Writers
-from .experiments.collecting import collect
+from .cluster import Cluster
+from .experiments.collecting import CONTEXT_ROWS, collect
 from .experiments.conditions import ActiveStatement, Conditions
-from .experiments.experiment import Clients, Experiment
+from .experiments.experiment import ACTIONS, Clients, Experiment, Statement
 from .experiments.run import Fault, Period, Run
 from .shape import Link
 
 _SETTLE_SECONDS = 1.0  # for a cluster to adapt to its links and disks
 _FIRST_READER_ID = 1_000_000
+_MAX_SUDDEN_DELAY_SECONDS = 0.25
+"""The one-way delay to which a cluster can adapt in one step without losing its leader."""
+_FAULT_KEYWORDS = ("partition", "drop", "pause", "kill")
 
 
 class System(Protocol):
@@ -79,9 +83,11 @@ class _ExperimentRunner:
         self._clients: tuple[tuple[Clients, ...], tuple[Clients, ...]] = (), ()
         self._writers = self._readers = 0  # how many have been created
         self._links, self._disks = self._conditions.links, self._conditions.disks
+        self._drops: dict[tuple[str, str], set[str]] = {}
+        self._earlier_rows: list[Sequence[Any]] = []
         self._killed: set[str] = set()
         self._paused: set[str] = set()
-        self._since: dict[ActiveStatement, float] = {}
+        self._since: dict[ActiveStatement, float | None] = {}  # None for a setting that is not a fault
         self._size = next(int(setting.value) for setting in experiment.settings if setting.about == "size")
 
     async def perform(self, settle_seconds: float) -> Run:
@@ -89,25 +95,78 @@ class _ExperimentRunner:
         time. Return the recorded run when the experiment is over.
         """
         experiment, conditions, system = self._experiment, self._conditions, self._system
-        await system.set_links(self._links)
-        await system.set_disk_delays(self._disks)
-        await asyncio.sleep(settle_seconds)
-        for _ in system.drain_rows():
-            """From before the experiment."""
+        await self._settle(settle_seconds)
+        self._earlier_rows = [row for row in system.drain_rows() if row[0] in CONTEXT_ROWS]
         self._began = self._time()
-        self._since = dict.fromkeys(conditions.active, -inf)
+        self._since = {
+            active: 0.0 if active.statement.about in _FAULT_KEYWORDS else None for active in conditions.active
+        }
         await self._apply()
         steps = [(event.at, 1, event.statement) for event in experiment.events]
         steps += [(event.until, 0, event.statement) for event in experiment.events if event.until < experiment.end]
         for at, is_start, statement in sorted(steps, key=lambda step: step[:2]):
             await self._sleep_until(at)
-            if is_start:
+            if statement.about in ACTIONS:
+                await self._act(statement)
+            elif is_start:
                 conditions.begin(statement, await system.leader())
             else:
                 conditions.end(statement)
             await self._apply()
         await self._sleep_until(experiment.end)
         return await self._finish()
+
+    async def _settle(self, seconds: float) -> None:
+        """Apply the initial conditions of links and disks, and let the timeouts adapt to them."""
+        system = self._system
+        if max((link.delay for link in self._links.values()), default=0.0) > _MAX_SUDDEN_DELAY_SECONDS:
+            shorter = {
+                pair: replace(link, delay=link.delay / 4, jitter=link.jitter / 4) for pair, link in self._links.items()
+            }
+            await system.set_links(shorter)
+            seconds += _SETTLE_SECONDS
+            await asyncio.sleep(seconds)
+        await system.set_links(self._links)
+        await system.set_disk_delays(self._disks)
+        await asyncio.sleep(seconds)
+
+    @property
+    def _cluster(self) -> Cluster:
+        """The system, for the statements that complete servers do not support."""
+        assert isinstance(self._system, Cluster)
+        return self._system
+
+    async def _act(self, statement: Statement) -> None:
+        """Carry out one of the ``ACTIONS``, and record it as a fault without a duration."""
+        cluster, conditions = self._cluster, self._conditions
+        groups = conditions.resolve(statement.groups, await cluster.leader())
+        now = self._time() - self._began
+        self._run.faults.append(Fault(now, now, ActiveStatement(statement, groups).text))
+        for node in groups[0]:
+            match statement.about:
+                case "timeout":
+                    await cluster.time_out(node)
+                case "add":
+                    if await cluster.was_removed(node):  # like a server, it can rejoin only without its data
+                        await self._damage_disk(node, erase=True)
+                    conditions.outside.discard(node)
+                    await cluster.change_membership(node, is_member=True)
+                case "remove":
+                    conditions.outside.add(node)
+                    await cluster.change_membership(node, is_member=False)
+                case _:
+                    await self._damage_disk(node, erase=statement.about == "lose-disk")
+
+    async def _damage_disk(self, node: str, *, erase: bool) -> None:
+        """Kill a node and damage its disk. The next ``_apply`` restarts it, unless a ``kill`` is active."""
+        cluster = self._cluster
+        if node in self._paused:
+            self._paused = self._paused - {node}
+            await cluster.resume(node)
+        if node not in self._killed:
+            self._killed = self._killed | {node}
+            await cluster.kill(node)
+        await cluster.damage_disk(node, erase=erase)
 
     async def _sleep_until(self, at: float) -> None:
         """Sleep until ``at`` seconds after the start of the experiment."""
@@ -123,6 +182,9 @@ class _ExperimentRunner:
         if conditions.disks != self._disks:
             self._disks = conditions.disks
             await system.set_disk_delays(self._disks)
+        if conditions.drops != self._drops:
+            self._drops = conditions.drops
+            await self._cluster.set_drops(self._drops)
         paused = conditions.paused - conditions.killed
         for node in sorted(self._paused - paused):
             await system.resume(node)
@@ -142,8 +204,9 @@ class _ExperimentRunner:
         now = self._time() - self._began
         active = self._conditions.active
         for statement in [statement for statement in self._since if statement not in active]:
-            if (since := self._since.pop(statement)) >= 0:
-                self._run.faults.append(Fault(since, now, statement.text))
+            if (since := self._since.pop(statement)) is not None:
+                links = self._conditions.pairs(statement) if statement.statement.about in ("partition", "drop") else ()
+                self._run.faults.append(Fault(since, now, statement.text, tuple(links)))
         for statement in active:
             self._since.setdefault(statement, now)
 
@@ -156,8 +219,9 @@ class _ExperimentRunner:
         writers: list[Writers] = []
         for clients in self._clients[0]:
             last = self._writers + clients.count - 1
-            writers.append(Writers(self._writers, last, clients.size or self._size, clients.pause))
-            run.writing.append(Period(now, self._experiment.end, *writers[-1]))
+            group = self._writers, last, clients.size or self._size, clients.pause, clients.rate
+            writers.append(Writers(*group, start=self._began + now))
+            run.writing.append(Period(now, self._experiment.end, *group))
             self._writers += clients.count
         written = [number for entry in writers for number in range(entry.first, entry.last + 1)] or [0]
         readers: defaultdict[str, list[Readers]] = defaultdict(list)
@@ -184,9 +248,17 @@ class _ExperimentRunner:
         run.faults = sorted(fault._replace(until=min(fault.until, ended)) for fault in run.faults)
         await system.set_links({pair: Link() for pair in self._conditions.links})
         await system.set_disk_delays(dict.fromkeys(system.nodes, 0.0))
+        if self._drops:
+            await self._cluster.set_drops({})
         for node in sorted(self._killed):
             await system.restart(node)
-        await system.recover()
-        values = await system.read_values(list(range(self._writers)))
-        collect(run, system.drain_rows(), self._began, values)
+        try:
+            await system.recover()
+        except TimeoutError:
+            if not self._experiment.alters_cluster:
+                raise
+            values = None
+        else:
+            values = await system.read_values(list(range(self._writers)))
+        collect(run, [*self._earlier_rows, *system.drain_rows()], self._began, values)
         return run

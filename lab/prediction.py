@@ -12,6 +12,7 @@ from __future__ import annotations
 import random
 from collections.abc import Sequence
 from dataclasses import dataclass
+from math import inf
 
 DRAWS = 5000
 
@@ -57,5 +58,7 @@ def quantile(values: Sequence[float], q: float) -> float:
     ordered = sorted(values)
     position = q * (len(ordered) - 1)
     below = int(position)
+    if position == below or ordered[below] == inf:  # interpolating with an infinite value would give nan
+        return ordered[below]
     above = min(below + 1, len(ordered) - 1)
     return ordered[below] + (ordered[above] - ordered[below]) * (position - below)

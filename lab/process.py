@@ -22,13 +22,13 @@ import uvloop
 from ..framework.errors import StoreError
 from ..server.cluster.certificates import ClusterCa, TlsContexts
 from ..storage.raft.consensus.timeouts import Timeouts
-from ..storage.raft.driver import Driver
 from ..storage.raft.interface import MembershipRefused
 from ..storage.raft.log.disk import Directory, File
 from ..storage.raft.transport.tls import ALPN, TlsTransport
 from .node import Node
 from .parent import exit_with_parent
 from .trace import AddressMappingTransport, TraceFile, TracingTransport
+from .traced_raft import TracedDriver
 
 _LENGTH_PREFIX_BYTES = 4
 _ECHO_RESPONSE = b"." * 64  # about as long as an acknowledgement
@@ -80,15 +80,16 @@ class NodeProcess(Node):
         watched = TracingTransport(
             config["node"], AddressMappingTransport(transport, config["reach"]), record, time.monotonic
         )
-        engine = Driver(
+        engine = TracedDriver(
             config["node"],
             self._path / "raft",
             watched,
+            record,
+            time.monotonic,
             disk=lambda path: SlowDirectory(path, lambda: self._delay),
             timeouts=Timeouts.custom(config["election"], config["heartbeat"]),
         )
-        engine.subscribe(watched)
-        super().__init__(config["node"], engine, record)
+        super().__init__(config["node"], engine, watched, record, time.monotonic)
 
     @classmethod
     async def create(cls, config: dict[str, Any]) -> Self:

@@ -13,7 +13,7 @@ from .experiments.outcomes import Outcome
 from .experiments.run import Run
 from .study import Findings
 
-Row = dict[str, str | int | float]
+Row = dict[str, str | int | float | None]
 
 
 def study_rows(findings: Findings) -> Iterator[Row]:
@@ -45,7 +45,7 @@ def outcome_rows(results: Iterable[Outcome]) -> Iterator[Row]:
     """Yield a row with the measures of each run. Times are in seconds."""
     for outcome in results:
         row: Row = {"run": outcome.number}
-        row.update(outcome.measures)
+        row.update(outcome.exported_measures)
         row["not as expected"] = "; ".join(outcome.failed)
         yield row
 

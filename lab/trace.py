@@ -7,16 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import msgpack
 
-from ..storage.raft.interface import Configuration, Server
+from ..storage.raft.interface import Server
 from ..storage.raft.transport.base import Receiver, Transport
 from ..storage.raft.transport.messages import Message
-from .experiments.message_summary import summarize_message
+from .experiments.message_summary import message_types, summarize_message
 
 Record = Callable[[tuple[Any, ...]], object]
 """A function that records a trace row, whose first value is its kind."""
@@ -54,11 +54,14 @@ def read(path: Path, offset: int) -> tuple[list[Sequence[Any]], int]:
 
 
 class TracingTransport:
-    """A ``Transport`` wrapper that records messages, and a ``Listener`` that records leader changes."""
+    """A ``Transport`` wrapper that records messages. It discards those whose types ``drops`` lists for their
+    receiver."""
 
     def __init__(self, node: str, transport: Transport, record: Record, clock: Callable[[], float]) -> None:
         self._node, self._transport, self._record, self._clock = node, transport, record, clock
         self._receiver: Receiver
+        self._last_fsync = 0.0
+        self.drops: Mapping[str, Collection[str]] = {}
         self.set_peers = transport.set_peers
         self.can_send = transport.can_send
         self.close = transport.close
@@ -70,9 +73,15 @@ class TracingTransport:
 
     def send(self, node: str, message: Message) -> None:
         """Send a message to ``node``, and record a ``sent`` trace row if it is of a traced kind."""
+        is_dropped = node in self.drops and not message_types(message).isdisjoint(self.drops[node])
         if row := summarize_message(message, self._node, node, self._clock()):
-            self._record(("sent", *row))
-        self._transport.send(node, message)
+            # Every response repeats the duration of the last sync, but only the first one has waited for that sync.
+            if row.fsync == self._last_fsync:
+                row = row._replace(fsync=0.0)
+            self._last_fsync = row.fsync or self._last_fsync
+            self._record(("sent", *row[:-1], is_dropped))
+        if not is_dropped:
+            self._transport.send(node, message)
 
     def on_message(self, node: str, message: Message) -> None:
         """Pass a message from ``node`` to the receiver, and record a ``received`` trace row if it is of a traced
@@ -83,22 +92,9 @@ class TracingTransport:
         self._receiver.on_message(node, message)
 
     def on_connection_change(self, node: str, connected: bool) -> None:
+        if connected:
+            self._record(("opened", self._clock(), self._node, node))
         self._receiver.on_connection_change(node, connected)
-
-    # Listener
-
-    def on_leader_ready(self, term: int) -> None:
-        self._record(("turn", self._clock(), self._node, term, self._node))
-
-    def on_follower(self, term: int, leader: Server | None) -> None:
-        self._record(("turn", self._clock(), self._node, term, leader.id if leader else ""))
-
-    def on_applied(self, index: int, keys: Collection[str] | None) -> None: ...
-
-    def on_configuration_change(self, configuration: Configuration) -> None: ...
-
-    def on_failure(self, reason: str) -> None:
-        self._record(("failed", self._clock(), self._node, reason))
 
 
 class AddressMappingTransport:

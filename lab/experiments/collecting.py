@@ -3,7 +3,10 @@
     write     those of ``Write``
     read      those of ``Read``
     stages    the time, the node, its ``STAGES``, and each follower's round trip and fsync
-    turn      those of ``LeaderChange``
+    state     those of ``NodeState``
+    killed    the time, the node, and whether its disk was erased
+    turn      those of ``LeaderChange``, only for complete servers, which record no states
+    opened    the time, the node, and the peer to which it now has a connection
     sent      those of ``Message``, without the receive time
     received  those of ``Message``, without the send time
     failed    the time, the node, and why it has failed
@@ -13,23 +16,31 @@ Times are from the machine's monotonic clock.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from typing import Any
 
-from .run import STAGES, LeaderChange, Message, Read, Run, Stages, Violation, Write
+from .history import assemble_states, check_leader_completeness, leader_changes
+from .run import STAGES, LeaderChange, Message, NodeState, Read, Run, Stages, Violation, Write
+
+CONTEXT_ROWS = ("state", "opened", "sent", "received")
+"""The kinds of rows from before the experiment that are needed to interpret the later ones."""
 
 
-def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Sequence[float]) -> None:
+def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Sequence[float] | None) -> None:
     """Add the trace rows to ``run``, which started at ``began``, and check for lost writes and stale reads.
 
-    ``values`` holds the start time of each writer's last write, as read after the experiment.
+    ``values`` holds the start time of each writer's last write, as read after the experiment. It is None if the
+    cluster has not recovered.
     """
     end = run.experiment.end
     sent: defaultdict[tuple[str, str], deque[Message]] = defaultdict(deque)
     received: defaultdict[tuple[str, str], list[Message]] = defaultdict(list)
+    opened: defaultdict[tuple[str, str], list[float]] = defaultdict(list)
+    states: list[NodeState] = []
+    kills: list[tuple[float, str, bool]] = []
     for kind, *fields in rows:
         match kind:
             case "write":
@@ -46,6 +57,12 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 run.stages.append(Stages(at - began, node, trace))
             case "turn" if fields[0] - began < end:
                 run.leader_changes.append(LeaderChange(fields[0] - began, *fields[1:]))
+            case "state":
+                states.append(NodeState(fields[0] - began, *fields[1:]))
+            case "killed":
+                kills.append((fields[0] - began, fields[1], fields[2]))
+            case "opened":
+                opened[fields[1], fields[2]].append(fields[0])
             case "sent":
                 message = Message(*fields)
                 sent[message.source, message.target].append(message)
@@ -53,19 +70,27 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 message = Message(*fields)
                 received[message.source, message.target].append(message)
             case "failed":
-                run.violations.append(Violation(f"{fields[1]} has halted", 1, str(fields[2])))
+                at, node, reason = fields
+                when = f"at {at - began:.3f} s" if at - began < end else "after the experiment"
+                run.violations.append(Violation(f"{node} has halted", 1, f"{when}: {reason}"))
     run.messages = sorted(
         (
             message._replace(sent=message.sent - began, received=message.received and message.received - began)
             for pair, queue in sent.items()
-            for message in _match_received(queue, received[pair])
-            if message.sent - began < end
+            for message in _match_received(queue, received[pair], opened[pair])
+            if 0 <= message.sent - began < end
         ),
         key=lambda message: message.sent,
     )
     run.writes.sort(key=lambda write: write.ended)
-    run.leader_changes.sort()
-    run.violations += _check_lost_writes(run, [value - began for value in values])
+    states = assemble_states(states, kills)
+    run.states = [state for state in states if state.at < end]
+    run.leader_changes = sorted([*run.leader_changes, *leader_changes(run.states)])
+    run.violations[:0] = check_leader_completeness(states)  # first, because it is the cause if a node has halted
+    if values is None:
+        run.violations.append(Violation("the cluster did not recover", 1, "even after all faults had ended"))
+    else:
+        run.violations += _check_lost_writes(run, [value - began for value in values])
     run.violations += _check_stale_reads(run)
     # Requests that finished after the end did so without faults, so they are dropped.
     run.writes = [write for write in run.writes if write.ended < end]
@@ -74,16 +99,15 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     run.stages = [stages for stages in run.stages if (stages.node, stages.trace["index"]) in entries]
 
 
-def _match_received(sent: deque[Message], received: Iterable[Message]) -> Iterable[Message]:
-    """Yield each sent message with its receive time filled in.
+def _match_received(sent: deque[Message], received: Iterable[Message], opened: Sequence[float]) -> Iterable[Message]:
+    """Yield each sent message with its receive time filled in. ``opened`` are the times at which the sender got a new
+    connection.
 
-    Messages arrive in order, so skipped ones were lost. The first ones received may have been sent before the
-    experiment.
+    Messages arrive in order, so skipped ones were lost. The sending of the first ones received may not be recorded.
     """
     for arrived in received:
-        # consumed immediately
-        candidates = takewhile(lambda message: message.sent <= arrived.received, sent)  # noqa: B023  # used eagerly
-        position = next((index for index, message in enumerate(candidates) if _is_same_message(message, arrived)), None)
+        connections = bisect_right(opened, arrived.received)
+        position = _find_sent(sent, arrived, opened[connections - 1] if connections else 0.0)
         if position is not None:
             for _ in range(position):
                 yield sent.popleft()
@@ -91,9 +115,24 @@ def _match_received(sent: deque[Message], received: Iterable[Message]) -> Iterab
     yield from sent
 
 
+def _find_sent(sent: Iterable[Message], arrived: Message, connected_at: float) -> int | None:
+    """Return the position of the message that has arrived.
+
+    Heartbeats and repeated requests look alike. A connection loses nothing while it lasts, so the first match on the
+    current connection is the right one. Earlier matches were lost with an earlier connection.
+    """
+    earlier = None
+    for position, message in enumerate(takewhile(lambda message: message.sent <= arrived.received, sent)):
+        if _is_same_message(message, arrived):
+            if message.sent >= connected_at:
+                return position
+            earlier = position if earlier is None else earlier
+    return earlier
+
+
 def _is_same_message(message: Message, arrived: Message) -> bool:
-    """Return whether two messages are equal apart from their send and receive times."""
-    return message[:3] == arrived[:3] and message[5:] == arrived[5:]
+    """Return whether two messages are equal apart from their times and durations."""
+    return not message.dropped and message[:3] == arrived[:3] and message[5:10] == arrived[5:10]
 
 
 def _check_lost_writes(run: Run, values: Sequence[float]) -> list[Violation]:

@@ -9,8 +9,8 @@ from itertools import permutations
 from ..shape import Link
 from .experiment import Clients, Experiment, Group, Statement
 
-_ENDED_BY_KEYWORD = {"heal": "partition", "resume": "pause", "restart": "kill"}
-"""Maps a keyword to the kind of statement that it ends."""
+_ENDED_BY_KEYWORD = {"heal": ("partition", "drop"), "resume": ("pause",), "restart": ("kill",)}
+"""Maps a keyword to the kinds of statement that it ends."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,14 +26,18 @@ class ActiveStatement:
         between = " -> " if self.statement.one_way else " | "
         value = self.statement.text.partition("=")[2].strip()
         where = between.join(map(" ".join, self.groups))
-        return f"{self.statement.about} {where}".strip() + f" = {value}" * bool(value)
+        return " ".join((self.statement.about, *self.statement.message_types, where)).strip() + f" = {value}" * bool(
+            value
+        )
 
 
 class Conditions:
     """The current state of an experiment.
 
     ``links`` is keyed by sender and receiver. ``disks`` holds each node's extra sync delay in seconds. ``paused`` and
-    ``killed`` are node names. ``active`` lists the active statements, where later ones override earlier ones.
+    ``killed`` are node names, and ``outside`` are the nodes that are not added yet or were removed. ``drops`` holds the
+    message types that each link discards. ``active`` lists the active statements, where later ones override earlier
+    ones.
     """
 
     def __init__(self, experiment: Experiment) -> None:
@@ -43,6 +47,8 @@ class Conditions:
         self.disks: dict[str, float] = {}
         self.paused: set[str] = set()
         self.killed: set[str] = set()
+        self.outside = set(experiment.joining)
+        self.drops: dict[tuple[str, str], set[str]] = {}
         self.writers: tuple[Clients, ...] = ()
         self.readers: tuple[Clients, ...] = ()
         for statement in experiment.settings:
@@ -55,9 +61,9 @@ class Conditions:
             self.active = [
                 active
                 for active in self.active
-                if active.statement.about != ended or (groups and active.groups[0][0] not in groups[0])
+                if active.statement.about not in ended or (groups and active.groups[0][0] not in groups[0])
             ]
-        elif statement.about in _ENDED_BY_KEYWORD.values() and statement.about != "partition":
+        elif statement.about in ("pause", "kill"):
             # one per node, so that each can be ended separately
             self.active += [ActiveStatement(statement, ((node,),)) for node in groups[0]]
         else:
@@ -71,12 +77,13 @@ class Conditions:
 
     def resolve(self, groups: tuple[Group, ...], leader: str) -> tuple[Group, ...]:
         """Replace roles such as ``leader`` and ``others`` in the groups with node names."""
-        followers = tuple(node for node in self._nodes if node != leader)
+        members = tuple(node for node in self._nodes if node not in self.outside)
+        followers = tuple(node for node in members if node != leader)
         roles = {
             "leader": (leader,),
             "followers": followers,
             "follower": tuple(node for node in followers if node not in self.killed | self.paused)[:1],
-            "all": self._nodes,
+            "all": members,
         }
         resolved = [{node for name in group for node in roles.get(name, (name,))} for group in groups]
         others = set(self._nodes).difference(*resolved)
@@ -90,19 +97,22 @@ class Conditions:
         trips, jitters, losses = (dict.fromkeys(permutations(self._nodes, 2), 0.0) for _ in range(3))
         cut: set[tuple[str, str]] = set()
         self.disks = dict.fromkeys(self._nodes, 0.0)
-        self.paused, self.killed = set(), set()
+        self.paused, self.killed, self.drops = set(), set(), {}
         for active in self.active:
             value = active.statement.value
             nodes = active.groups[0] if active.groups else self._nodes
             match active.statement.about:
                 case "rtt":
-                    trips |= dict.fromkeys(self._pairs(active), value)
+                    trips |= dict.fromkeys(self.pairs(active), value)
                 case "jitter":
-                    jitters |= dict.fromkeys(self._pairs(active), value)
+                    jitters |= dict.fromkeys(self.pairs(active), value)
                 case "loss":
-                    losses |= dict.fromkeys(self._pairs(active), value)
+                    losses |= dict.fromkeys(self.pairs(active), value)
                 case "partition":
-                    cut |= set(self._pairs(active))
+                    cut |= set(self.pairs(active))
+                case "drop":
+                    for pair in self.pairs(active):
+                        self.drops.setdefault(pair, set()).update(active.statement.message_types)
                 case "disk-delay":
                     self.disks |= dict.fromkeys(nodes, value)
                 case "pause":
@@ -118,7 +128,7 @@ class Conditions:
             for pair, trip in trips.items()
         }
 
-    def _pairs(self, active: ActiveStatement) -> Iterator[tuple[str, str]]:
+    def pairs(self, active: ActiveStatement) -> Iterator[tuple[str, str]]:
         """Yield the (sender, receiver) pairs that a statement affects, in both directions unless it is one-way."""
         if not active.groups:
             yield from permutations(self._nodes, 2)

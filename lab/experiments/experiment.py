@@ -10,26 +10,34 @@ Group = tuple[str, ...]
 """Node names, or the roles ``leader``, ``follower``, ``followers``, ``others`` and ``all``, which are resolved when the
 statement becomes active."""
 
+ACTIONS = ("add", "remove", "timeout", "lose-disk", "corrupt-disk")
+"""The statements that happen at one moment, instead of being active for a time."""
+SWITCHES = ("pre-vote", "leases", "commit-rule")
+"""The rules of Raft that a simulation can switch off."""
+
 
 @dataclass(frozen=True, slots=True)
 class Clients:
     """A group of ``count`` identical clients. Each waits for its response and then for ``pause`` seconds.
 
-    ``size`` is the number of bytes per write, and ``on`` names the nodes that serve reads.
+    ``size`` is the number of bytes per write, and ``on`` names the nodes that serve reads. A writer with a ``rate``
+    is open-loop: it sends that many writes per second, without waiting for responses.
     """
 
     count: int
     size: int = 0
     pause: float = 0.0
     on: Group = ("leader",)
+    rate: int = 0
 
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """One statement of an experiment. ``keyword`` is its first word.
+    """One statement of an experiment. ``about`` is its first word.
 
     ``groups`` are nodes, or the two sides of links, which lead only from the first to the second if ``one_way`` is set.
-    What follows the ``=`` is in ``value``, or in ``clients`` for readers and writers.
+    What follows the ``=`` is in ``value``, or in ``clients`` for readers and writers. ``message_types`` are
+    those that a ``drop`` selects.
     """
 
     about: str
@@ -38,6 +46,7 @@ class Statement:
     one_way: bool = False
     value: float = 0.0
     clients: tuple[Clients, ...] = ()
+    message_types: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,10 +92,29 @@ class Experiment:
     measured: float = 0.0
     """The time from which requests and elections count towards the measures."""
     warnings: tuple[str, ...] = ()
+    joining: Group = ()
+    """The last ``nodes``, which are not members until they are added."""
+    switched_off: tuple[str, ...] = ()
+    """Names from ``SWITCHES``."""
 
     @property
     def _statements(self) -> tuple[Statement, ...]:
         return *self.settings, *(event.statement for event in self.events)
+
+    @property
+    def members(self) -> Group:
+        """The nodes that form the cluster at the start."""
+        return tuple(node for node in self.nodes if node not in self.joining)
+
+    @property
+    def keywords(self) -> set[str]:
+        """The first words of all statements."""
+        return {statement.about for statement in self._statements}
+
+    @property
+    def alters_cluster(self) -> bool:
+        """Whether a run may leave the cluster with other members, or unable to recover."""
+        return bool(self.switched_off or self.keywords & {"add", "remove", "lose-disk", "corrupt-disk"})
 
     @property
     def slows_disks(self) -> bool:

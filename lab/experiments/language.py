@@ -12,15 +12,16 @@ individual statements.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from math import inf
 
-from .experiment import Event, Expectation, Experiment, Group, Statement
+from .experiment import ACTIONS, SWITCHES, Event, Expectation, Experiment, Group, Statement
 from .measures import MEASURES, SECONDS
 from .statements import EXAMPLES, StatementError, parse_node_names, parse_seconds, parse_statement, suggestion
 
 _AT = re.compile(r"at\s+(?P<at>\S+)(?:\s+for\s+(?P<long>\S+))?(?:\s+every\s+(?P<every>\S+))?", re.I)
 _EXPECT = re.compile(r"expect\s+(?P<measure>[\w-]+)\s*(?P<sign><=|>=|<|>|==?)\s*(?P<value>\S+)", re.I)
+_ADD = re.compile(r"at\s[^:#]*:\s*add\s([^#=]*)", re.I)
 _SPACED = re.compile(r"(?<=\d)\s+(?=(?:ns|us|µs|ms|s|m|h|B|KB|KiB|MB|MiB|%)(?!\w))")  # 5 s
 _MAX_LINES = 1000
 """The limit for lines, and for the repetitions of an event."""
@@ -57,6 +58,8 @@ class _Reader:
         self._errors: list[str] = []
         self._warnings: list[str] = []
         self._nodes: Group = parse_node_names(_DEFAULTS["nodes"])
+        self._joining: Group = ()
+        self._switches: dict[str, bool] = {}
         self._title = ""
         self._timeouts = {"election": 0.0, "heartbeat": 0.0}
         self._global_settings = {
@@ -74,14 +77,10 @@ class _Reader:
         """Parse an experiment from pairs of an error message prefix and a line, expanding repeated events up to its
         end. Raises ExperimentErrors with all the errors found.
         """
-        for nodes_pass in (True, False):  # parse ``nodes`` first, because other lines refer to the node names
-            for prefix, line in lines:
-                keyword = line.partition("=")[0].strip().lower()
-                if (keyword == "nodes") is nodes_pass:
-                    try:
-                        self._read_line(keyword, line.strip())
-                    except StatementError as error:
-                        self._errors.append(f"{prefix}{error}")
+        # The node names come first, because the other lines refer to them.
+        self._read_each([(prefix, line) for prefix, line in lines if _keyword(line) == "nodes"], self._read_line)
+        self._read_each(lines, self._declare_added_nodes)
+        self._read_each([(prefix, line) for prefix, line in lines if _keyword(line) != "nodes"], self._read_line)
         jitter, trip = self._global_settings.get("jitter"), self._global_settings["rtt"]
         if jitter and jitter.value > trip.value:
             self._errors.append(f"-jitter: {jitter.text} is more than {trip.text}")
@@ -108,6 +107,8 @@ class _Reader:
             **self._timeouts,
             measured=self._measured,
             warnings=tuple(self._warnings),
+            joining=self._joining,
+            switched_off=tuple(name for name, is_on in self._switches.items() if not is_on),
         )
         for expectation in experiment.expectations:
             if (keyword := MEASURES[expectation.measure].about) and keyword not in experiment.clients:
@@ -116,10 +117,24 @@ class _Reader:
             raise ExperimentErrors("\n".join(self._errors))
         return experiment
 
-    def _read_line(self, keyword: str, line: str) -> None:
-        """Parse one line as a title, node list, timeout, expectation, timed event or setting, and record it.
-        ``keyword`` is the lowercase text before the ``=``.
-        """
+    def _read_each(self, lines: list[tuple[str, str]], read: Callable[[str], None]) -> None:
+        """Pass each line to ``read``, and collect the errors with the line's prefix."""
+        for prefix, line in lines:
+            try:
+                read(line.strip())
+            except StatementError as error:
+                self._errors.append(f"{prefix}{error}")
+
+    def _declare_added_nodes(self, line: str) -> None:
+        """Extend the nodes by the new names in an ``add`` statement."""
+        if match := _ADD.match(line):
+            names = tuple(name for name in match[1].replace(",", " ").split() if name not in self._nodes)
+            self._nodes = parse_node_names(" ".join((*self._nodes, *names)))
+            self._joining += names
+
+    def _read_line(self, line: str) -> None:
+        """Parse one line as a title, node list, timeout, switch, expectation, timed event or setting, and record it."""
+        keyword = _keyword(line)
         if keyword == "title":  # may have any characters
             self._title = line.partition("=")[2].strip()
             return
@@ -136,6 +151,10 @@ class _Reader:
             self._nodes = parse_node_names(value)
         elif keyword in self._timeouts:
             self._timeouts[keyword] = _parse_timeout(keyword, value)
+        elif keyword in SWITCHES:
+            if value.lower() not in ("on", "off"):
+                raise StatementError(f"{keyword} must be on or off")
+            self._switches[keyword] = value.lower() == "on"
         elif line.lower().startswith("expect"):
             self._expectations.append(_parse_expectation(line))
         elif re.match(r"at\b", line, re.I):
@@ -146,7 +165,9 @@ class _Reader:
     def _read_setting(self, line: str) -> None:
         """Parse a statement that is active from the start."""
         setting = parse_statement(line, self._nodes)
-        if setting.groups or setting.about in _ENDING_KEYWORDS:
+        if setting.about in ACTIONS:
+            raise StatementError(f"{setting.about} needs a time, for example: at 2s: {EXAMPLES[setting.about]}")
+        if setting.groups or setting.message_types or setting.about in _ENDING_KEYWORDS:
             self._settings.append(setting)
         else:
             self._global_settings[setting.about] = setting
@@ -172,15 +193,22 @@ class _Reader:
         length = parse_seconds(time["long"]) if time["long"] else inf
         if length < inf and parsed.about in _ENDING_KEYWORDS:
             raise StatementError(f"{parsed.about} ends a fault, so it cannot last {time['long']}")
+        if length < inf and parsed.about in ACTIONS:
+            raise StatementError(f"{parsed.about} happens at one moment, so it cannot last {time['long']}")
         if time["every"]:
             every = parse_seconds(time["every"])
-            if every < _MIN_INTERVAL_SECONDS or not (length < every or parsed.about in _ENDING_KEYWORDS):
+            if every < _MIN_INTERVAL_SECONDS or not (length < every or parsed.about in (*_ENDING_KEYWORDS, *ACTIONS)):
                 raise StatementError(
                     f"an event that repeats every {time['every']} must be shorter than that interval, "
                     "for example: at 5s for 1s every 4s: pause n1"
                 )
             self._repeated.append((at, length, every, parsed))
         self._events.append(Event(at, parsed, at + length))
+
+
+def _keyword(line: str) -> str:
+    """Return the lowercase text before the ``=``."""
+    return line.partition("=")[0].strip().lower()
 
 
 def _parse_timeout(keyword: str, text: str) -> float:

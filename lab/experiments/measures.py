@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
+from math import ceil, inf
 from typing import NamedTuple
 
 from ..prediction import quantile
@@ -14,8 +15,8 @@ SECONDS, COUNT = "s", ""
 
 
 class Measure(NamedTuple):
-    """A metric of a run. ``unit`` is ``SECONDS`` or ``COUNT``. ``requires`` names the kind of client that it needs, if
-    any.
+    """A metric of a run. ``unit`` is ``SECONDS`` or ``COUNT``. ``about`` names the kind of client that it needs, if
+    any. A latency is infinite if the requests that determine it never succeeded.
     """
 
     text: str
@@ -34,7 +35,7 @@ def _measured_part(run: Run) -> Run:
     if not since:
         return run
     writing, reading = (
-        [period._replace(since=max(period.since, since)) for period in periods if period.until > since]
+        [_starting_at(period, since) for period in periods if period.until > since]
         for periods in (run.writing, run.reading)
     )
     return replace(
@@ -45,6 +46,12 @@ def _measured_part(run: Run) -> Run:
         reads=[read for read in run.reads if read.ended >= since],
         leader_changes=[turn for turn in run.leader_changes if turn.at >= since],
     )
+
+
+def _starting_at(period: Period, since: float) -> Period:
+    """Return the part of a period from ``since`` on. For an open-loop writer, it starts with the next due write."""
+    skipped = max(since - period.since, 0.0)
+    return period._replace(since=period.since + (ceil(skipped * period.rate) / period.rate if period.rate else skipped))
 
 
 def _longest_wait(periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read]) -> float:
@@ -63,37 +70,64 @@ def _longest_wait(periods: Sequence[Period], requests: Sequence[Write] | Sequenc
     return longest
 
 
+def _open_loop_waits(run: Run) -> Iterator[tuple[float, bool]]:
+    """Yield how long each open-loop write has waited since it was due, and whether it was acknowledged."""
+    for period in run.writing:
+        if not period.rate:
+            continue
+        acknowledged = {
+            round((write.began - period.since) * period.rate): write.ended
+            for write in reversed(run.writes)
+            if write.entry and write.client == period.first
+        }
+        # A leader may commit a write and fail before it responds. The next leader does not repeat that write, so it
+        # counts as acknowledged together with the next one.
+        ended = inf
+        for number in reversed(range(ceil((period.until - period.since) * period.rate))):
+            ended = acknowledged.get(number, ended)
+            due = period.since + number / period.rate
+            yield (period.until if ended == inf else ended) - due, ended < inf
+
+
 def latencies(run: Run) -> list[float]:
-    """Return the latencies of the acknowledged writes."""
-    return [write.ended - write.began for write in run.writes if write.entry]
+    """Return the latencies of the acknowledged writes, and of the open-loop writes that are still waiting at the end.
+
+    A waiting write counts with the time that it has waited so far. If no acknowledged write has taken that long, the
+    cluster may be dead, and the latency is infinite.
+    """
+    open_loop = {period.first for period in run.writing if period.rate}
+    waits = [(write.ended - write.began, True) for write in run.writes if write.entry and write.client not in open_loop]
+    waits += _open_loop_waits(run)
+    slowest = max((wait for wait, is_acknowledged in waits if is_acknowledged), default=-inf)
+    return [wait if wait <= slowest else inf for wait, _ in waits]
+
+
+def _longest_write_wait(run: Run) -> float:
+    closed_loop = _longest_wait([period for period in run.writing if not period.rate], run.writes)
+    return max([closed_loop, *(wait for wait, _ in _open_loop_waits(run))])
 
 
 def _latency_quantile(q: float) -> Callable[[Run], float]:
     """Return a function that computes the ``q`` quantile of a run's write latency."""
-
-    def compute(run: Run) -> float:
-        values = latencies(run)
-        return quantile(values, q) if values else run.experiment.end
-
-    return compute
+    return lambda run: quantile(latencies(run) or [inf], q)
 
 
 def _count_elections(run: Run) -> float:
-    """Count how often a node became the leader after the start."""
+    """Count how often a node won an election after the start."""
     return sum(turn.at > 0 and turn.leader == turn.node for turn in run.leader_changes)
 
 
 def _median_read_latency(run: Run) -> float:
     """Return the median latency of the successful reads."""
     values = [read.ended - read.began for read in run.reads if read.entry]
-    return quantile(values, 0.5) if values else run.experiment.end
+    return quantile(values or [inf], 0.5)
 
 
 MEASURES = {
     "wait": Measure("longest time that a writer waited for a response, including retries", SECONDS,
-                    lambda run: _longest_wait(run.writing, run.writes)),
-    "median": Measure("median latency of acknowledged writes", SECONDS, _latency_quantile(0.5)),
-    "p99": Measure("99th percentile latency of acknowledged writes", SECONDS, _latency_quantile(0.99)),
+                    _longest_write_wait),
+    "median": Measure("median latency of writes", SECONDS, _latency_quantile(0.5)),
+    "p99": Measure("99th percentile latency of writes", SECONDS, _latency_quantile(0.99)),
     "read": Measure("median latency of reads", SECONDS, _median_read_latency, "readers"),
     "read-wait": Measure("longest time that a reader waited for a response, including retries", SECONDS,
                          lambda run: _longest_wait(run.reading, run.reads), "readers"),

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from typing import get_args
+
+from ...storage.raft.log.commands import NO_OP
 from ...storage.raft.transport import messages
 from .run import Message
 
@@ -12,8 +15,22 @@ _KINDS: dict[type, str] = {
     messages.StaleTermResponse: "newer",
     messages.TimeoutNow: "take over",
     messages.ReadIndex: "read",
+    messages.MatchIndexCheck: "remind",
+    messages.RecoveryRequest: "recover",
+    messages.RecoveryResponse: "position",
 }
 """The message types for which a run records only the kind and the term."""
+
+MESSAGE_TYPES = (*(message_type.__name__ for message_type in get_args(messages.Message)), "no-op")
+"""What a ``drop`` statement can select. ``no-op`` is an AppendEntries with the first entry of its leader's term."""
+
+
+def message_types(message: messages.Message) -> set[str]:
+    """Return the names from ``MESSAGE_TYPES`` that select ``message``."""
+    has_no_op = isinstance(message, messages.AppendEntries) and any(
+        entry.term == message.term and entry.command == NO_OP for entry in message.entries
+    )
+    return {type(message).__name__, "no-op"} if has_no_op else {type(message).__name__}
 
 
 def summarize_message(

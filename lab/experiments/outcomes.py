@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from math import inf
 from typing import NamedTuple
 
 from ..prediction import quantile
@@ -23,6 +24,11 @@ class Outcome(NamedTuple):
     number: int
     measures: Mapping[str, float]
     failed: Sequence[str]
+
+    @property
+    def exported_measures(self) -> dict[str, float | None]:
+        """The measures for JSON and CSV, with None in place of an infinite latency."""
+        return {name: None if value == inf else value for name, value in self.measures.items()}
 
     @classmethod
     def from_run(cls, run: Run, number: int) -> Outcome:

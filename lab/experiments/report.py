@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -25,7 +26,7 @@ Report = dict[str, Any]
 def settings(experiment: Experiment, setup: Mapping[str, str]) -> dict[str, str]:
     """Return all settings of a run as text, including the defaults."""
     timeouts = Timeouts.custom(experiment.election, experiment.heartbeat)
-    values = {"nodes": " ".join(experiment.nodes)}
+    values = {"nodes": " ".join(experiment.members)} | dict.fromkeys(experiment.switched_off, "off")
     for statement in experiment.settings:
         name, _, value = statement.text.partition("=")
         values[name.strip()] = value.strip()
@@ -49,7 +50,7 @@ def build_report(
         "title": experiment.title,
         "experiment": experiment.text,
         "settings": settings(experiment, setup),
-        "runs": [outcome._asdict() for outcome in outcomes],
+        "runs": [outcome._asdict() | {"measures": outcome.exported_measures} for outcome in outcomes],
     } | (details(run) if run else {})
 
 
@@ -61,6 +62,7 @@ def details(run: Run) -> Report:
         "reads": run.reads,
         "turns": run.leader_changes,
         "messages": run.messages,
+        "states": run.states,
     }
     return {
         "end": run.experiment.end,
@@ -75,13 +77,19 @@ def load(path: Path) -> Report:
         document = json.loads(decode_file_text(path.read_bytes()))
         settings = dict(document["settings"])
         runs = [
-            {"measures": {name: float(value) for name, value in run["measures"].items()}} for run in document["runs"]
+            {"measures": {name: _imported(value) for name, value in run["measures"].items()}}
+            for run in document["runs"]
         ]
         if not runs:
             raise ValueError("it has no runs")
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise ValueError(f"{path} is not an experiment report created with -format=json: {error!r}") from None
     return {"settings": settings, "runs": runs}
+
+
+def _imported(value: float | None) -> float:
+    """Return the value of a measure in a report, where null stands for an infinite latency."""
+    return inf if value is None else float(value)
 
 
 def compare_reports(first: Report, second: Report) -> list[str]:
@@ -116,7 +124,7 @@ def _format_differences(both: Mapping[str, Report]) -> str:
     """Format a table that compares the median measures of two reports, which are keyed by column heading."""
     runs = [[run["measures"] for run in entry["runs"]] for entry in both.values()]
     common = [name for name in MEASURES if all(name in run for entry in runs for run in entry)]
-    groups = [{name: [run[name] for run in entry] for name in common} for entry in runs]
+    groups = [{name: [_imported(run[name]) for run in entry] for name in common} for entry in runs]
     differences = compare(*groups)
     rows = [f"    {'median of':<14}" + "".join(f"{heading:>10}" for heading in both)]
     for name, difference in differences.items():

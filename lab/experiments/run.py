@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -13,7 +13,8 @@ class Write(NamedTuple):
     """A write attempt by writer number ``client``. ``entry`` is its log index, or 0 if it failed or its outcome is
     unknown.
 
-    Attempts that were interrupted because the node's process was killed are not recorded.
+    For an open-loop writer, ``began`` is the time at which the write was due. Attempts that were interrupted
+    because the node's process was killed are not recorded.
     """
 
     client: int
@@ -57,8 +58,8 @@ class Message(NamedTuple):
     """A Raft message. ``received`` is 0 if it was lost.
 
     ``first`` and ``last`` are the entries in an AppendEntries, or the last entry that a response confirms. ``commit``
-    is the commit index. ``yes`` means that a vote was granted or an append succeeded. ``fsync`` is the disk time before
-    a response.
+    is the commit index. ``yes`` means that a vote was granted or an append succeeded. ``fsync`` is the duration of the
+    sync that a response has waited for, or 0. ``dropped`` means that a ``drop`` statement has discarded the message.
     """
 
     kind: str
@@ -72,10 +73,45 @@ class Message(NamedTuple):
     commit: int = 0
     yes: bool = True
     fsync: float = 0.0
+    dropped: bool = False
+
+
+class NodeState(NamedTuple):
+    """The state of ``node`` from ``at`` on, as the node itself has recorded it.
+
+    ``role`` is leader, candidate, follower, learner, non-member, removed, halted or down. ``last`` is the last index of
+    its log, and ``terms`` has the first index and the number of each term in the log. ``cause`` is the type of the
+    message from ``peer`` that has led to this state, or else start, cycle, stop or kill.
+    """
+
+    at: float
+    node: str
+    role: str
+    term: int = 0
+    leader: str = ""
+    voted_for: str = ""
+    last: int = 0
+    commit: int = 0
+    terms: Sequence[Sequence[int]] = ()
+    recovering: bool = False
+    voters: Sequence[str] = ()
+    learners: Sequence[str] = ()
+    configuration_index: int = 0
+    cause: str = ""
+    peer: str = ""
+
+    @property
+    def first(self) -> int:
+        """The first index that is not compacted."""
+        return self.terms[0][0] if self.terms else 1
+
+    def term_at(self, index: int) -> int | None:
+        """Return the term of the entry at ``index``, or None if the log does not contain it."""
+        return next((term for start, term in reversed(self.terms) if start <= index <= self.last), None)
 
 
 class LeaderChange(NamedTuple):
-    """The moment at which ``node`` became the leader in ``term`` or started to follow ``leader``, which is empty if
+    """The moment at which ``node`` won the election of ``term`` or started to follow ``leader``, which is empty if
     unknown.
     """
 
@@ -87,7 +123,7 @@ class LeaderChange(NamedTuple):
 
 class Period(NamedTuple):
     """The interval in which the writers or readers numbered ``first`` to ``last`` ran. Each waits ``pause`` seconds
-    after a response.
+    after a response. With a ``rate``, the writer is open-loop, and sends that many writes per second from ``since`` on.
     """
 
     since: float
@@ -96,14 +132,17 @@ class Period(NamedTuple):
     last: int
     size: int
     pause: float
+    rate: int = 0
 
 
 class Fault(NamedTuple):
-    """A statement that was active for an interval, with its node names resolved."""
+    """A statement that was active for an interval, with its node names resolved. An action, such as ``add``, has no
+    duration. ``links`` are the senders and receivers that a ``partition`` or ``drop`` affects."""
 
     since: float
     until: float
     text: str
+    links: Sequence[tuple[str, str]] = ()
 
 
 class Violation(NamedTuple):
@@ -130,4 +169,5 @@ class Run:
     stages: list[Stages] = field(default_factory=list)
     messages: list[Message] = field(default_factory=list)
     leader_changes: list[LeaderChange] = field(default_factory=list)
+    states: list[NodeState] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)

@@ -5,12 +5,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from difflib import get_close_matches
+from itertools import takewhile
 
 from ...cli import durations
-from .experiment import Clients, Group, Statement
+from .experiment import ACTIONS, SWITCHES, Clients, Group, Statement
+from .message_summary import MESSAGE_TYPES
 
 MAX_NODES = 9
 _MAX_CLIENTS = 1000
+_MAX_WRITES_PER_SECOND = 5000
 _MAX_WRITE_BYTES = 512 << 10
 _MAX_RTT_SECONDS = 1.0
 _MAX_DISK_DELAY_SECONDS = 60.0
@@ -22,7 +25,7 @@ EXAMPLES = {
     "loss": "loss = 1%, or loss n1 -> n2 = 30%",
     "disk-delay": "disk-delay = 5ms, or disk-delay n3 = 50ms",
     "size": "size = 4KB",
-    "writers": "writers = 8 every 20ms, 1 of 256KB every 1s",
+    "writers": "writers = 8 every 20ms, 1 of 256KB every 1s, or writers = 200/s",
     "readers": "readers = 4 on followers every 10ms",
     "partition": "partition leader | others, or partition n1 -> n2 n3",
     "pause": "pause leader",
@@ -30,17 +33,24 @@ EXAMPLES = {
     "resume": "resume n1",
     "restart": "restart n4 n5",
     "heal": "heal",
+    "drop": "drop AppendEntries n1 -> n2, or drop RequestVote",
+    "timeout": "timeout n3",
+    "add": "add n4",
+    "remove": "remove n3",
+    "lose-disk": "lose-disk n3",
+    "corrupt-disk": "corrupt-disk n3",
 }
 """An example for each keyword, for error messages."""
-_FAULTS = ("partition", "pause", "kill", "resume", "restart", "heal")
-_LINK_KEYWORDS = ("rtt", "jitter", "loss", "partition")
-_NODE_KEYWORDS = ("disk-delay", "pause", "kill", "resume", "restart")
+_FAULTS = ("partition", "drop", "pause", "kill", "resume", "restart", "heal", *ACTIONS)
+_LINK_KEYWORDS = ("rtt", "jitter", "loss", "partition", "drop")
+_NODE_KEYWORDS = ("disk-delay", "pause", "kill", "resume", "restart", *ACTIONS)
 _ROLES = ("leader", "follower", "followers", "all")
 _NAME = re.compile(r"[A-Za-z][\w.-]{0,31}", re.ASCII)
 _SIZE = re.compile(r"(\d{1,9})\s*([KM]?)i?B?", re.I)
 _CLIENTS = re.compile(
     r"(?P<count>\d{1,9})(?:\s+of\s+(?P<size>\S+))?(?:\s+on\s+(?P<on>.+?))?(?:\s+every\s+(?P<pause>\S+))?", re.I
 )
+_OPEN_LOOP = re.compile(r"(?P<rate>\d{1,9})\s*/\s*s(?:\s+of\s+(?P<size>\S+))?", re.I)
 
 
 class StatementError(ValueError):
@@ -53,15 +63,19 @@ def parse_statement(text: str, nodes: Group) -> Statement:
     first, _, target = left.partition(" ")
     keyword = first.lower()
     if keyword not in EXAMPLES:
-        raise StatementError(
-            f"unknown statement {first!r}{suggestion(keyword, (*EXAMPLES, 'nodes', 'title', 'expect', 'at'))}"
-        )
+        keywords = (*EXAMPLES, *SWITCHES, "nodes", "title", "expect", "at")
+        if keyword in SWITCHES:
+            raise StatementError(f"{keyword} applies to the whole run of all nodes. Example: {keyword} = off")
+        raise StatementError(f"unknown statement {first!r}{suggestion(keyword, keywords)}")
     if (keyword in _FAULTS) == bool(equals and value):
         raise StatementError(
             f"{keyword} {'takes no' if equals and value else 'needs a'} value. Example: {EXAMPLES[keyword]}"
         )
     groups: tuple[Group, ...] = ()
     one_way = False
+    message_types: tuple[str, ...] = ()
+    if keyword == "drop":
+        message_types, target = _parse_message_types(target)
     if keyword in _LINK_KEYWORDS:
         groups, one_way = _parse_links(target, nodes)
         if one_way and keyword == "rtt":
@@ -70,11 +84,24 @@ def parse_statement(text: str, nodes: Group) -> Statement:
         groups = (_parse_group(target, nodes),) if target else ()
     elif target:
         raise StatementError(f"{keyword} applies to the whole cluster and cannot be set for {target}")
-    if keyword in _FAULTS and keyword != "heal" and not groups:
+    if keyword in _FAULTS and keyword not in ("heal", "drop") and not groups:
         raise StatementError(f"{keyword} needs a target. Example: {EXAMPLES[keyword]}")
     if keyword in ("writers", "readers"):
         return Statement(keyword, text, clients=_parse_clients(keyword, value, nodes))
-    return Statement(keyword, text, groups, one_way, _parse_value(keyword, value, all_links=not groups))
+    number = _parse_value(keyword, value, all_links=not groups)
+    return Statement(keyword, text, groups, one_way, number, message_types=message_types)
+
+
+def _parse_message_types(text: str) -> tuple[tuple[str, ...], str]:
+    """Parse the message types at the start of ``text``, and return them with the rest of the text."""
+    known = {name.lower(): name for name in MESSAGE_TYPES}
+    words = text.replace(",", " ").split()
+    if not words:
+        raise StatementError(f"drop needs a message type. Example: {EXAMPLES['drop']}")
+    message_types = tuple(known[word.lower()] for word in takewhile(lambda word: word.lower() in known, words))
+    if not message_types:
+        raise StatementError(f"unknown message type {words[0]!r}{suggestion(words[0], MESSAGE_TYPES)}")
+    return message_types, " ".join(words[len(message_types) :])
 
 
 def _parse_value(keyword: str, text: str, *, all_links: bool) -> float:
@@ -191,6 +218,13 @@ def _parse_clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]
     """Parse the comma-separated client groups of a ``writers`` or ``readers`` statement."""
     groups = []
     for part in text.split(","):
+        if match := _OPEN_LOOP.fullmatch(part.strip()):
+            if keyword == "readers":
+                raise StatementError(f"only writers can have a rate. Example: {EXAMPLES[keyword]}")
+            if not int(match["rate"]):
+                raise StatementError("a rate must be at least 1/s. To stop all writers, use writers = 0")
+            groups.append(Clients(1, parse_size(match["size"]) if match["size"] else 0, rate=int(match["rate"])))
+            continue
         match = _CLIENTS.fullmatch(part.strip())
         if not match:
             raise StatementError(f"invalid group of {keyword}: {part.strip()!r}. Example: {EXAMPLES[keyword]}")
@@ -208,6 +242,8 @@ def _parse_clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]
         )
     if sum(group.count for group in groups) > _MAX_CLIENTS:
         raise StatementError(f"at most {_MAX_CLIENTS} {keyword} are allowed")
+    if sum(group.rate for group in groups) > _MAX_WRITES_PER_SECOND:
+        raise StatementError(f"at most {_MAX_WRITES_PER_SECOND} writes per second are allowed")
     return tuple(groups)
 
 

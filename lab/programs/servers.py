@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import signal
 import sys
 from collections.abc import AsyncIterator, Coroutine, Iterable, Mapping, Sequence
@@ -22,6 +23,7 @@ _TIMEOUT_SECONDS = 120.0
 _STUCK_SECONDS = 30.0  # after that, an operator would restart a server
 _POLL_INTERVAL_SECONDS = 0.05
 _RETRY_INTERVAL_SECONDS = 0.01
+_MAX_CONCURRENT_WRITES = 64  # of an open-loop writer; the time that further writes are queued counts as latency
 
 
 class Servers:
@@ -207,7 +209,8 @@ class Servers:
         self._generation = object()
         for write in writers:
             for number in range(write.first, write.last + 1):
-                self._spawn(self._write(number, write, self._generation))
+                writer = self._write_open_loop if write.rate else self._write
+                self._spawn(writer(number, write, self._generation))
         for node, groups in readers.items():
             for read in groups:
                 for number in range(read.first, read.last + 1):
@@ -240,6 +243,35 @@ class Servers:
                 self._keys[number] = key
                 self._rows.append(("write", number, self._name(node), began, self._clock(), 1))
                 await asyncio.sleep(writers.pause)
+
+    async def _write_open_loop(self, number: int, writers: Writers, generation: object) -> None:
+        """Start each write when it is due, until ``generation`` is replaced. Every write has its own key, because
+        concurrent writes may take effect in any order."""
+        slots, latest = asyncio.Semaphore(_MAX_CONCURRENT_WRITES), -1
+
+        async def write(sequence: int, due: float) -> None:
+            nonlocal latest
+            node, key = self._leader, f"{number}-{sequence}"
+            while generation is self._generation:
+                try:
+                    await self._program.write(node, key, repr(due).ljust(writers.size))
+                except FAILURES:
+                    self._rows.append(("write", number, self._name(node), due, self._clock(), 0))
+                    node = (node + 1) % len(self.nodes)
+                    await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
+                else:
+                    if sequence > latest:
+                        latest, self._keys[number] = sequence, key
+                    self._rows.append(("write", number, self._name(node), due, self._clock(), 1))
+                    return
+
+        for sequence in itertools.count():
+            due = writers.start + sequence / writers.rate
+            await asyncio.sleep(due - self._clock())
+            await slots.acquire()
+            if generation is not self._generation:
+                return
+            self._spawn(write(sequence, due)).add_done_callback(lambda _: slots.release())
 
     async def _read(self, number: int, node: int, readers: Readers, generation: object) -> None:
         """Run one reader: read the writers' keys in turn from ``node`` and record each result, until the clients are

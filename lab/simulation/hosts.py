@@ -10,16 +10,17 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
-from ...framework.errors import StoreError
+from ...framework.errors import StorageDamaged, StoreError
 from ...storage.raft.consensus.timeouts import Timeouts
-from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Configuration, MembershipRefused
 from ...storage.raft.log.raft_log import RaftLog
-from ...storage.raft.log.wal import Wal
-from ...storage.raft.node_storage import NodeStorage, recover_log
+from ...storage.raft.log.wal import SEGMENT_SUFFIX, Wal, mark_incomplete
+from ...storage.raft.node_storage import REMOVED_MARKER, NodeStorage, recover_log
 from ...storage.raft.worker import Worker
+from ..cluster import CORRUPT_BYTES, CORRUPT_OFFSET
 from ..node import Node
 from ..trace import TracingTransport
+from ..traced_raft import TracedDriver, TracedRaft
 from .disk import SimulatedDisk
 from .loop import Process
 from .machine import State
@@ -110,8 +111,8 @@ class SimulatedWorker(Worker):
 
 
 class SimulatedStorage(NodeStorage):
-    def __init__(self, disk: TimedDisk, state: State) -> None:
-        self._simulated = disk
+    def __init__(self, node_id: str, disk: TimedDisk, state: State) -> None:
+        self._node_id, self._simulated, self._state = node_id, disk, state
         self.state_machine = cast("SqliteStateMachine", state)  # with all that a driver uses of it
         self.commit_worker, self.read_worker = SimulatedWorker(disk), SimulatedWorker(disk)
         self.background_worker, self.copy_worker = (
@@ -129,21 +130,47 @@ class SimulatedStorage(NodeStorage):
         self.state_machine.checkpoint()
 
     async def open(self) -> RaftLog:
-        """Recover the Raft log from the simulated disk, flush it, and return it."""
-        self._log = recover_log(Wal(self._simulated, _SEGMENT, clock=self._simulated.clock), self.state_machine)
+        """Recover the Raft log from the simulated disk, flush it, and return it. If it is damaged and peers can repair
+        it, start over with a placeholder, as ``NodeStorage`` does. Raises StorageDamaged otherwise."""
+        try:
+            self._log = self._recover_log()
+        except StorageDamaged:
+            configuration = self._state.configuration
+            if all(voter.id == self._node_id for voter in configuration.voters):
+                raise
+            self._simulated.files.clear()
+            mark_incomplete(self._simulated)
+            self._state.reset(configuration)
+            self._log = self._recover_log()
         self._log.prepare_flush()()
         return self._log
 
+    def _recover_log(self) -> RaftLog:
+        return recover_log(Wal(self._simulated, _SEGMENT, clock=self._simulated.clock), self.state_machine)
+
+    def delete_damaged_files(self) -> None:
+        """Do nothing, because ``open`` keeps no damaged files."""
+
     async def was_removed(self) -> bool:
-        return False
+        return REMOVED_MARKER in self._simulated.names()
+
+    async def mark_removed(self, index: int) -> None:
+        self._simulated.create(REMOVED_MARKER, 0)
 
 
 class SimulatedHost:
     """A ``Host`` that runs its node in a simulated process."""
 
     def __init__(
-        self, name: str, names: Sequence[str], wires: Wires, rng: random.Random, timeouts: Callable[[], Timeouts]
+        self,
+        name: str,
+        names: Sequence[str],
+        wires: Wires,
+        rng: random.Random,
+        timeouts: Callable[[], Timeouts],
+        raft_class: type[TracedRaft],
     ) -> None:
+        self._raft_class = raft_class
         self._name, self._names, self._wires, self._rng, self._timeouts = name, names, wires, rng, timeouts
         self._disk = TimedDisk(rng)
         self._state = State(Configuration())
@@ -168,17 +195,18 @@ class SimulatedHost:
         clock, record = self._disk.clock, self._rows.append
         transport = SimulatedTransport(self._wires, self._names, self._name, clock)
         watched = TracingTransport(self._name, transport, record, clock)
-        engine = Driver(
+        engine = TracedDriver(
             self._name,
             Path(self._name),
             watched,
-            clock=clock,
+            record,
+            clock,
+            self._raft_class,
             random=self._rng.random,
             timeouts=self._timeouts(),
-            storage=SimulatedStorage(self._disk, self._state),
+            storage=SimulatedStorage(self._name, self._disk, self._state),
         )
-        engine.subscribe(watched)
-        return Node(self._name, engine, record, clock)
+        return Node(self._name, engine, watched, record, clock)
 
     async def call(self, method: str, **arguments: Any) -> Any:
         """Call a method of the node within its simulated process. Raises RuntimeError if the process is killed."""
@@ -208,6 +236,14 @@ class SimulatedHost:
         self._state.crash(power=False)
         for result in self._pending_calls:
             result.set_exception(RuntimeError("the node process exited"))
+
+    async def damage_disk(self, *, erase: bool) -> None:
+        """Delete the log and the state machine, or else overwrite the first record of the log."""
+        if erase:
+            self._disk.files.clear()
+            self._state.reset(Configuration())
+        elif segments := sorted(name for name in self._disk.names() if name.endswith(SEGMENT_SUFFIX)):
+            self._disk.files[segments[0]].unsynced.append((CORRUPT_OFFSET, CORRUPT_BYTES))
 
     def drain_rows(self) -> Iterable[Sequence[Any]]:
         """Return the trace rows recorded since the last call, and clear them."""

@@ -21,11 +21,15 @@ class State:
     staging_index = 0
 
     def __init__(self, configuration: Configuration, padding: int = 0, room: int = 500) -> None:
-        self.index, self.term, self.snapshot_index, self.configuration = 1, 0, 0, configuration
         self.size_bytes = 1 << 30  # so that as much of the log as allowed is kept
-        self.rows: dict[str, bytes] = {}
         self.padding = padding
         self._room = room
+        self.reset(configuration)
+
+    def reset(self, configuration: Configuration) -> None:
+        """Durably discard all contents, and start again with ``configuration``."""
+        self.index, self.term, self.snapshot_index, self.configuration = 1, 0, 0, configuration
+        self.rows: dict[str, bytes] = {}
         self._durable: tuple[Any, ...] = self._copy_state()
         self._stored = self._durable
 

@@ -18,6 +18,7 @@ from ..experiments.run import Run
 from ..perform import perform
 from .hosts import SimulatedHost
 from .loop import simulate
+from .switches import raft_without
 from .wires import Wires
 
 
@@ -32,7 +33,9 @@ async def _perform(experiment: Experiment, seed: int) -> Run:
     names = experiment.nodes
     wires = Wires(len(names), rng)
     timeouts = partial(Timeouts.custom, experiment.election, experiment.heartbeat)
-    cluster = Cluster(names, [SimulatedHost(name, names, wires, rng, timeouts) for name in names], wires)
+    raft_class = raft_without(experiment.switched_off)
+    hosts = [SimulatedHost(name, names, wires, rng, timeouts, raft_class) for name in names]
+    cluster = Cluster(names, hosts, wires, experiment.joining)
     await cluster.start()
     return await perform(experiment, cluster)
 

@@ -1,15 +1,17 @@
 "use strict";
+// The events and the timeline. nodes.js shows the state at the cursor, and start.js renders the page for the first time.
 // The data includes user input, so it is only ever inserted as text, never as HTML.
 
 const data = JSON.parse(document.getElementById("data").textContent);
 const $ = (id) => document.getElementById(id);
 const [NODES, END_SECONDS] = [data.nodes, data.end];
-const LANE_HEIGHT = 74, AXIS_HEIGHT = 26, LABEL_WIDTH = 92; // pixels
-const MAX_DRAWN_MESSAGES = 1500; // with more in view, only election and snapshot messages are drawn
+const LANE_HEIGHT = NODES.length > 3 ? 58 : 74, AXIS_HEIGHT = 26, FAULT_HEIGHT = 16, LABEL_WIDTH = 92, STUB_WIDTH = 12; // pixels
+const MAX_DRAWN_MESSAGES = 1500; // with more in view, heartbeats are hidden, and then all but election and snapshot messages
 
 const formatDuration = (seconds) => (seconds >= 1 ? `${seconds.toFixed(2)} s` : `${(seconds * 1000).toFixed(seconds < 0.02 ? 2 : 0)} ms`);
-const messages = data.messages.map(([kind, source, target, sent, received, term, first, last, commit, yes, fsync]) =>
-  ({ kind, source, target, sent, received, term, first, last, commit, yes, fsync }));
+const messages = data.messages.map(([kind, source, target, sent, received, term, first, last, commit, yes, fsync, dropped]) =>
+  ({ kind, source, target, sent, received, term, first, last, commit, yes, fsync, dropped }));
+const LONGEST_FLIGHT_SECONDS = messages.reduce((longest, message) => Math.max(longest, message.received - message.sent), 0);
 const ELECTION_KINDS = new Set(["ask", "would", "request", "vote", "newer", "take over"]);
 const isAlwaysDrawn = (message) => ELECTION_KINDS.has(message.kind) || message.kind === "state";
 
@@ -21,39 +23,36 @@ function describeMessage(message) {
     case "append":
       return message.last < message.first ? ["heartbeat", `${message.source} sends a heartbeat to ${message.target}`] : ["append", `${message.source} sends ${entries} to ${message.target}`];
     case "answer":
-      if (!message.yes) return ["refusal", `${message.source} rejects entries from ${message.target} because their logs do not match`];
+      if (!message.yes) return ["refusal", `${message.source} rejects AppendEntries from ${message.target} because their logs do not match`];
       return message.last ? ["answer", `${message.source} acknowledges entries up to ${message.last} to ${message.target}` + (message.fsync ? `; fsync took ${formatDuration(message.fsync)}` : "")]
-        : ["heartbeat", `${message.source} sends a heartbeat response to ${message.target} while its disk write is in progress`];
-    case "ask": return ["ask", `${message.source} has not heard from a leader, and sends a PreVote request for term ${message.term} to ${message.target}`];
+        : ["heartbeat", `${message.source} responds to ${message.target}, but cannot acknowledge entries yet`];
+    case "ask": return ["ask", `${message.source} sends a PreVote request for term ${message.term} to ${message.target}`];
     case "would": return ["would", `${message.source} ${message.yes ? "grants" : "rejects"} the PreVote request of ${message.target} for term ${message.term}`];
     case "request": return ["request", `${message.source} is a candidate, and sends a vote request for term ${message.term} to ${message.target}`];
     case "vote": return ["vote", `${message.source} votes for ${message.target} at term ${message.term}`];
     case "newer": return ["newer", `${message.source} notifies ${message.target} of the higher term ${message.term}`];
-    case "take over": return ["take over", `${message.source} transfers leadership to ${message.target}`];
+    case "take over": return ["take over", `${message.source} sends TimeoutNow to ${message.target}, to transfer its leadership`];
     case "state": return ["state", `${message.source} sends a chunk of its snapshot at index ${message.last} to ${message.target}`];
     case "read": return ["read", `${message.source} sends a ReadIndex request to ${message.target}`];
-    default: return ["read", `${message.source} returns read index ${message.last} to ${message.target}`];
+    case "remind": return ["recover", `${message.source} reminds ${message.target} of the entries that it has acknowledged`];
+    case "recover": return ["recover", `${message.source} asks ${message.target} for its term and the end of its log`];
+    case "position": return ["recover", `${message.source} reports term ${message.term} and the end of its log to ${message.target}`];
+    default: return ["read", message.last ? `${message.source} returns read index ${message.last} to ${message.target}` : `${message.source} cannot return a read index to ${message.target}`];
   }
 }
 
 const events = [];
 const addEvent = (at, rule, text, quiet = false, message = null) => events.push({ at, rule, text, quiet, message });
+for (const [at, rule, text] of data.events) addEvent(at, rule, text); // first, because a change precedes the messages that it causes
 for (const message of messages) {
   const [rule, text] = describeMessage(message);
-  const delivery = message.received ? ` (arrives after ${formatDuration(message.received - message.sent)})` : " (never arrives)";
-  addEvent(message.sent, rule, text + (message.received && message.received - message.sent < 0.05 ? "" : delivery), rule === "heartbeat" || (message.kind === "answer" && !message.fsync), message);
+  const delivery = message.received ? ` (arrives after ${formatDuration(message.received - message.sent)})` : message.dropped ? " (dropped)" : " (never arrives)";
+  message.isRoutine = rule === "heartbeat" || (rule === "answer" && !message.fsync);
+  addEvent(message.sent, rule, text + (message.received && message.received - message.sent < 0.05 ? "" : delivery), message.isRoutine, message);
 }
 for (const [since, until, text] of data.faults) {
-  addEvent(since, "fault", `Fault starts: ${text}`);
-  if (until < END_SECONDS) addEvent(until, "fault", `Fault ends: ${text}`);
-}
-const leaders = new Set(data.leader ? [data.leader] : []);
-for (const [at, node, term, leader] of data.turns) {
-  if (leader === node) addEvent(at, "lead", `${node} becomes leader at term ${term}`);
-  else if (leader) addEvent(at, "follow", `${node} becomes a follower of ${leader} at term ${term}`);
-  else if (leaders.has(node)) addEvent(at, "alone", `${node} steps down`);
-  else addEvent(at, "request", `${node} has no leader at term ${term}`);
-  if (leader === node) leaders.add(node); else leaders.delete(node);
+  addEvent(since, "fault", since < until ? `Fault starts: ${text}` : `Action: ${text}`);
+  if (since < until && until < END_SECONDS) addEvent(until, "fault", `Fault ends: ${text}`);
 }
 const entriesByLeaderAndIndex = new Map(data.entries.map((entry) => [`${entry[1]} ${entry[0]}`, entry]));
 for (const [index, leader, logged, synced, committed] of data.entries) {
@@ -77,24 +76,31 @@ for (const [client, node, began, ended, entry] of data.reads) {
 }
 events.sort((a, b) => a.at - b.at);
 
-// Each node's role over time, as a list of spans.
+// Each node's role over time, as a list of spans, and the faults.
 
-const roles = new Map(NODES.map((node) => [node, []]));
-{
-  const changes = data.turns.map(([at, node, term, leader]) => ({ at, node, term, role: leader === node ? "leader" : "follower" }));
-  for (const message of messages) if (message.kind === "request") changes.push({ at: message.sent, node: message.source, term: message.term, role: "candidate" });
-  const term = (messages.find((message) => message.kind === "append") ?? { term: 0 }).term;
-  const initialRoles = new Map(NODES.map((node) => [node, { at: 0, node, term, role: data.leader === node ? "leader" : "follower" }]));
-  changes.sort((a, b) => a.at - b.at);
-  for (const change of [...initialRoles.values(), ...changes]) {
-    const spans = roles.get(change.node), previous = spans.at(-1);
-    if (previous && previous.role === change.role && previous.term === change.term) continue;
-    if (previous) previous.until = Math.max(change.at, 0);
-    spans.push({ ...change, at: Math.max(change.at, 0), until: END_SECONDS });
+const describeRole = ({ role, term }) => (data.has_logs && role !== "down" ? `${role}, term ${term}` : role);
+const ROLE_COLOURS = { leader: "leader", candidate: "candidate", down: "away", halted: "away", removed: "away" };
+const roles = new Map(NODES.map((node) => {
+  const spans = [];
+  for (const phase of data.phases[node] ?? []) {
+    if (spans.at(-1)?.label === describeRole(phase)) continue;
+    if (spans.length) spans.at(-1).until = phase.at;
+    spans.push({ at: phase.at, until: END_SECONDS, role: phase.role, label: describeRole(phase) });
   }
+  return [node, spans];
+}));
+const faults = data.faults.map(([since, until, text, links]) => ({ since, until, text, links, keyword: text.split(" ")[0] }));
+// A node cannot record that it is paused. Complete servers record nothing, so their kills come from the faults too.
+const outages = faults.filter(({ keyword }) => keyword === "pause" || (keyword === "kill" && !data.has_logs)).map(({ since, until, text, keyword }) =>
+  ({ node: text.split(" ")[1], since, until, what: keyword === "kill" ? "down" : "paused" }));
+// Above the lanes, each fault gets the first row in which it overlaps no other. An action needs room for its label.
+const faultRowEnds = [];
+for (const fault of faults) {
+  const free = faultRowEnds.findIndex((end) => end <= fault.since + 0.001);
+  fault.row = free < 0 ? faultRowEnds.length : free;
+  faultRowEnds[fault.row] = Math.max(fault.until, fault.since + END_SECONDS / 12);
 }
-const outages = data.faults.filter(([, , text]) => /^(kill|pause) /.test(text)).flatMap(([since, until, text]) =>
-  text.split(" ").slice(1).map((node) => ({ node, since, until, what: text.startsWith("kill") ? "killed" : "paused" })));
+const LANES_TOP = AXIS_HEIGHT + faultRowEnds.length * FAULT_HEIGHT;
 
 // The timeline canvas.
 
@@ -108,7 +114,7 @@ function colour(name) {
   return colours.get(name);
 }
 const timeToX = (time) => LABEL_WIDTH + ((time - view.from) / (view.to - view.from)) * (canvas.clientWidth - LABEL_WIDTH);
-const nodeToY = (node) => AXIS_HEIGHT + NODES.indexOf(node) * LANE_HEIGHT + LANE_HEIGHT / 2;
+const nodeToY = (node) => LANES_TOP + NODES.indexOf(node) * LANE_HEIGHT + LANE_HEIGHT / 2;
 const xToTime = (pixel) => view.from + ((pixel - LABEL_WIDTH) / (canvas.clientWidth - LABEL_WIDTH)) * (view.to - view.from);
 
 /** Return the index of the first item whose `key` is at least `at`, by binary search. */
@@ -118,14 +124,19 @@ function lowerBound(sorted, at, key) {
   return low;
 }
 
-/** Return the canvas coordinates [fromX, fromY, toX, toY] of a message's line. */
+/** Return whether a message is lost, or takes so long that its line would be almost horizontal in the current view. */
+const isStub = (message) => !message.received || message.received - message.sent > 3 * (view.to - view.from);
+
+/** Return the canvas coordinates [fromX, fromY, toX, toY] of a message's line. A stub shows only the end that is in view. */
 function messageEndpoints(message) {
-  const fraction = message.received ? 1 : 0.4; // a lost message's line stops partway
-  return [timeToX(message.sent), nodeToY(message.source), timeToX(message.received || message.sent + (view.to - view.from) / 100), nodeToY(message.source) + (nodeToY(message.target) - nodeToY(message.source)) * fraction];
+  const [sentX, sourceY, receivedX, targetY] = [timeToX(message.sent), nodeToY(message.source), timeToX(message.received), nodeToY(message.target)];
+  if (!isStub(message)) return [sentX, sourceY, receivedX, targetY];
+  const [dx, dy] = [STUB_WIDTH, (targetY - sourceY) * 0.4];
+  return message.sent >= view.from ? [sentX, sourceY, sentX + dx, sourceY + dy] : [receivedX - dx, targetY - dy, receivedX, targetY];
 }
 
 function draw() {
-  const width = canvas.clientWidth, height = AXIS_HEIGHT + NODES.length * LANE_HEIGHT, scale = window.devicePixelRatio || 1;
+  const width = canvas.clientWidth, height = LANES_TOP + NODES.length * LANE_HEIGHT, scale = window.devicePixelRatio || 1;
   canvas.width = width * scale; canvas.height = height * scale; canvas.style.height = `${height}px`;
   context.setTransform(scale, 0, 0, scale, 0, 0);
   context.font = "12px system-ui, sans-serif";
@@ -134,47 +145,58 @@ function draw() {
     if (right <= left - 1) return;
     context.fillStyle = colour(name); context.fillRect(left, top, Math.max(right - left, 1), boxHeight);
   };
-  for (const [since, until] of data.faults) fillSpan(since, until, AXIS_HEIGHT, height - AXIS_HEIGHT, "fault");
+  /** Write a label at the start of a span, if it fits there. */
+  const labelSpan = (from, to, baseline, label, name) => {
+    const left = Math.max(timeToX(from), LABEL_WIDTH) + 5, room = Math.min(timeToX(to), width) - left - 2;
+    if (context.measureText(label).width * 0.75 < room) { context.fillStyle = colour(name); context.fillText(label, left, baseline, room); }
+  };
+  for (const [position, fault] of faults.entries()) {
+    if (fault.until < view.from) continue;
+    const top = AXIS_HEIGHT + fault.row * FAULT_HEIGHT, next = faults.find((other, index) => index > position && other.row === fault.row);
+    fillSpan(fault.since, Math.max(fault.until - (view.to - view.from) / 600, fault.since + (view.to - view.from) / 400), top + 1, FAULT_HEIGHT - 2, "fault");
+    labelSpan(fault.since, next?.since ?? view.to, top + 12, fault.text, "ink");
+  }
   for (const node of NODES) {
     const top = nodeToY(node) - LANE_HEIGHT / 2 + 4;
     fillSpan(view.from, view.to, top, LANE_HEIGHT - 8, "lane");
-    for (const span of roles.get(node)) {
-      if (span.role !== "follower") fillSpan(span.at, span.until, top, LANE_HEIGHT - 8, span.role);
-      const left = Math.max(timeToX(span.at), LABEL_WIDTH), label = `${span.role}, term ${span.term}`;
-      if (Math.min(timeToX(span.until), width) - left > context.measureText(label).width + 10) { context.fillStyle = colour("soft"); context.fillText(label, left + 5, top + 13); }
-    }
-    for (const outage of outages) if (outage.node === node) { fillSpan(outage.since, outage.until, top, LANE_HEIGHT - 8, "away"); if (timeToX(outage.until) - timeToX(outage.since) > 50) { context.fillStyle = colour("ink"); context.fillText(outage.what, Math.max(timeToX(outage.since), LABEL_WIDTH) + 5, top + LANE_HEIGHT / 2); } }
+    for (const span of roles.get(node)) if (ROLE_COLOURS[span.role]) fillSpan(span.at, span.until, top, LANE_HEIGHT - 8, ROLE_COLOURS[span.role]);
+    for (const span of roles.get(node).slice(1)) if (span.at > view.from) fillSpan(span.at, span.at, top, 16, "soft");
+    for (const outage of outages) if (outage.node === node) { fillSpan(outage.since, outage.until, top, LANE_HEIGHT - 8, "away"); labelSpan(outage.since, outage.until, nodeToY(node) + 4, outage.what, "ink"); }
     context.fillStyle = colour("ink"); context.fillText(node, 2, nodeToY(node) + 4, LABEL_WIDTH - 8);
   }
-  for (const [index, leader, logged, synced] of data.entries) if (synced > view.from && logged < view.to) fillSpan(logged, synced, nodeToY(leader) + 16, 6, "disk");
-  for (const [, node, began, ended, entry] of data.writes) if (ended > view.from && began < view.to) fillSpan(began, ended, nodeToY(node) + 24, 6, entry ? "client" : "failed");
-  // Messages are sorted by send time, and few stay in flight for more than three seconds.
-  const begin = lowerBound(messages, view.from - 3, "sent"), end = lowerBound(messages, view.to, "sent");
+  for (const [index, leader, logged, synced] of data.entries) if (synced > view.from && logged < view.to) fillSpan(logged, synced, nodeToY(leader) + LANE_HEIGHT / 2 - 20, 6, "disk");
+  for (const [, node, began, ended, entry] of data.writes) if (ended > view.from && began < view.to) fillSpan(began, ended, nodeToY(node) + LANE_HEIGHT / 2 - 12, 6, entry ? "client" : "failed");
+  // Messages are sorted by send time.
+  const begin = lowerBound(messages, view.from - LONGEST_FLIGHT_SECONDS, "sent"), end = lowerBound(messages, view.to, "sent");
   const visible = messages.slice(begin, end).filter((message) => (message.received || message.sent) >= view.from);
-  const crowded = visible.length > MAX_DRAWN_MESSAGES;
+  let hidden = "";
+  drawnMessages = visible;
+  if (drawnMessages.length > MAX_DRAWN_MESSAGES) [drawnMessages, hidden] = [visible.filter((message) => !message.isRoutine), "Heartbeats are hidden."];
+  if (drawnMessages.length > MAX_DRAWN_MESSAGES) [drawnMessages, hidden] = [visible.filter(isAlwaysDrawn), "Only election and snapshot messages are shown."];
   context.save(); context.beginPath(); context.rect(LABEL_WIDTH, AXIS_HEIGHT, width, height); context.clip();
-  for (const message of visible) {
-    if (crowded && !isAlwaysDrawn(message)) continue;
-    if (message.kind === "answer" && message.fsync && message.last) fillSpan(message.sent - message.fsync, message.sent, nodeToY(message.source) + 16, 6, "disk");
+  for (const message of drawnMessages) {
+    if (message.kind === "answer" && message.fsync && message.last) fillSpan(message.sent - message.fsync, message.sent, nodeToY(message.source) + LANE_HEIGHT / 2 - 20, 6, "disk");
     context.strokeStyle = colour(ELECTION_KINDS.has(message.kind) ? "vote" : message.kind === "state" || (message.kind === "append" && message.last >= message.first) ? "append" : "answer");
-    context.setLineDash(message.received ? [] : [3, 4]);
+    context.setLineDash(isStub(message) ? [3, 4] : []);
     const [fromX, fromY, toX, toY] = messageEndpoints(message);
     context.lineWidth = listedEvents[selectedIndex]?.message === message ? 4 : 1;
     context.beginPath(); context.moveTo(fromX, fromY); context.lineTo(toX, toY); context.stroke();
   }
-  drawnMessages = crowded ? visible.filter(isAlwaysDrawn) : visible;
   context.restore();
+  for (const node of NODES) for (const span of roles.get(node)) labelSpan(span.at, span.until, nodeToY(node) - LANE_HEIGHT / 2 + 17, span.label, "ink");
   const step = 10 ** Math.floor(Math.log10((view.to - view.from) / 4)), ticks = Math.floor((view.to - view.from) / step) > 12 ? step * 5 : step;
   context.fillStyle = colour("soft");
   for (let at = Math.ceil(view.from / ticks) * ticks; at <= view.to; at += ticks) {
     const digits = Math.max(0, -Math.floor(Math.log10(ticks) + 1e-9));
-    context.fillRect(timeToX(at), AXIS_HEIGHT - 5, 1, 5); context.fillText(`${at.toFixed(digits)} s`, Math.min(timeToX(at) + 3, width - 45), AXIS_HEIGHT - 8);
+    const label = `${at.toFixed(digits)} s`, labelWidth = context.measureText(label).width;
+    context.fillRect(Math.min(timeToX(at), width - 1), AXIS_HEIGHT - 5, 1, 5); context.fillText(label, Math.min(timeToX(at) - labelWidth / 2, width - labelWidth), AXIS_HEIGHT - 8);
   }
   context.fillStyle = colour("cursor"); context.fillRect(timeToX(cursorTime) - 1, 0, 2, height);
-  $("hint").textContent = (crowded ? "Only election and snapshot messages are shown. Zoom in to see all messages. " : "") + (data.every > 1 ? `This run has too many entries to display, so only 1 in ${data.every} is shown.` : "");
+  $("hint").textContent = (hidden ? `${hidden} Zoom in to see all messages. ` : "") + (data.every > 1 ? `This run has too many entries to display, so only 1 in ${data.every} is shown. ` : "")
+    + (data.states_every > 1 ? `The last indexes and commit indexes are updated only after every ${data.states_every} changes.` : "");
 }
 
-// The event list, and the state of the nodes at the cursor.
+// The event list.
 
 let selectedIndex = -1, redrawPending = false;
 const filterEvents = () => ($("quiet").checked ? events.filter((event) => !event.quiet) : events);
@@ -199,22 +221,6 @@ function renderEventList(index) {
   $("source").hidden = false; $("source").href = rule.source; $("source").textContent = `Raft, section ${rule.section}`;
 }
 
-function renderNodeStates() {
-  $("now").textContent = `${cursorTime.toFixed(4)} s`;
-  const rows = NODES.map((node) => {
-    const span = roles.get(node).findLast((item) => item.at <= cursorTime) || roles.get(node)[0];
-    const outage = outages.find((item) => item.node === node && item.since <= cursorTime && cursorTime < item.until);
-    let lastIndex = 0, commitIndex = 0;
-    for (let at = lowerBound(messages, cursorTime + 1e-9, "sent") - 1, remaining = 4000; at >= 0 && remaining && !(lastIndex && commitIndex); at--, remaining--) {
-      const message = messages[at];
-      if (!lastIndex && message.source === node && (message.kind === "append" || (message.kind === "answer" && message.yes))) lastIndex = message.last;
-      if (!commitIndex && message.kind === "append" && (message.source === node || (message.target === node && message.received && message.received <= cursorTime))) commitIndex = message.commit;
-    }
-    return [node, outage ? outage.what : `${span.role} at term ${span.term}`, lastIndex ? `last index: ${lastIndex}` : "", commitIndex ? `commit index: ${commitIndex}` : ""];
-  });
-  renderTable($("nodes"), rows);
-}
-
 function renderTable(element, rows) {
   element.replaceChildren(...rows.map((row) => { const line = document.createElement("tr"); line.append(...row.map((text) => { const cell = document.createElement("td"); cell.textContent = text; return cell; })); return line; }));
 }
@@ -222,7 +228,7 @@ function renderTable(element, rows) {
 function scheduleRedraw() {
   if (redrawPending) return;
   redrawPending = true;
-  requestAnimationFrame(() => { redrawPending = false; draw(); renderNodeStates(); });
+  requestAnimationFrame(() => { redrawPending = false; draw(); renderCluster(); });
 }
 
 function moveCursor(at) {
@@ -303,10 +309,3 @@ addEventListener("keydown", (event) => {
 });
 addEventListener("resize", scheduleRedraw);
 matchMedia("(prefers-color-scheme: dark)").addEventListener("change", () => { colours.clear(); scheduleRedraw(); });
-
-$("title").textContent = data.title;
-$("measures").replaceChildren(...data.measures.map(([name, value, text]) => { const item = document.createElement("span"), figure = document.createElement("b"); figure.textContent = value; item.title = text; item.append(`${name} `, figure); return item; }));
-$("wrong").textContent = data.wrong.join("\n");
-$("experiment").textContent = data.experiment;
-renderTable($("settings"), data.settings);
-selectEvent(lowerBound(listedEvents, data.faults.length ? data.faults[0][0] : 0, "at"));

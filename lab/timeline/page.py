@@ -6,16 +6,21 @@ import html
 import json
 from collections.abc import Iterable, Mapping, Sequence
 from importlib.resources import files
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from ..experiments.history import node_events, overwrites
 from ..experiments.measures import MEASURES
-from ..experiments.run import Message, Run, Write
-from ..experiments.run_summary import applicable_measures, format_measure
+from ..experiments.run import Message, NodeState, Run, Write
+from ..experiments.run_summary import applicable_measures, failures, format_measure, stall_note
 from .paper import RULES
 
 _MAX_EVENTS = 40_000
 """The limit for messages and writes on a page. Larger runs are downsampled."""
+_MAX_STATES = 200_000
+"""The limit for the states on a page in which only the last index or the commit index has changed."""
+_PHASE_FIELDS = ("role", "term", "leader", "voted_for", "terms", "recovering", "voters", "learners")
 _ENTRY_MESSAGE_KINDS = ("append", "answer", "read", "index")
 
 
@@ -27,7 +32,7 @@ def write(path: Path, run: Run, settings: Mapping[str, str]) -> None:
     for name, content in {
         "title": html.escape(title),
         "style": parts.joinpath("page.css").read_text(),
-        "program": parts.joinpath("page.js").read_text(),
+        "program": "".join(parts.joinpath(name).read_text("utf-8") for name in ("page.js", "nodes.js", "start.js")),
         "data": _json(_data(run, settings) | {"title": title}),
     }.items():
         page = page.replace(f"<!-- {name} -->", content, 1)
@@ -51,13 +56,17 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
             [name, format_measure(name, MEASURES[name].evaluate(run)), MEASURES[name].text]
             for name in applicable_measures(run)
         ],
-        "leader": next(
-            (message.source for message in run.messages if message.kind == "append"), run.experiment.nodes[0]
-        ),
-        "wrong": list(map(str, run.violations)),
+        "note": stall_note(run),
+        "wrong": failures(run),
         "every": every,
         "faults": _rows(run.faults),
-        "turns": _rows(run.leader_changes),
+        "events": _rows(event[:3] for event in node_events(run)),
+        "has_logs": bool(run.states),
+        **_phases(run.states or list(_polled_states(run))),
+        "overwrites": _rows(
+            (after.at, after.node, first, before.last, last_committed, before.terms)
+            for before, after, first, last_committed in overwrites(run.states)
+        ),
         "messages": _rows(messages),
         "writes": _rows(writes),
         "reads": _rows(run.reads),
@@ -68,6 +77,34 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
 
 def _rows(rows: Iterable[Sequence[Any]]) -> list[list[Any]]:
     return [[round(value, 6) if isinstance(value, float) else value for value in row] for row in rows]
+
+
+def _polled_states(run: Run) -> Iterable[NodeState]:
+    """Yield what is known about complete servers: which of them was the leader when they were last polled."""
+    nodes = run.experiment.nodes
+    for at, leader in ((0.0, nodes[0]), *((turn.at, turn.node) for turn in run.leader_changes)):
+        yield from (NodeState(at, node, "leader" if node == leader else "") for node in nodes)
+
+
+def _phases(states: Sequence[NodeState]) -> dict[str, Any]:
+    """Group each node's states into phases, within which only the last index and the commit index change.
+
+    A phase has the other fields, and ``indexes``: the time and these two indexes for each state. In a very long run,
+    only every ``states_every``-th state is kept, and the last one of each phase.
+    """
+    phases: dict[str, list[dict[str, Any]]] = {}
+    previous: dict[str, NodeState] = {}
+    for state in states:
+        constant = state._replace(at=0.0, last=0, commit=0, cause="", peer="")
+        if previous.get(state.node) != constant:
+            previous[state.node] = constant
+            fields = {name: getattr(state, name) for name in _PHASE_FIELDS}
+            phases.setdefault(state.node, []).append({"at": round(state.at, 6), **fields, "indexes": []})
+        phases[state.node][-1]["indexes"].append((round(state.at, 6), state.last, state.commit))
+    every = len(states) // _MAX_STATES + 1
+    for phase in chain.from_iterable(phases.values()):
+        phase["indexes"] = [*phase["indexes"][:-1:every], phase["indexes"][-1]]
+    return {"phases": phases, "states_every": every}
 
 
 def _downsample(run: Run) -> tuple[Sequence[Message], Sequence[Write], int]:

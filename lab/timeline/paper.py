@@ -41,6 +41,21 @@ RULES = {
         "An entry is committed once the leader that created it has replicated it to a quorum (a majority "
         "of the servers).",
     ),
+    "unsafe commit": Rule(
+        "5.4.2 Committing entries from previous terms",
+        "A leader must not commit an entry from an earlier term by counting its replicas, because another leader can "
+        "still overwrite that entry (Figure 8). This rule is switched off in this experiment.",
+    ),
+    "overwrite": Rule(
+        "5.3 Log replication",
+        "If a follower's entry has the same index as the leader's but a different term, the follower deletes that "
+        "entry and all later ones (Figure 2).",
+    ),
+    "lost": Rule(
+        "5.4 Safety",
+        "A committed entry must be in the log of every later leader (Leader Completeness). This run has violated "
+        "that guarantee.",
+    ),
     "reply": Rule(
         "5.3 Log replication",
         "The leader applies a committed entry to its state machine, and returns the result to the client.",
@@ -58,9 +73,13 @@ RULES = {
     ),
     "would": Rule(
         "9.6 of the dissertation: Preventing disruptions when a server rejoins the cluster",
-        "A server grants a PreVote only if it has not recently heard from a leader, and if the "
-        "requester's log is at least as up to date as its own.",
+        "A server grants a PreVote only if the requester's log is at least as up to date as its own. Unless leases are "
+        "switched off, it also rejects the request if it has recently heard from a leader.",
         DISSERTATION,
+    ),
+    "timeout": Rule(
+        "5.2 Leader election",
+        "If a follower hears from no leader within its election timeout, it assumes that there is no leader.",
     ),
     "request": Rule(
         "5.2 Leader election",
@@ -105,6 +124,27 @@ RULES = {
         "3.10 of the dissertation: Leadership transfer extension",
         "To transfer leadership, the leader instructs another server to start an election immediately (TimeoutNow).",
         DISSERTATION,
+    ),
+    "membership": Rule(
+        "4.1 of the dissertation: Safety of membership changes",
+        "One server joins or leaves at a time. Each server uses the latest configuration in its log, even before that "
+        "configuration is committed. If the entry is overwritten, the server returns to the previous configuration.",
+        DISSERTATION,
+    ),
+    "restart": Rule(
+        "5.1 Raft basics",
+        "A server keeps its term, its vote and its log on disk (Figure 2). It restarts as a follower, and learns the "
+        "latest commit index from the leader.",
+    ),
+    "recover": Rule(
+        "2 Replicated state machines",
+        "Raft assumes that a server never loses what it has stored. If a Caveau node finds that it has, the node asks "
+        "all other voters for their terms and logs, and does not vote until all of them have responded.",
+    ),
+    "halt": Rule(
+        "5.4.3 Safety argument",
+        "No two servers may apply different entries at the same index (State Machine Safety). A Caveau node stops if "
+        "it cannot continue safely, for example if the leader contradicts one of its committed entries.",
     ),
     "fault": Rule(
         "2 Replicated state machines",

@@ -77,6 +77,21 @@ def screenshot_election(page: Browser, directory: Path) -> Image.Image:
     return Image.open(io.BytesIO(base64.b64decode(page.screenshot()))).convert("RGB")
 
 
+def screenshot_figure_8(page: Browser, directory: Path) -> Image.Image:
+    """Return a screenshot of the logs at the moment when the experiment about figure 8 has lost a committed entry."""
+    text = (DOCS / "experiments.md").read_text().partition("figure8.txt -->\n```text\n")[2].partition("```")[0]
+    write(directory / "figure8.html", simulate_run(parse_experiment(text), 1), {})
+    page.open(f"file://{directory}/figure8.html")
+    page.run("document.body.style.fontFamily = 'Inter'")
+    page.run("selectEvent(listedEvents.findLastIndex((event) => event.rule === 'lost'))")
+    page.run("return new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)))")
+    top, bottom = page.run(
+        "$('cluster').scrollIntoView(); const box = $('cluster').getBoundingClientRect(); return [box.top, box.bottom]"
+    )
+    image = Image.open(io.BytesIO(base64.b64decode(page.screenshot()))).convert("RGB")
+    return image.crop((0, round(top), image.width, round(bottom) + 10))
+
+
 def save(image: Image.Image, name: str) -> None:
     image.quantize(256, dither=Image.Dither.NONE).save(DOCS / name, optimize=True)
 
@@ -97,6 +112,7 @@ def main() -> None:
             page.press("Enter")
             save(take_screenshot(page, "certificates", "Create a role"), "web-certificates.png")
             save(screenshot_election(page, Path(directory)), "experiments.png")
+            save(screenshot_figure_8(page, Path(directory)), "experiments-figure8.png")
             log_in(page, server)
             with page.as_phone():
                 start = take_screenshot(page, "start", "Recently changed")

@@ -130,6 +130,18 @@ def test_a_failed_expectation(capsys, failover):
     assert "expect elections = 0: not met, measured 1" in capsys.readouterr().out
 
 
+def test_a_cluster_that_acknowledges_nothing_has_no_latency(capsys, failover, tmp_path):
+    failover.write_text("partition n1 | n2 | n3\nat 500ms: end\nexpect p99 < 10s")
+    assert main(["lab", "-seed=1", str(failover)]) == 1
+    assert "expect p99 < 10s: not met, measured never" in capsys.readouterr().out
+    assert main(["lab", "-seed=1", "-format=json", str(failover)]) == 1
+    report = tmp_path / "report.json"
+    report.write_text(capsys.readouterr().out)
+    assert json.loads(report.read_text())["runs"][0]["measures"]["p99"] is None
+    assert main(["lab", "-compare", str(report), str(report)]) == 0
+    assert ["p99", "never", "never"] in [line.split() for line in capsys.readouterr().out.splitlines()]
+
+
 def test_files_with_windows_encodings(capsys, tmp_path):
     text, report = tmp_path / "a.txt", tmp_path / "a.json"
     for encoding in ("utf-8-sig", "utf-16"):
@@ -172,6 +184,23 @@ def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
     assert [file.name for file in tmp_path.iterdir()] == [failover.name]
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("fault", ["lose-disk", pytest.param("corrupt-disk", marks=pytest.mark.long)])
+def test_membership_changes_and_disk_faults_on_real_nodes(capsys, failover, tmp_path, fault):
+    """How far the changes get before the end depends on the machine, but the cluster always recovers."""
+    failover.write_text(
+        "writers = 50/s\ndrop AppendEntriesResponse n3\nat 100ms: timeout n2\nat 200ms: heal\nat 300ms: add n4\n"
+        f"at 700ms: {fault} n3\nat 1s: end\n"
+    )
+    assert main(["lab", f"-disk={tmp_path}", "-format=json", str(failover)]) == 0
+    report = json.loads(capsys.readouterr().out)
+    assert {state["node"] for state in report["states"]} >= {"n1", "n2", "n3"}
+    assert {(message["source"], message["kind"]) for message in report["messages"] if message["dropped"]} <= {
+        ("n3", "answer")
+    }
+    assert {"add n4", f"{fault} n3"} <= {recorded["text"] for recorded in report["faults"]}
+
+
 @pytest.mark.skipif(sys.platform != "linux", reason="paused processes exit with their parent only on Linux")
 def test_no_node_is_left_when_the_lab_is_killed(failover, tmp_path):
     require("ps")
@@ -210,6 +239,9 @@ def process_states(*selectors: object) -> dict[int, str]:
             "-page and -netem cannot be used with more than one -program",
         ),
         (["-netem", "-seed=1", "fine.txt"], "-seed cannot be combined with -netem"),
+        (["unsafe.txt"], "commit-rule = off is unsafe, so it works only in a simulation"),
+        (["-program=caveau", "unsafe.txt"], "works only in a simulation"),
+        (["-program=caveau", "add.txt"], "add cannot be used with -program"),
         (["-compare", "fine.txt"], "-compare needs two reports"),
         (["-compare", "fine.txt", "fine.txt"], "fine.txt is not an experiment report"),
         (["fine.txt", "fine.txt"], "Only one experiment file"),
@@ -219,5 +251,7 @@ def test_invalid_experiment_arguments_are_rejected(capsys, tmp_path, monkeypatch
     monkeypatch.chdir(tmp_path)
     (tmp_path / "failover.txt").write_text("nodes = 3\nhello\n")
     (tmp_path / "fine.txt").write_text("")
+    (tmp_path / "unsafe.txt").write_text("commit-rule = off")
+    (tmp_path / "add.txt").write_text("at 1s: add n4")
     assert main(["lab", *arguments]) == 1
     assert cause in capsys.readouterr().err

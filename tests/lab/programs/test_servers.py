@@ -87,6 +87,14 @@ def test_clients_fail_over_to_another_node(tmp_path):
     assert system._name(1) == "n1"  # the leader is named n1 in the next run
 
 
+@pytest.mark.parametrize("forgets", [False, True])
+def test_an_open_loop_writer_follows_its_schedule(tmp_path, forgets):
+    run, _ = run_fake_experiment(tmp_path, "writers = 100/s\nat 500ms: end\n", forgets=forgets)
+    due = sorted(write.began - run.writing[0].since for write in run.writes if write.entry)
+    assert due == pytest.approx([number / 100 for number in range(len(due))], abs=1e-6)
+    assert [wrong.description for wrong in run.violations] == ["an acknowledged write was lost"] * forgets
+
+
 def test_lost_writes_are_detected(tmp_path):
     run, _ = run_fake_experiment(tmp_path, "writers = 1 every 5ms\nat 50ms: end\n", forgets=True)
     assert [wrong.description for wrong in run.violations] == ["an acknowledged write was lost"]

@@ -38,6 +38,16 @@ def random_experiment(rng: random.Random) -> str:
              f"kill {target}", f"disk-delay {target} = {delay}ms"]
         )  # fmt: skip
         lines.append(f"at {rng.uniform(0, 4):.3f}s for {rng.choice((0.1, 0.5, 1, 3))}s: {fault}")
+    if rng.random() < 0.5:
+        lines.append(f"writers = {rng.choice((20, 100))}/s")
+    if rng.random() < 0.5:
+        message = rng.choice(("AppendEntries", "AppendEntriesResponse", "RequestVote", "PreVoteResponse", "no-op"))
+        lines.append(f"at {rng.uniform(0, 4):.3f}s for 1s: drop {message} n{rng.randint(1, nodes)}")
+    if rng.random() < 0.7:
+        action = rng.choice(("timeout", "remove", "lose-disk", "corrupt-disk"))
+        action = rng.choice((f"{action} leader", f"{action} n{rng.randint(1, nodes)}", "add new"))
+        lines.append(f"at {rng.uniform(0, 4):.3f}s: {action}")
+    lines += [f"{rule} = off" for rule in ("pre-vote", "leases") if rng.random() < 0.2]  # neither is needed for safety
     return "\n".join(lines)
 
 

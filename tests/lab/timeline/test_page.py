@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import inspect
 import json
 import re
 
+from caveau.lab.experiments import history
 from caveau.lab.experiments.collecting import collect
 from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.run import Run
@@ -43,7 +45,6 @@ def test_a_busy_run_shows_some_of_its_entries(tmp_path, monkeypatch):
 
 def test_every_event_has_its_rule():
     script = made.files(made.__package__).joinpath("page.js").read_text()
-    named = set(re.findall(r'(?:return |add\(\w+, |\? \[)\[?"([a-z ]+)"', script))
-    assert named
-    assert named <= RULES.keys()
-    assert all(f'"{name}"' in script for name in RULES)
+    named = set(re.findall(r'(?:return \[|addEvent\(\w+, |[?:] \[)"([a-z ]+)"', script))
+    named |= set(re.findall(r'NodeEvent\(\s*[\w.]+, "([a-z ]+)"', inspect.getsource(history)))
+    assert named == RULES.keys()

@@ -1,0 +1,53 @@
+"""Carries out the ``add`` and ``remove`` statements of an experiment, on whichever node is the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from contextlib import suppress
+
+from ..framework.errors import StoreError
+from ..storage.raft.driver import Driver
+from ..storage.raft.interface import MembershipRefused, Server
+
+_RETRY_INTERVAL_SECONDS = 0.05
+
+
+class MembershipChanges:
+    """The requested changes, as one node knows them. Every node has all of them, so a new leader completes the changes
+    that the previous one has left unfinished."""
+
+    def __init__(self, node: str, engine: Driver) -> None:
+        self._node, self._engine = node, engine
+        self._addresses: Mapping[str, str] = {}
+        self._task: asyncio.Task[None] | None = None
+
+    def request(self, addresses: Mapping[str, str]) -> None:
+        """Replace the requested changes. A node with an address is to become a voter, and one with "" is to leave."""
+        self._addresses = addresses
+        if addresses and (self._task is None or self._task.done()):
+            self._task = asyncio.create_task(self._reconcile())
+
+    async def _reconcile(self) -> None:
+        while self._addresses:
+            for node in list(self._addresses):
+                if self._engine.is_leader and node in self._addresses:
+                    with suppress(StoreError, MembershipRefused):  # this leader or the next one tries again
+                        await self._advance(node, self._addresses[node])
+            await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
+
+    async def _advance(self, node: str, address: str) -> None:
+        """Take the next step of one change, if any is left."""
+        engine, status = self._engine, self._engine.status
+        member = status.configuration.find(node)
+        if not address:
+            if node == self._node:
+                await engine.transfer_leadership()  # a leader cannot remove itself
+            elif member is not None:
+                await engine.remove(node)
+        elif member is None:
+            await engine.add(Server(node, address))
+        elif not member.voter and any(
+            peer.id == node and peer.match_index >= status.configuration.index for peer in status.peers
+        ):
+            await engine.promote(node)

@@ -1,0 +1,123 @@
+"""Subclasses of the Raft driver and node that record every change of a node's state. They follow the same rules as a
+server's."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Callable
+from functools import partial
+from operator import attrgetter
+from pathlib import Path
+from typing import Any, cast
+
+from ..storage.raft.consensus.raft import AppendEntriesDelayed, Raft
+from ..storage.raft.driver import Driver
+from ..storage.raft.interface import Role
+from ..storage.raft.log.wal import Entry
+from ..storage.raft.state_machine.base import Update
+from ..storage.raft.transport.base import Transport
+from ..storage.raft.transport.messages import Message
+from .trace import Record
+
+
+class TracedRaft(Raft):
+    """Records a ``state`` trace row, with the fields of ``NodeState``, whenever an input has changed the node."""
+
+    def __init__(self, *args: Any, record: Record, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._record = record
+        self._recorded: tuple[Any, ...] = ()
+        self._term_starts: tuple[tuple[int, int], ...] = ()
+        self.must_time_out = False
+        """Set this to make the election timeout elapse in the next cycle."""
+        self.record_state("start")
+
+    def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
+        requires_cycle = super().step(sender, message)
+        self.record_state(type(message).__name__, sender)
+        return requires_cycle
+
+    def begin_cycle(self) -> None:
+        super().begin_cycle()
+        self.record_state("cycle")
+
+    def commit(self) -> list[Update]:
+        if self.must_time_out:  # only now, because a heartbeat earlier in the cycle would reset the timer
+            self.must_time_out, self.election.deadline = False, 0.0
+        updates = super().commit()
+        self.record_state("cycle")
+        return updates
+
+    def record_state(self, cause: str, peer: str = "", role: str = "") -> None:
+        """Record the node's state if it has changed. ``role`` replaces the role of a node that has stopped."""
+        log = self.log
+        state = (
+            role or self._role_name(),
+            self.term,
+            self.election.leader_id or "",
+            log.voted_for or "",
+            log.last_index,
+            self.replication.commit_index,
+            self._log_terms(),
+            self.damage.log_incomplete,
+            log.configuration,
+        )
+        if state != self._recorded:
+            self._recorded, configuration = state, log.configuration
+            voters = [server.id for server in configuration.servers if server.voter]
+            learners = [server.id for server in configuration.servers if not server.voter]
+            members = voters, learners, configuration.index
+            self._record(("state", self.clock(), self.node_id, *state[:-1], *members, cause, peer))
+
+    def _role_name(self) -> str:
+        """Return the node's role. A follower that is no voter in its own configuration is a learner or a non-member."""
+        if self.role is not Role.FOLLOWER or self.election.is_voter:
+            return self.role.value
+        return "learner" if self.log.configuration.find(self.node_id) else "non-member"
+
+    def _log_terms(self) -> tuple[tuple[int, int], ...]:
+        """Return the first index and the number of each term in the log."""
+        log, starts = self.log, self._term_starts
+        # By the Log Matching Property, two logs whose last entries have the same term differ only in their length.
+        if not starts or (starts[0][0], starts[-1][1]) != (log.first_index, log.last_term):
+            self._term_starts = _find_term_starts(log.entries)
+        return self._term_starts
+
+
+def _find_term_starts(entries: list[Entry]) -> tuple[tuple[int, int], ...]:
+    starts, position = [], 0
+    while position < len(entries):
+        entry = entries[position]
+        starts.append((entry.index, entry.term))
+        position = bisect_right(entries, entry.term, lo=position, key=attrgetter("term"))
+    return tuple(starts)
+
+
+class TracedDriver(Driver):
+    """A ``Driver`` that runs ``raft_class``, and records why the node has stopped."""
+
+    def __init__(
+        self,
+        node_id: str,
+        path: Path,
+        transport: Transport,
+        record: Record,
+        clock: Callable[[], float],
+        raft_class: type[TracedRaft] = TracedRaft,
+        **options: Any,
+    ) -> None:
+        super().__init__(
+            node_id, path, transport, clock=clock, create_raft=partial(raft_class, record=record), **options
+        )
+        self._record = record
+
+    def force_election_timeout(self) -> None:
+        """Make the election timeout elapse now. This has no effect on a leader."""
+        cast("TracedRaft", self._raft).must_time_out = not self._raft.is_leader
+        self._open_node_loop.wake()
+
+    def _fail(self, reason: str) -> None:
+        super()._fail(reason)
+        cast("TracedRaft", self._raft).record_state("stop", role="removed" if self._removed else "halted")
+        if not self._removed:
+            self._record(("failed", self._clock(), self._node_id, reason))
