@@ -66,10 +66,7 @@ export function RestoreGuide(): JSX.Element {
 }
 
 function SnapshotList({ onSelect }: { onSelect: (snapshot: StoredSnapshot) => void }): JSX.Element {
-  const query = useQuery(
-    () => apiRequest<{ snapshots: StoredSnapshot[] }>("GET", SCHEDULED_SNAPSHOTS_PATH),
-    [],
-  );
+  const query = useQuery(() => apiRequest<{ snapshots: StoredSnapshot[] }>("GET", SCHEDULED_SNAPSHOTS_PATH), []);
   const [showAll, setShowAll] = useState(false);
   return (
     <QueryResult query={query}>
