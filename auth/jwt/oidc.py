@@ -32,6 +32,7 @@ _RESULT_PREFIX = "done/"
 _LOOPBACK_HOSTS = ("localhost", "127.0.0.1", "::1")
 _FORM_POST = "form_post"
 _UI_PREFIX = "/ui/vault/auth/"
+_FORWARDED_PARAMS = ("state", "code", "iss", "error", "error_description")
 _PENDING_ERRORS = ("authorization_pending", "slow_down")
 
 
@@ -46,6 +47,7 @@ class BeginParams(Params):
 class CallbackParams(Params):
     state: Annotated[str, Field("State of the login, as the provider returned it.")] = ""
     code: Annotated[str, Field("Authorization code of the provider.", sensitive=True)] = ""
+    iss: Annotated[str, Field("Issuer, if the provider returned it with the code (RFC 9207).")] = ""
     id_token: Annotated[str, Field("ID token, if the provider returns it instead of a code.", sensitive=True)] = ""
     client_nonce: Annotated[str, Field("The nonce with which the client started the login.", sensitive=True)] = ""
     confirmation: Annotated[str, Field("Proof that the user confirmed the login.", sensitive=True)] = ""
@@ -133,7 +135,7 @@ class OidcLogins(LoginBase):
             await self._store_result(req, state, {"id_token": p.id_token})
         if not state.page:
             return pages.success_page()
-        query = {name: getattr(p, name) for name in ("state", "code", "error", "error_description") if getattr(p, name)}
+        query = {name: getattr(p, name) for name in _FORWARDED_PARAMS if getattr(p, name)}
         return pages.redirect(f"{state.page}?{urlencode(query)}")
 
     @read("oidc/callback", auth=False, writes=True, external=True)
@@ -202,6 +204,8 @@ class OidcLogins(LoginBase):
         if p.error:
             raise ProviderError(p.error[:64], p.error_description[:256])
         provider = await self._get_provider(config)
+        if p.iss:
+            await provider.check_response_issuer(p.iss, trust_bound_issuer=not self.context.namespace)
         if p.code:
             grant = {"grant_type": "authorization_code", "code": p.code, "redirect_uri": state.redirect_uri,
                      "code_verifier": state.verifier}  # fmt: skip

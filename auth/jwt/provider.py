@@ -77,6 +77,19 @@ class Provider:
         scope = " ".join(dict.fromkeys(("openid", *scopes)))
         return await self._post("device_authorization_endpoint", {"scope": scope})
 
+    async def check_response_issuer(self, issuer: str, *, trust_bound_issuer: bool) -> None:
+        """Raise InvalidRequest unless the ``iss`` parameter of an authorization response names this provider.
+
+        This prevents mix-up attacks (RFC 9700 section 4.4): a malicious provider sends the user on to an honest one,
+        and would then receive the honest provider's code at its token endpoint. The owner of a namespace could do so
+        and set ``bound_issuer`` to the honest provider, so that setting counts only with ``trust_bound_issuer``.
+        """
+        issuers = [(await self._keys.discovery_document())["issuer"]]
+        if trust_bound_issuer:
+            issuers.append(self._keys.issuer)
+        if issuer not in issuers:
+            raise InvalidRequest("Vault login failed. The response is from a different provider (iss parameter).")
+
     async def request_tokens(self, grant: Mapping[str, str]) -> Mapping[str, Any]:
         """Exchange a grant for tokens at the token endpoint. Raises InvalidRequest on failure."""
         return await self._post("token_endpoint", grant)

@@ -145,6 +145,26 @@ async def test_an_id_token_for_another_audience_is_rejected_by_default(logins):
         await logins.log_in(aud="api", azp="app")
 
 
+@pytest.mark.parametrize("namespace", ["", "team/"])
+async def test_the_code_of_another_issuer_is_not_sent_to_the_provider(logins, namespace):
+    server, honest = logins.server, "https://honest.example"
+    if namespace:
+        await server.call("update", "sys/namespaces/team")
+        await server.call("update", "team/sys/auth/oidc", {"type": "oidc"})
+        await server.call("update", "team/auth/oidc/role/r", {"user_claim": "sub", "allowed_redirect_uris": CALLBACK})
+        config = {"oidc_discovery_url": logins.stub.address, "oidc_client_id": "app", "oidc_client_secret": "s3cret"}
+        await server.call("update", "team/auth/oidc/config", config | {"bound_issuer": honest})
+    path, request = f"{namespace}auth/oidc/oidc", {"role": "r", "redirect_uri": CALLBACK}
+    url = (await server.call("update", f"{path}/auth_url", request, token="")).data["auth_url"]
+    callback = {"code": "c", "state": dict(parse_qsl(urlsplit(url).query))["state"]}
+    logins.stub.responses = [StubResponse(400, {"error": "invalid_grant"})]
+    with pytest.raises(InvalidRequest, match="different provider"):
+        await server.call("read", f"{path}/callback", callback | {"iss": honest}, token="")
+    assert "/token" not in [request.path for request in logins.stub.requests]
+    with pytest.raises(InvalidRequest, match="invalid_grant"):
+        await server.call("read", f"{path}/callback", callback | {"iss": logins.stub.address}, token="")
+
+
 async def test_the_subject_in_userinfo_must_match_exactly(logins):
     with pytest.raises(InvalidRequest, match="different user"):
         await logins.log_in(sub="7", userinfo=StubResponse(200, {"sub": 7}))

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import contextlib
-from urllib.parse import quote
+from urllib.parse import parse_qs, quote, urlsplit
 
 import bcrypt
 import hvac
 import pytest
+from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.clients.conftest import openid_provider
 from caveau.tests.peers import REFUSING_ADDRESS, caveau_server, free_port
 from caveau.tests.reverse_proxies import caddy, oauth2_proxy, oauth2_proxy_config
@@ -131,3 +132,29 @@ def test_single_sign_on_under_a_sub_path_leads_to_the_link_that_was_opened(brows
         browser.open(f"{address}/ui/")
         browser.wait_for_text('claim "groups" does not match')  # A failed login does not start the next one either.
         browser.fill("Username", "the form is available")
+
+
+def test_the_code_for_one_auth_method_is_not_sent_to_the_provider_of_another(browser, server):
+    """The provider of a namespace's auth method forwards the user to the callback of another auth method."""
+    with serving() as provider, contextlib.closing((root := hvac.Client(server.address, server.token)).adapter):
+        issuer = provider.address
+        document = {f"{name}_endpoint": f"{issuer}/{name}" for name in ("authorization", "token")}
+        provider.responses = [StubResponse(200, document | {"issuer": issuer, "jwks_uri": issuer, "keys": []})]
+        root.write("sys/namespaces/guest")
+        tuning = {"config": {"listing_visibility": "unauth"}, "options": {"auto_redirect": "true"}}
+        root.write("guest/sys/auth/own", type="oidc", **tuning)
+        client = {"oidc_client_id": "app", "oidc_client_secret": "s3cret"}
+        root.write("guest/auth/own/config", oidc_discovery_url=issuer, default_role="all", **client)
+        callback = f"{server.address}/ui/vault/auth/own/oidc/callback"
+        root.write("guest/auth/own/role/all", user_claim="sub", allowed_redirect_uris=callback)
+
+        def requests_to(endpoint):
+            return [request.path for request in provider.requests if request.path.startswith(endpoint)]
+
+        browser.open(f"{server.address}/ui/?namespace=guest&with=own")
+        browser.click("Log in")  # A link to an unknown namespace does not redirect automatically.
+        browser.wait_for_text("jwks_uri")
+        state = parse_qs(urlsplit(requests_to("/authorization")[0]).query)["state"][0]
+        browser.open(f"{server.address}/ui/vault/auth/house/oidc/callback?code=stolen&state={state}")
+        browser.wait_for_text("The response is for a different auth method")
+        assert not requests_to("/token")

@@ -40,7 +40,7 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
   };
   const [redirectError, setRedirectError] = useState<Error | null>(null);
   useEffect(() => {
-    const method = methodsQuery.value && takeAutoRedirectMethod(methodsQuery.value, props.reason);
+    const method = methodsQuery.value && takeAutoRedirectMethod(methodsQuery.value, namespace, props.reason);
     if (method) startOidcLogin(method.path, "", namespace, { replace: true }).then(setExternalLogin, setRedirectError);
   }, [methodsQuery.value]);
   return (

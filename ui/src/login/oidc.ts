@@ -1,7 +1,7 @@
 // Login with the OIDC auth method: the browser is redirected to the provider and returns with a code.
 
 import { apiRequest, encodePath } from "../api";
-import { BASE_URL } from "../base-url";
+import { BASE_URL, currentPagePath } from "../base-url";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 
 /** Pending logins are stored under this prefix plus their OAuth state, because several tabs may each start one. */
@@ -91,6 +91,7 @@ export const isOidcCallback = (): boolean => /\/oidc\/callback$/.test(location.p
 /** Exchange the callback's code for a token and restore the URL. Returns the pending login if MFA is required. */
 export async function finishOidcLogin(): Promise<PendingMfaLogin | null> {
   const params = new URLSearchParams(location.search);
+  const callbackPath = currentPagePath();
   const storageKey = PENDING_LOGIN_PREFIX + params.get("state");
   const pending = JSON.parse(localStorage.getItem(storageKey) ?? "null") as PendingOidcLogin | null;
   localStorage.removeItem(storageKey);
@@ -98,6 +99,10 @@ export async function finishOidcLogin(): Promise<PendingMfaLogin | null> {
   dispatchEvent(new HashChangeEvent("hashchange")); // the router does not notice replaceState
   if (!pending)
     throw new Error("This login was started in another browser or has expired. Start again in this browser.");
+  // A malicious provider can send the user on to another mount's provider, in order to receive that provider's code
+  // (RFC 9700 section 4.4). Mounts in different namespaces can share a callback URL, so the server also checks `iss`.
+  if (decodeURIComponent(callbackPath) !== `/ui/vault/auth/${pending.mount}/oidc/callback`)
+    throw new Error("The response is for a different auth method than the one that started this login.");
   const providerError = params.get("error_description") ?? params.get("error");
   if (providerError) throw new Error(`The identity provider rejected the login: ${providerError}`);
   const query = new URLSearchParams({
@@ -105,6 +110,8 @@ export async function finishOidcLogin(): Promise<PendingMfaLogin | null> {
     code: params.get("code") ?? "",
     client_nonce: pending.nonce,
   });
+  const issuer = params.get("iss");
+  if (issuer) query.set("iss", issuer);
   const path = `auth/${encodePath(pending.mount)}/oidc/callback?${query}`;
   return handleLoginResponse(
     await apiRequest("GET", path, undefined, { namespace: pending.namespace, token: "" }),
