@@ -254,7 +254,7 @@ class Client:
                 address, settings.tls, method, target, headers, content, settings.timeout, proxy_for(address), idle
             )
             location = response.headers.get("location")
-            if response.status not in (301, 302, 307, 308) or not location:
+            if response.status not in (301, 302, 303, 307, 308) or not location:
                 return response
             if is_login_redirect(response.status, current_url, location):
                 raise TransportError(f"redirect to {location.partition('?')[0]} not followed\n{LOGIN_HINT}")

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import json
+import posixpath
 import re
 from collections.abc import Mapping
-from urllib.parse import urlsplit
+from urllib.parse import unquote, urljoin, urlsplit
 
 from . import environment
 from .transport import Address, TransportError
@@ -56,7 +57,13 @@ def address_headers(address: Address) -> dict[str, str]:
 def is_login_redirect(status: int, url: str, location: str) -> bool:
     """Return whether a response redirects the request for ``url`` to a login page, which must not receive the token.
 
-    Login proxies use status 302 and another path. A standby node keeps the API path and uses status 307.
+    A standby node keeps the API path, and a login proxy does not. Most login proxies use status 302 or 303. Some use
+    307, as the server does to normalize a path, but their login page is then on another host.
     """
-    api_path = urlsplit(url).path.partition("/v1/")[2]
-    return status == 302 and not location.partition("?")[0].endswith(f"/v1/{api_path}")
+    try:
+        source, target = urlsplit(url), urlsplit(urljoin(url, location))
+    except ValueError:
+        return True
+    source_path, target_path = (posixpath.normpath(unquote(parts.path)) for parts in (source, target))
+    keeps_api_path = target_path.endswith("/v1/" + source_path.partition("/v1/")[2])
+    return status == 303 or (not keeps_api_path and (status == 302 or target.netloc != source.netloc))

@@ -76,6 +76,7 @@ class Proxy:
             settings.timeout,
             settings.proxy_headers,
         )
+        self._has_proxy_credentials = bool(settings.proxy_headers)
         self._send_once = partial(self._upstream.send, attempts=1)
         self._cache: LeaseCache | None = None
         if (cache := config.cache) is not None:
@@ -238,8 +239,14 @@ class Proxy:
             token = credentials
         if (rejection := restrictions.reject_token(listener, token)) is not None:
             return rejection
+        from_browser = _is_from_browser(request, listener)
+        if (
+            self._has_proxy_credentials
+            and (rejection := restrictions.reject_use_of_proxy_credentials(path, from_browser=from_browser)) is not None
+        ):
+            return rejection
         token_use = self._config.token_use
-        if token_use and (token_use == "force" or not token) and not _is_from_browser(request, listener):
+        if token_use and (token_use == "force" or not token) and not from_browser:
             token = self._token
             if not token:
                 return build_error_response(503, ["the agent has not logged in yet"])

@@ -35,6 +35,17 @@ def reject_path(listener: ListenerConfig, path: str) -> HttpResponse | None:
     return None
 
 
+def reject_use_of_proxy_credentials(path: str, *, from_browser: bool) -> HttpResponse | None:
+    """Return the error response if a request must not be forwarded with the credentials for a reverse proxy.
+
+    The credentials are often valid for other applications behind that proxy, which a path with ``..`` would reach.
+    """
+    if from_browser or not path.startswith("/v1/") or ".." in re.split(r"[/\\;]", unquote(path)):
+        message = "an agent with credentials for a reverse proxy forwards only API requests, and none from browsers"
+        return build_error_response(403, [message])
+    return None
+
+
 def reject_token(listener: ListenerConfig, token: str) -> HttpResponse | None:
     """Return the error response if the client's token is too long."""
     if 0 < listener.max_token_header_size < len(token):

@@ -64,6 +64,16 @@ def test_the_agent_and_its_clients_get_through_the_proxy(proxy, tmp_path):
         connection = http.client.HTTPConnection("127.0.0.1", port)
         connection.request("GET", "/v1/auth/token/lookup-self")
         assert json.load(connection.getresponse())["data"]["policies"] == ["root"]
+        # The proxy's password must not let clients reach other applications behind it, or be used by web pages.
+        for path, headers in (
+            ("/other", {}),
+            ("/v1/../../other", {}),
+            ("/v1/%2e%2e%2f%2E%2E/other", {}),
+            ("/v1/sys/health", {"Host": "rebound.example"}),
+        ):
+            connection.request("GET", path, headers=headers)
+            response = connection.getresponse()
+            assert (response.status, b"reverse proxy" in response.read()) == (403, True)
         connection.close()
     assert "p%40ss" not in (tmp_path / "log").read_text()
 
@@ -87,9 +97,10 @@ def test_invalid_credentials_are_reported_without_their_value(caveau, monkeypatc
     assert (problem in result.err, "hunter2" in result.err, stub.requests) == (True, False, [])
 
 
-def test_the_token_does_not_follow_a_redirect_to_a_login_page(caveau, monkeypatch):
-    with serving() as login, serving(StubResponse(302, None, {"Location": f"{login.address}/v1/authorize"})) as gate:
+@pytest.mark.parametrize("status", [301, 302, 303, 307, 308])
+def test_the_token_does_not_follow_a_redirect_to_a_login_page(caveau, monkeypatch, status):
+    with serving() as login, serving(StubResponse(status, None, {"Location": f"{login.address}/v1/authorize"})) as gate:
         monkeypatch.setenv("VAULT_ADDR", gate.address)
         monkeypatch.setenv("VAULT_TOKEN", "root")
-        result = caveau("read", "secret/a")
+        result = caveau("write", "secret/a", "password=hunter2")
     assert (result.code, "may require a login" in result.err, login.requests) == (2, True, [])
