@@ -29,7 +29,8 @@ _REFERENCE = re.compile(rf"\$(?:\$|({_VARIABLE})|\{{(?:({_VARIABLE})\}})?)")
 
 _SAFE_UNQUOTED = re.compile(r"[A-Za-z0-9_./:@%+,=-]*")
 _UNSAFE_IN_SINGLE_QUOTES = re.compile(r"['\\\x00-\x1f\x7f-\x9f]")
-_UNSAFE_IN_DOUBLE_QUOTES = re.compile(r'["$\\\x00-\x1f\x7f-\x9f]')
+# A backtick means nothing to Compose, but would run a command if someone loaded the file into a shell.
+_UNSAFE_IN_DOUBLE_QUOTES = re.compile(r'["$`\\\x00-\x1f\x7f-\x9f]')
 _ESCAPE_BY_CHARACTER = {"\n": r"\n", "\r": r"\r", "\t": r"\t", '"': r"\"", "$": r"\$", "\\": r"\\"}
 
 

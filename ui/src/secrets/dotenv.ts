@@ -130,7 +130,7 @@ function quote(value: string): string {
   if (!/['\\\p{Cc}]/u.test(value)) return `'${value}'`;
   const escape = (character: string): string =>
     `\\${ESCAPE_BY_CHARACTER[character] ?? character.charCodeAt(0).toString(8).padStart(4, "0")}`;
-  return `"${value.replace(/["$\\\p{Cc}]/gu, escape)}"`;
+  return `"${value.replace(/["$`\\\p{Cc}]/gu, escape)}"`;
 }
 
 /** Return a .env file with one line for each variable. Throws if a name is not valid. */
