@@ -136,7 +136,7 @@ class Namespaces:
         self._initialized = True
         await self._load()
         await self.root.open()
-        await self.tokens.open(self.store)
+        await self.tokens.trees.open(self.store)
         if not self.active:
             return
         self.reaper.task = asyncio.create_task(self.reaper.run(), name="expiry")

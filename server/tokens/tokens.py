@@ -89,7 +89,6 @@ class TokenStore:
         self._keyed = hashlib.blake2b(key=salt, digest_size=KEY_SIZE)
         self._accessors = Accessors(salt)
         self._barrier = barrier
-        self._batch_key = _BATCH_KEY
         self._clock = clock
         self._namespaces = namespaces
         self._leases = leases
@@ -107,19 +106,10 @@ class TokenStore:
         """Whether there are tokens that are revoked, but not deleted yet."""
         return bool(self.trees.frontier or self.disabled)
 
-    async def open(self, store: Store) -> None:
-        """Load the state of earlier revocations."""
-        try:
-            self._batch_key = _BATCH_KEY + (await store.get(_BATCH_GENERATION_KEY) or b"").decode()
-        except DamagedEntry:  # it is unknown which batch tokens were revoked, so none of them is accepted
-            self._batch_key = _BATCH_KEY + random_id()
-        await self.trees.open(store)
-
     async def revoke_batch_tokens(self, store: Store, prefixes: Iterable[str]) -> None:
         """Invalidate all batch tokens, including those migrated into the namespaces with the storage ``prefixes``.
 
         Existing tokens no longer decrypt. A cutoff time would not work on a machine that starts with a wrong clock.
-        Standbys do not reload the change, so call this only on a node without peers, before it serves requests.
         """
         generation, migrated_keys = random_id(), [*map(adopted.batch_keys, prefixes)]
 
@@ -129,7 +119,6 @@ class TokenStore:
                 txn.delete(key)
 
         await store.run(start_generation)
-        self._batch_key = _BATCH_KEY + generation
 
     def hash(self, text: str) -> str:
         """Return a token's key: a 128-bit keyed BLAKE2b hash (RFC 7693) in hex, plus ``.<id>`` of its namespace."""
@@ -222,7 +211,8 @@ class TokenStore:
             entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
         if entry.type == "batch":
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
-            return entry, BATCH_PREFIX + encode_urlsafe(self._barrier.encrypt(self._batch_key, entry.dump())) + suffix
+            sealed = self._barrier.encrypt(await _batch_associated_data(view), entry.dump())
+            return entry, BATCH_PREFIX + encode_urlsafe(sealed) + suffix
         began = perf_counter()
         random = not text
         text = text or SERVICE_PREFIX + random_id() + suffix
@@ -383,9 +373,10 @@ class TokenStore:
         if namespace and namespace not in self._namespaces:
             return None
         entry: TokenEntry | None
+        associated_data = await _batch_associated_data(view)
         try:
             sealed = adopted.decode_base64url(body)
-            entry = TokenEntry.load("", self._barrier.decrypt(self._batch_key, sealed))
+            entry = TokenEntry.load("", self._barrier.decrypt(associated_data, sealed))
         except ValueError:
             return None
         except CaveauError:
@@ -398,6 +389,11 @@ class TokenStore:
         if entry.parent and self._if_valid(await self.by_key(view, entry.parent)) is None:
             return None
         return self._if_valid(await self.trees.unless_revoked(view, entry) if self.is_revoking else entry)
+
+
+async def _batch_associated_data(view: ReadView) -> str:
+    """Return the associated data with which the batch tokens of the current generation are encrypted."""
+    return _BATCH_KEY + (await view.get(_BATCH_GENERATION_KEY) or b"").decode()
 
 
 @lru_cache(256)
