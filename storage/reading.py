@@ -186,6 +186,14 @@ class DurableView:
         if self.restricts_access(key):
             self.require_intact_file()
 
+    async def _check_deletion(self, key: str) -> None:
+        """Raise StorageDamaged if deleting ``key`` may miss its entry because of damage."""
+        try:
+            await self._check_position(key, key, exact=True)
+        except DamagedFile as error:
+            self.health.report("file", error.path, str(error))
+            raise
+
     def require_intact_file(self) -> None:
         """Raise DamagedFile if the store's file is known to be damaged, so that the absence of an entry proves nothing.
 

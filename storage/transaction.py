@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
 from ..framework.errors import DamagedEntry, InvalidRequest
@@ -20,6 +21,7 @@ Names = list[str]  # the class below has a method named list
 LARGE_VALUE_BYTES = 1 << 20
 """Values larger than this many bytes are encrypted in a worker thread."""
 _COPY_THRESHOLD_BYTES = 4096
+_MAX_CHECKED_DELETIONS = 16  # a request that deletes more keys has found them in a listing
 
 
 class TransactionSource(Protocol):
@@ -32,6 +34,7 @@ class TransactionSource(Protocol):
 
     async def get(self, key: str) -> bytes | None: ...
     async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names: ...
+    async def _check_deletion(self, key: str) -> None: ...
     def _extend(self, txn: Transaction) -> None: ...
 
 
@@ -121,6 +124,15 @@ class Transaction:
         if not key.isascii():
             validate_key(key)
         self._writes[key] = None
+
+    async def check_deletions(self) -> None:
+        """Raise StorageDamaged if an entry that was deleted without being read is stored under a damaged key.
+
+        The deletion would miss that entry, and a repair would later bring it back.
+        """
+        unread = (key for key, value in self._writes.items() if value is None and key not in self._reads)
+        for key in [*islice(unread, _MAX_CHECKED_DELETIONS)]:
+            await self._store._check_deletion(key)
 
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` in the same step of the event loop in which the commit becomes visible, in the order of

@@ -278,6 +278,8 @@ class Pipeline:
         result = await self._call_engine(req, call, params, handler_started_at)
         if call.damage is not None and not (isinstance(view, Transaction) and view.has_written(call.damage.key)):
             raise call.damage
+        if route.op == "delete" and isinstance(view, Transaction):
+            await view.check_deletions()
         response = result if isinstance(result, Response) else Response(data=result)
         if listing is not None and listing.skipped:
             response.warnings = [*response.warnings, SKIPPED_WARNING]

@@ -72,6 +72,19 @@ async def test_repair_gives_an_entry_its_key_back(tmp_path):
         assert (await server.call("list", "sys/policies/acl")).data["keys"] == ["allow", "default", "deny", "root"]
 
 
+async def test_a_deletion_fails_if_it_would_miss_an_entry_with_a_damaged_key(tmp_path):
+    async with on_disk("sqlite", tmp_path) as server:
+        await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+        await server.call("update", "auth/userpass/users/ann", {"password_hash": "$2a$05$" + "a" * 53})
+    file = tmp_path / "caveau.sqlite3"
+    await asyncio.to_thread(lambda: file.write_bytes(file.read_bytes().replace(b"/user/ann", b"/user/ano")))
+    async with on_disk("sqlite", tmp_path, start=False) as restarted:
+        restarted.keys, restarted.root = server.keys, server.root
+        await restarted.unseal()
+        with pytest.raises(StorageDamaged, match="caveau operator"):  # otherwise, a repair would revive the user
+            await restarted.call("delete", "auth/userpass/users/ann")
+
+
 async def test_a_policy_that_a_page_header_hides_grants_nothing(tmp_path):
     def hide_deny_policy(content):
         """Remove the policy's cell from the list of cells in its page."""
