@@ -5,6 +5,10 @@
 # Or a cluster of three nodes (docs/cluster.md): docker compose --profile cluster up -d node1 node2 node3
 # Initialize it once with "docker compose exec node1 caveau operator init". Then unseal each node with three key shares:
 # "docker compose exec node1 caveau operator unseal". A node that restarts later is unsealed by its peers.
+#
+# Or three servers on PostgreSQL (docs/postgresql-cluster.md), with auto-unseal:
+#   docker compose --profile postgresql up -d server1 server2 server3
+# Initialize them once with "docker compose exec server1 caveau operator init".
 x-caveau: &caveau
   build: .
   image: caveau
@@ -28,7 +32,7 @@ x-caveau: &caveau
 services:
   # Creates the unseal key and the first user's password, once. Keep their volume out of data backups, because anyone
   # who has both can read every secret.
-  keys:
+  keys: &setup
     build: .
     image: caveau
     restart: "no"
@@ -112,9 +116,97 @@ services:
       - node3:/var/lib/caveau
       - ./docker/cluster.hcl:/etc/caveau/caveau.hcl:ro
 
+  # Creates the database's password, once. PostgreSQL reads the file "password", and the servers read "pgpass".
+  postgres-password:
+    <<: *setup
+    profiles: [postgresql]
+    command:
+      - |
+        umask 077
+        test -s password || { od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >new; mv new password; }
+        { printf 'postgres:5432:caveau:caveau:'; cat password; } >new
+        mv new pgpass
+        sync
+    volumes:
+      - postgres-password:/var/lib/caveau
+
+  # One database server, without a replica. While it is down, the cluster is unavailable.
+  postgres:
+    image: postgres:17
+    profiles: [postgresql]
+    restart: unless-stopped
+    depends_on:
+      postgres-password:
+        condition: service_completed_successfully
+    environment:
+      POSTGRES_USER: caveau
+      POSTGRES_DB: caveau
+      POSTGRES_PASSWORD_FILE: /run/postgres/password
+    volumes:
+      - postgres:/var/lib/postgresql/data
+      - postgres-password:/run/postgres:ro
+    security_opt:
+      - no-new-privileges:true
+
+  server1: &postgresql-server
+    <<: *caveau
+    profiles: [postgresql]
+    depends_on:
+      keys:
+        condition: service_completed_successfully
+      postgres:
+        condition: service_started # A server waits until the database accepts connections.
+    environment:
+      <<: *home
+      TMPDIR: /var/lib/caveau # This volume holds only the temporary files of snapshots.
+      VAULT_API_ADDR: http://server1:8200
+      VAULT_CLUSTER_ADDR: https://server1:8201
+    ports:
+      - "127.0.0.1:8240:8200"
+    volumes:
+      - server1:/var/lib/caveau
+      - keys:/run/caveau:ro
+      - postgres-password:/run/postgres:ro
+      - ./docker/postgresql.hcl:/etc/caveau/caveau.hcl:ro
+
+  server2:
+    <<: *postgresql-server
+    environment:
+      <<: *home
+      TMPDIR: /var/lib/caveau
+      VAULT_API_ADDR: http://server2:8200
+      VAULT_CLUSTER_ADDR: https://server2:8201
+    ports:
+      - "127.0.0.1:8250:8200"
+    volumes:
+      - server2:/var/lib/caveau
+      - keys:/run/caveau:ro
+      - postgres-password:/run/postgres:ro
+      - ./docker/postgresql.hcl:/etc/caveau/caveau.hcl:ro
+
+  server3:
+    <<: *postgresql-server
+    environment:
+      <<: *home
+      TMPDIR: /var/lib/caveau
+      VAULT_API_ADDR: http://server3:8200
+      VAULT_CLUSTER_ADDR: https://server3:8201
+    ports:
+      - "127.0.0.1:8260:8200"
+    volumes:
+      - server3:/var/lib/caveau
+      - keys:/run/caveau:ro
+      - postgres-password:/run/postgres:ro
+      - ./docker/postgresql.hcl:/etc/caveau/caveau.hcl:ro
+
 volumes:
   data:
   keys:
   node1:
   node2:
   node3:
+  postgres:
+  postgres-password:
+  server1:
+  server2:
+  server3:

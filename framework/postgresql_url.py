@@ -88,7 +88,7 @@ class Url:
         ``files`` restricts the files that it may name, unless it comes from the server's own configuration. Raises
         InvalidRequest if it is invalid. The message never contains the password.
         """
-        text = _as_url(text, values)
+        text = _as_url(text.rstrip("\r\n"), values)  # A Kubernetes Secret made from a file keeps its final newline.
         try:
             parts = urlsplit(text)
         except ValueError:

@@ -226,6 +226,7 @@ class Composition:
         self.image = Image((ROOT / "Dockerfile").read_text())
         compose = yaml.safe_load(text or (ROOT / "docker-compose.yml").read_text())
         specs = {name: spec for name, spec in compose["services"].items() if profile in spec.get("profiles", [""])}
+        specs |= {name: compose["services"][name] for spec in specs.values() for name in spec.get("depends_on", ())}
         self.services = {
             name: Service(self, name, spec, f"10.87.0.{number}") for number, (name, spec) in enumerate(specs.items(), 2)
         }
@@ -248,8 +249,9 @@ class Composition:
             (etc / "hosts").write_text(self._hosts)
             (etc / "host.conf").write_text("multi on\n")
             _ip("netns", "add", namespace)
-            _ip("-n", bridge, "link", "add", service.name, "type", "veth", "peer", "name", "eth0", "netns", namespace)
-            _ip("-n", bridge, "link", "set", service.name, "master", "br0", "up")
+            link = f"veth{service.address.rpartition('.')[2]}"  # a service's name can be too long for an interface
+            _ip("-n", bridge, "link", "add", link, "type", "veth", "peer", "name", "eth0", "netns", namespace)
+            _ip("-n", bridge, "link", "set", link, "master", "br0", "up")
             _ip("-n", namespace, "address", "add", f"{service.address}/24", "dev", "eth0")
             _ip("-n", namespace, "link", "set", "eth0", "up")
             _ip("-n", namespace, "link", "set", "lo", "up")

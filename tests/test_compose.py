@@ -1,14 +1,15 @@
-"""The services of ``docker-compose.yml``: a single server that needs no setup, and a three-node cluster."""
+"""The services of ``docker-compose.yml``: a single server that needs no setup, and clusters on Raft and PostgreSQL."""
 
 from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
 
+from . import postgresql
 from .containers import Composition, unsupported_reason, until
 
 pytestmark = pytest.mark.slow
@@ -30,6 +31,32 @@ def nodes(tmp_path: Path, profile: str) -> Iterator[Composition]:
     finally:
         composition.down()
         print(composition.logs())  # shown if the test fails
+
+
+@pytest.fixture
+def postgres_service(nodes: Composition) -> Iterator[Callable[[], str]]:
+    """A function that starts the service ``postgres`` and returns its password.
+
+    This machine's PostgreSQL replaces the image, and is set up from the service's variables as the image would be.
+    """
+    if postgresql.find_bin_directory() is None:
+        pytest.skip("postgres is not installed")
+    service = nodes.services["postgres"]
+
+    def start() -> str:
+        user, name, password_path = (service.environment[f"POSTGRES_{key}"] for key in ("USER", "DB", "PASSWORD_FILE"))
+        [volume] = [source for source, target, *_ in service.mounts if Path(target) == Path(password_path).parent]
+        password = (nodes.volumes / volume / Path(password_path).name).read_text()
+        database.psql(f"CREATE DATABASE {name}")
+        database.psql("ALTER SYSTEM SET port = 5432")  # takes effect in the service's network namespace
+        database.psql(f"ALTER USER {user} PASSWORD '{password}'")
+        database.stop()
+        database.namespace = service.namespace
+        database.start(service.address)
+        return password
+
+    with postgresql.cluster() as database:
+        yield start
 
 
 def test_the_documented_steps_form_a_three_node_cluster(nodes: Composition) -> None:
@@ -92,3 +119,29 @@ def test_the_single_service_starts_and_restarts_unattended(nodes: Composition) -
     up()
     log_in()
     assert server.exec("caveau", "kv", "get", "-mount=secret", "-field=text", "greeting") == (0, "hello")
+
+
+@pytest.mark.parametrize("profile", ["postgresql"])
+def test_the_documented_steps_form_a_cluster_on_postgresql(
+    nodes: Composition, postgres_service: Callable[[], str]
+) -> None:
+    for name in ("keys", "postgres-password"):
+        assert nodes.services[name].run(nodes.volumes, nodes.folder / f"{name}.log") == 0
+    password = postgres_service()
+    servers = server1, server2, server3 = [nodes.services[name] for name in ("server1", "server2", "server3")]
+    nodes.up("server1", "server2", "server3")
+    until(lambda: server1.exec("caveau", "status")[0] == 2, nodes)
+    code, out = server1.exec("caveau", "operator", "init")
+    assert code == 0, out
+    for server in servers:
+        [server.environment["VAULT_TOKEN"]] = re.findall(r"Initial Root Token: (\S+)", out)
+
+    until(lambda: server3.exec("caveau", "operator", "members")[1].count(":8201") == 3, nodes)
+    until(lambda: server2.exec("caveau", "secrets", "enable", "-version=1", "kv")[0] == 0, nodes)
+    save = ("caveau", "operator", "raft", "snapshot", "save", "/var/lib/caveau/backup.snap")
+    until(lambda: server3.exec(*save)[0] == 0, nodes)
+    assert server1.stop() == 0
+    until(lambda: server2.exec("caveau", "kv", "put", "kv/greeting", "text=hello")[0] == 0, nodes)
+    nodes.up("server1")
+    until(lambda: server1.exec("caveau", "kv", "get", "-field=text", "kv/greeting") == (0, "hello"), nodes)
+    assert password not in nodes.logs()

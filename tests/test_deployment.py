@@ -140,7 +140,7 @@ def test_clear_text_stays_on_the_host(compose, tmp_path):
 
 
 def test_the_composed_nodes_find_each_other_and_keep_their_data_apart(compose, tmp_path):
-    nodes = {name: service for name, service in compose["services"].items() if "profiles" in service}
+    nodes = {name: service for name, service in compose["services"].items() if "cluster" in service.get("profiles", ())}
     volumes = [service["volumes"][0] for service in nodes.values()]
     assert len(set(volumes)) == len(nodes) == 3
     server_config = config((ROOT / "docker" / "cluster.hcl").read_text(), tmp_path)
@@ -152,6 +152,15 @@ def test_the_composed_nodes_find_each_other_and_keep_their_data_apart(compose, t
         assert service["environment"]["VAULT_RAFT_NODE_ID"] == name
         assert service["ports"][0].startswith("127.0.0.1:")
         assert service["read_only"] is True
+
+
+def test_the_postgresql_variant_publishes_only_the_servers_and_only_on_loopback(compose):
+    services = {name: spec for name, spec in compose["services"].items() if "postgresql" in spec.get("profiles", ())}
+    hosts = {
+        name: [port.partition(":")[0] for port in spec["ports"]] for name, spec in services.items() if "ports" in spec
+    }
+    assert hosts == {name: ["127.0.0.1"] for name in ("server1", "server2", "server3")}
+    assert {volume.partition(":")[0] for volume in services["postgres"]["volumes"]} == {"postgres", "postgres-password"}
 
 
 def test_the_composed_service_is_confined_and_can_stop_gracefully(compose):

@@ -67,6 +67,13 @@ ingress:
   # nginx.ingress.kubernetes.io/backend-protocol: HTTPS
   annotations: {}
 
+# Store the data in an existing PostgreSQL database instead of on a volume for each node: see docs/helm.md.
+postgresql:
+  # A Secret with the database's connection URL, including the password. If empty, the nodes use Raft storage.
+  secretName: ""
+  # Key in that Secret that holds the URL.
+  secretKey: uri
+
 # Persistent storage for each node.
 storage:
   size: 10Gi
@@ -125,7 +132,7 @@ server:
   standalone:
     enabled: "-"
     config: ""
-  # Several nodes. They use Raft storage unless `config` sets another storage backend.
+  # Several nodes. They use Raft storage unless `postgresql` or `config` sets another storage backend.
   ha:
     enabled: false
     replicas: 3

@@ -90,6 +90,9 @@ class Cluster:
                   "status.hostIP": "127.0.0.1"}  # fmt: skip
         variables: dict[str, str] = {}
         for variable in container["env"]:
+            if reference := variable.get("valueFrom", {}).get("secretKeyRef"):
+                variables[variable["name"]] = self.secrets[reference["name"]][reference["key"]].decode()
+                continue
             value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             variables[variable["name"]] = localize(re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], value))
         account = home / "account"
@@ -129,6 +132,18 @@ class Cluster:
                 pytest.fail("\n".join(path.read_text() for path in self.directory.glob("*/log")))
             time.sleep(0.2)
 
+    def log_in(self) -> str:
+        """Wait until the first pod has initialized itself, and return a token of the user admin."""
+        password = self.secrets["caveau-keys"]["admin.password"].decode()
+        responses: list[tuple[int, Any]] = []
+
+        def logged_in() -> bool:
+            responses.append(self.ask(self.ports[0], "PUT", "auth/userpass/login/admin", {"password": password}))
+            return responses[-1][0] == 200
+
+        self.until(logged_in)
+        return responses[-1][1]["auth"]["client_token"]
+
     def labels(self, name: str) -> list[str]:
         """Return the value of a label for each pod, in order."""
         return [self.api.pods[f"secrets/caveau-{number}"].get(name, "") for number in range(len(self.ports))]
@@ -153,15 +168,7 @@ def cluster(api, tmp_path) -> Iterator[Cluster]:
 def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     cluster.install(render({}))
     (port,) = cluster.ports
-    password = cluster.secrets["caveau-keys"]["admin.password"].decode()
-    responses: list[tuple[int, Any]] = []
-
-    def logged_in() -> bool:
-        responses.append(cluster.ask(port, "PUT", "auth/userpass/login/admin", {"password": password}))
-        return responses[-1][0] == 200
-
-    cluster.until(logged_in)
-    token = responses[-1][1]["auth"]["client_token"]
+    token = cluster.log_in()
     assert cluster.ask(port, "POST", "sys/mounts/kv", {"type": "kv"}, token)[0] == 204
     assert cluster.ask(port, "POST", "kv/a", {"x": "y"}, token)[0] == 204
     autopilot_config = {"server_stabilization_time": "1s"}
@@ -197,3 +204,28 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     )
     # Requests still arrive here until Kubernetes has updated the active node's Service.
     assert cluster.ask(cluster.ports[terminating], "POST", "kv/a", {"x": "z"}, token)[0] == 204
+
+
+def test_a_server_on_postgresql_grows_to_three_pods_and_survives_the_loss_of_the_active_one(cluster, postgresql):
+    values = {"postgresql": {"secretName": "caveau-database"}}
+    url_file = f"{postgresql.url(postgresql.create_database())}?sslmode=disable\n"  # as an editor saves it
+    cluster.secrets["caveau-database"] = {"uri": url_file.encode()}
+    cluster.install(render(values))
+    token = cluster.log_in()
+    assert cluster.ask(cluster.ports[0], "POST", "sys/mounts/kv", {"type": "kv"}, token)[0] == 204
+
+    cluster.install(render(values | {"replicas": 3}))
+    for port in cluster.ports:  # a standby that could not reach the cluster port would return 307
+        cluster.until(lambda port=port: cluster.ask(port, "POST", "kv/a", {"port": port}, token)[0] == 204)
+    cluster.until(lambda: sorted(cluster.labels("vault-active")) == ["false", "false", "true"])
+
+    active = cluster.labels("vault-active").index("true")
+    killed = cluster.processes.pop(active)
+    killed.kill()
+    killed.wait()
+    survivors = [number for number in range(3) if number != active]
+    cluster.until(lambda: "true" in [cluster.labels("vault-active")[number] for number in survivors])
+    for number in survivors:
+        cluster.until(lambda port=cluster.ports[number]: (
+            cluster.ask(port, "GET", "kv/a", token=token)[1].get("data") == {"port": cluster.ports[-1]}
+        ))  # fmt: skip

@@ -32,6 +32,12 @@ silently.
 {{- $several := eq (include "caveau.mode" .) "ha" -}}
 {{- $scheme := include "caveau.scheme" . -}}
 {{- $monitor := .Values.serverTelemetry.serviceMonitor -}}
+{{- if include "caveau.databaseSecret" . -}}
+# The pod's environment has the connection URL, which contains the password.
+storage "postgresql" {
+  ha_enabled = true
+}
+{{- else -}}
 storage "raft" {
   path = "{{ include "caveau.data" . }}/data"
   {{- if $several }}
@@ -45,6 +51,7 @@ storage "raft" {
   }
   {{- end }}
 }
+{{- end }}
 
 listener "tcp" {
   address = {{ .Values.listenAddress | quote }}

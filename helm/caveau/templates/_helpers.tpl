@@ -106,8 +106,14 @@ standalone
 {{- if kindIs "map" $config }}{{ toPrettyJson $config }}{{ else }}{{ $config }}{{ end }}
 {{- end }}
 
-{{/* The storage backend of a user-supplied configuration. */}}
+{{/* The Secret with the PostgreSQL connection URL. After `helm upgrade --reuse-values`, `postgresql` can be missing. */}}
+{{- define "caveau.databaseSecret" -}}
+{{- if has (include "caveau.mode" .) (list "ha" "standalone") }}{{ (.Values.postgresql).secretName }}{{ end }}
+{{- end }}
+
+{{/* The storage backend. Empty if the chart generates a configuration with Raft storage. */}}
 {{- define "caveau.store" -}}
+{{- if and (include "caveau.databaseSecret" .) (not (include "caveau.given" .)) }}postgresql{{ end }}
 {{- regexFind "(?m)(^\\s*(storage|backend)\\s+\"\\w+\"|\"(storage|backend)\"\\s*:\\s*[[{\\s]+\"\\w+\")" (include "caveau.given" .) | regexFind "\\w+\"$" | trimAll "\"" }}
 {{- end }}
 
@@ -261,6 +267,14 @@ httpGet:
 {{- $store := include "caveau.store" . }}
 {{- if not (has $store (list "" "raft" "file" "sqlite" "postgresql" "inmem")) }}
 {{- fail (printf "storage %q is not part of Caveau: set server.ha.raft.enabled=true, or leave out server.ha.config" $store) }}
+{{- end }}
+{{- if include "caveau.databaseSecret" . }}
+{{- if or (ne $store "postgresql") (eq (toString .Values.server.ha.raft.enabled) "true") }}
+{{- fail "postgresql.secretName is set, but other values select another storage backend: check server.ha.raft.enabled and server.*.config" }}
+{{- end }}
+{{- if .Values.seal.peer }}
+{{- fail "seal.peer needs Raft storage: with postgresql.secretName, use auto-unseal or unseal every pod with key shares" }}
+{{- end }}
 {{- end }}
 {{- end }}
 

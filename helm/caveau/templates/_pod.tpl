@@ -33,6 +33,18 @@
 {{- end }}
 - name: HOME
   value: /tmp
+{{- with include "caveau.databaseSecret" . }}
+- name: VAULT_PG_CONNECTION_URL
+  valueFrom:
+    secretKeyRef:
+      name: {{ quote . }}
+      key: {{ default "uri" $.Values.postgresql.secretKey | quote }}
+{{- end }}
+{{- if eq (include "caveau.store" .) "postgresql" }}
+{{- /* Snapshots of a database are staged in temporary files, for which the volume at /tmp is too small. */}}
+- name: TMPDIR
+  value: {{ include "caveau.data" . | quote }}
+{{- end }}
 {{- with $server.logLevel }}
 - name: VAULT_LOG_LEVEL
   value: {{ . }}
