@@ -29,6 +29,10 @@ class Relay:
         self.heal()
         await asyncio.gather(*self._tasks)
 
+    @property
+    def address(self) -> str:
+        return f"{self._host}:{self._port}"
+
     def url(self, database: str) -> str:
         return self._postgresql.url(database, host=self._host).replace(f":{self._postgresql.port}/", f":{self._port}/")
 

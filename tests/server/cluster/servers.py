@@ -145,12 +145,15 @@ class PostgresqlCluster(ServerCluster):
         super().__init__(nodes, network, folder)
         self.postgresql = postgresql
 
+    @property
+    def relay_host(self) -> str:
+        """The address at which the nodes reach this process. From a network namespace, that is the lab's bridge."""
+        host = self._network.direct_address(0, "api")[0]
+        return host.rpartition(".")[0] + ".254" if self._network.command_prefix(0) else host
+
     async def start(self) -> None:
         self.database = await asyncio.to_thread(self.postgresql.create_database)
-        host = self._network.direct_address(0, "api")[0]
-        if self._network.command_prefix(0):  # in its namespace, a node reaches this process through the lab's bridge
-            host = host.rpartition(".")[0] + ".254"
-        self.relays = [await Relay(self.postgresql, host).start() for _ in self.servers]
+        self.relays = [await Relay(self.postgresql, self.relay_host).start() for _ in self.servers]
         await super().start()
 
     async def stop(self) -> None:
