@@ -80,7 +80,7 @@ class Cluster:
         for server in self.servers[1:]:
             server.copy_credentials(first)
         self.unseal()
-        _wait_until(self._is_complete)
+        wait_until(self._is_complete)
 
     def stop(self) -> None:
         for server in self.servers:
@@ -89,7 +89,7 @@ class Cluster:
     def unseal(self) -> None:
         """Submit the unseal key to every node, with retries, because a node rejects it until it has joined."""
         for server in self.servers:
-            _wait_until(server.submit_key)
+            wait_until(server.submit_key)
 
     def leader(self) -> Server:
         return next(server for server in _cycle_until_timeout(self.servers) if server.is_leader())
@@ -125,7 +125,7 @@ class Cluster:
         leader.stop()
         leader.start()
         self.unseal()
-        _wait_until(self._is_complete)
+        wait_until(self._is_complete)
         return outage
 
     def measure_full_restart(self) -> float:
@@ -137,7 +137,7 @@ class Cluster:
             list(threads.map(Server.start, self.servers))
         self.unseal()
         outage = self.wait_for_write(self.servers) - began
-        _wait_until(self._is_complete)
+        wait_until(self._is_complete)
         return outage
 
     def _is_complete(self) -> bool:
@@ -156,7 +156,7 @@ def _cycle_until_timeout(servers: list[Server]) -> Iterator[Server]:
     raise TimeoutError("the cluster did not become ready")
 
 
-def _wait_until(condition: object) -> None:
+def wait_until(condition: object) -> None:
     """Poll until ``condition()`` is true, ignoring API errors. Raises TimeoutError when the timeout expires."""
     assert callable(condition)
     deadline = time.monotonic() + TIMEOUT_SECONDS

@@ -21,6 +21,7 @@ from contextlib import ExitStack
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 from statistics import median
+from typing import TypeVar
 
 from caveau.framework.optional_packages import extra
 
@@ -38,6 +39,8 @@ POLICY = (
 )
 SECRET = {"username": "app-production", "password": "p" * 40, "note": "n" * 100}  # 200 bytes as JSON
 LUA = Path(__file__).parent / "wrk" / "load.lua"
+
+_Contender = TypeVar("_Contender")  # a server or a cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,6 +92,7 @@ class Sample:
     rate: float
     p50: float
     p99: float
+    requests: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -163,10 +167,10 @@ def run(server: Server, token: str, load: Load, connections: int, seconds: int) 
     result = json.loads(process.stderr.splitlines()[-1])
     if any(result["errors"].values()) or not result["requests"]:
         raise RuntimeError(f"{server.name}: {load.name} at {connections} connections failed: {result}")
-    return Sample(result["requests"] / result["seconds"], result["p50_us"], result["p99_us"])
+    return Sample(result["requests"] / result["seconds"], result["p50_us"], result["p99_us"], result["requests"])
 
 
-def alternating(servers: list[Server], round_: int) -> list[Server]:
+def alternating(servers: list[_Contender], round_: int) -> list[_Contender]:
     """Return the servers in an order that alternates every round, so that neither always finds the machine warm."""
     return servers if round_ % 2 == 0 else servers[::-1]
 

@@ -22,7 +22,7 @@ from caveau.framework.optional_packages import extra
 
 with extra("benchmarks", "a benchmark"):
     pass
-from clusters import Cluster, _raft_config, _wait_until
+from clusters import Cluster, _raft_config, wait_until
 from servers import CAVEAU, Product, Server
 
 STATIC = """seal "static" {{
@@ -53,13 +53,13 @@ class AutoUnsealCluster(Cluster):
         first, *others = self.servers
         first.start()
         first.client.token = first.client.sys.initialize(recovery_shares=1, recovery_threshold=1)["root_token"]
-        _wait_until(first.is_leader)
+        wait_until(first.is_leader)
         first.client.write("sys/storage/raft/autopilot/configuration", server_stabilization_time="1s")
         first.client.sys.enable_secrets_engine("kv", "kv2", options={"version": "2"})
         for server in others:
             server.start()
             server.copy_credentials(first)
-        _wait_until(self._is_complete)
+        wait_until(self._is_complete)
 
     def unseal(self) -> None:
         """Do nothing, because the nodes auto-unseal."""

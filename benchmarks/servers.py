@@ -121,6 +121,11 @@ class Server:
         return self._process.pid
 
     @property
+    def is_running(self) -> bool:
+        """Whether the server was started, and has not been stopped or killed since."""
+        return self._process is not None
+
+    @property
     def _config(self) -> Path:
         return self.directory / "server.hcl"
 
@@ -193,9 +198,7 @@ class Server:
 
     def cpu_seconds(self) -> float:
         """Return the CPU time of the process and all its descendants."""
-        assert self._process is not None
-        times = [psutil.Process(pid).cpu_times() for pid in _process_tree(self._process.pid)]
-        return float(sum(cpu.user + cpu.system for cpu in times))
+        return process_tree_cpu_seconds(self.pid)
 
     def memory(self) -> tuple[int, int]:
         """Return the (PSS, RSS) of the process and all its descendants, in bytes."""
@@ -210,6 +213,16 @@ class Server:
             pss += sizes["Pss"] * 1024
             rss += sizes["Rss"] * 1024
         return pss, rss
+
+
+def process_tree_cpu_seconds(root_pid: int) -> float:
+    """Return the CPU time of a process and all its descendants, including those that have exited."""
+    seconds = 0.0
+    for pid in _process_tree(root_pid):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            cpu = psutil.Process(pid).cpu_times()
+            seconds += cpu.user + cpu.system + cpu.children_user + cpu.children_system
+    return seconds
 
 
 def _is_responding(port: int) -> bool:

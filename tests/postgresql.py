@@ -81,6 +81,11 @@ class Cluster:
         """Stop the server. The mode ``immediate`` simulates a crash, from which it recovers on the next start."""
         self.run("pg_ctl", "-D", "data", "-w", "-m", mode, "stop", check=False)
 
+    @property
+    def pid(self) -> int:
+        """The process ID of the running server, which is the parent of all its other processes."""
+        return int((self.directory / "data" / "postmaster.pid").read_text().split()[0])
+
     def psql(self, sql: str, database: str = "postgres") -> str:
         """Run ``sql`` and return the unformatted output."""
         return self.run("psql", *self._connection_args(database), "-v", "ON_ERROR_STOP=1", "-XAtc", sql).strip()

@@ -11,6 +11,8 @@ import sys
 from pathlib import Path
 
 import pytest
+from caveau.tests.peers import VAULT
+from caveau.tests.tools import require
 from caveau.tests.waiting import until
 
 BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
@@ -25,6 +27,18 @@ def test_quick_run_succeeds(program: str, tmp_path: Path) -> None:
     command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--dir", str(tmp_path)]
     result = subprocess.run(command, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+@pytest.mark.usefixtures("postgresql")  # skips the test if PostgreSQL is not installed
+@pytest.mark.parametrize("program", ["postgresql_failover", "postgresql_load"])
+def test_quick_run_next_to_vault_prints_a_table(program: str) -> None:
+    require(VAULT)
+    command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--vault", VAULT]
+    result = subprocess.run(command, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "\n|---|---|---|---|" in result.stdout
 
 
 @pytest.mark.slow
