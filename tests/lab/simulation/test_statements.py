@@ -103,7 +103,7 @@ def test_a_leader_with_a_damaged_disk_gets_its_data_back(fault, steps):
     ("lines", "violations"),
     [
         (("at 100ms: lose-disk n1 n2",), ()),
-        (("at 100ms: corrupt-disk n1 n2",), ()),
+        pytest.param(("at 100ms: corrupt-disk n1 n2",), (), marks=pytest.mark.long),
         (("nodes = 1", "at 100ms: corrupt-disk n1"), ("n1 has halted",)),
     ],
 )
