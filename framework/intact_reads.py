@@ -35,7 +35,7 @@ class IntactView:
         return await self._view.list(prefix, after, limit)
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
-        raise ReadOnlyStorage("a request that is not marked as writing tried to write")
+        raise ReadOnlyStorage("cannot write a storage entry in a read-only request")
 
     def delete(self, key: str) -> None:
-        raise ReadOnlyStorage("a request that is not marked as writing tried to delete")
+        raise ReadOnlyStorage("cannot delete a storage entry in a read-only request")

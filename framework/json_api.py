@@ -42,7 +42,7 @@ class NoToken(ApiError):
 
     def __init__(self, cloud: str, error: ApiError) -> None:
         super().__init__(
-            f"{cloud}'s credentials cannot be used: {error}", error.upstream_status, error.code, error.details
+            f"failed to authenticate to {cloud}: {error}", error.upstream_status, error.code, error.details
         )
 
 

@@ -159,11 +159,11 @@ class DurableView:
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
         """Raise ReadOnlyStorage, because only transactions can write."""
-        raise ReadOnlyStorage("a request that is not marked as writing tried to write")
+        raise ReadOnlyStorage("cannot write a storage entry in a read-only request")
 
     def delete(self, key: str) -> None:
         """Raise ReadOnlyStorage, because only transactions can write."""
-        raise ReadOnlyStorage("a request that is not marked as writing tried to delete")
+        raise ReadOnlyStorage("cannot delete a storage entry in a read-only request")
 
     async def _fetch(self, key: str) -> bytes | None:
         """Read an encrypted entry from the physical store, after validating a non-ASCII key."""

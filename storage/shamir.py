@@ -61,7 +61,7 @@ def combine(parts: Sequence[bytes]) -> bytes:
     if len(set(xs)) != len(xs):
         raise InvalidRequest("duplicate part detected")
     if 0 in xs:  # the value at 0 is the secret itself, so no share has it
-        raise InvalidRequest("a part has the x coordinate 0")
+        raise InvalidRequest("invalid key share: its x coordinate is 0")
     secret = 0
     for part, x in zip(parts, xs, strict=True):
         numerator = denominator = 1  # of Lagrange's basis polynomial of x at 0; subtraction is XOR

@@ -154,7 +154,9 @@ def render_template(template: str, claims: Claims) -> str:
         name = _FIELD.fullmatch(expression[1])
         claim = None if name is None else find_claim(claims, name[1].replace(".", "/"))
         if not isinstance(claim, str):
-            raise InvalidRequest(f"{expression[0][:64]} in a policy name does not refer to a string claim of the token")
+            raise InvalidRequest(
+                f"invalid policy name template: {expression[0][:64]} must refer to a string claim in the JWT"
+            )
         return claim
 
     return _EXPRESSION.sub(value, template)

@@ -114,7 +114,7 @@ class Provider:
         if role.bound_audiences:
             claims.check_audience(payload, role.bound_audiences)
         if nonce and payload.get("nonce") != nonce:
-            raise claims.invalid_token("the ID token belongs to another login")
+            raise claims.invalid_token("the ID token's nonce does not match this login attempt")
         now = self._clock.time()
         claims.check_times(payload, now, 0, 0, 0)
         claims.check_login_time(payload, now, role.max_age)

@@ -98,9 +98,9 @@ GRANT = Group(
             add,
             "Grants a user or group access to a KV secret or folder. If a grant already exists for PATH, "
             "its access level\n"
-            "is replaced. A grant on PATH overrides the same user's or group's grant on a parent folder. "
-            "The command prints\n"
-            "a warning if the new grant reduces their access.\n\n"
+            "is replaced. If the user or group also has a grant on a parent folder, the grant on PATH takes "
+            "precedence.\n"
+            "The command prints a warning if the new grant reduces their access.\n\n"
             "    $ caveau grant add -user=ann secret/family/wifi",
             summary="Share a secret or folder",
             usage="[options] PATH",

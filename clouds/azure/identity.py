@@ -52,7 +52,9 @@ def request_msal_token(audience: str, client_id: str) -> Mapping[str, Any]:
             client = msal.ManagedIdentityClient(identity, http_client=session)
             response: Mapping[str, Any] = client.acquire_token_for_client(resource=audience)
     except (OSError, ValueError) as error:
-        raise InvalidRequest(f"Azure's credentials cannot be used: {error}") from None
+        raise InvalidRequest(f"failed to authenticate to Azure with the server's managed identity: {error}") from None
     if "error" in response:
-        raise InvalidRequest(f"Azure's credentials cannot be used: {response.get('error_description')}")
+        raise InvalidRequest(
+            f"failed to authenticate to Azure with the server's managed identity: {response.get('error_description')}"
+        )
     return response

@@ -164,7 +164,7 @@ class GoogleClient:
         try:
             text = await asyncio.to_thread(Path(file).read_text)
         except (OSError, UnicodeDecodeError) as error:
-            raise InvalidRequest(f"Google's credentials cannot be used: {error}") from None
+            raise InvalidRequest(f"failed to read the server's Google Cloud credentials file: {error}") from None
         if (
             self._file
             or (parse_object(text.encode()) or {}).get("type", _SERVICE_ACCOUNT_TYPE) == _SERVICE_ACCOUNT_TYPE
@@ -194,7 +194,7 @@ def _request_google_auth_token() -> tuple[str, int]:
         credentials, _ = default(scopes=[_SCOPE])
         credentials.refresh(Request())
     except (exceptions.GoogleAuthError, ValueError) as error:
-        raise InvalidRequest(f"Google's credentials cannot be used: {error}") from None
+        raise InvalidRequest(f"failed to authenticate to Google with the server's own credentials: {error}") from None
     return str(credentials.token), _GOOGLE_AUTH_TTL_SECONDS
 
 

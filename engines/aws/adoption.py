@@ -74,7 +74,7 @@ def _convert_role(stored: Mapping[str, Any]) -> Role:
     there.
     """
     if stored.get("invalid_data"):
-        raise InvalidRequest("it was already invalid on the old server")
+        raise InvalidRequest("the role was not migrated, because the source server had marked it as invalid")
     legacy = bool(stored.get("prohibit_flexible_cred_path"))
     return _convert_settings(Role, stored, credential_types=tuple(stored["credential_types"]), legacy=legacy)
 

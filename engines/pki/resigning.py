@@ -109,10 +109,11 @@ def _parse_revoked_entry(raw: Any, number: int) -> x509.RevokedCertificate:
         time = parse_moment(raw["revocation_time"])
         assert time is not None
     except KeyError as error:
-        raise InvalidRequest(f"{label} misses {error}") from None
+        raise InvalidRequest(f"{label} is missing the field {error}") from None
     except (ValueError, AssertionError, AttributeError):
         raise InvalidRequest(
-            f"{label}: serial_number must be hexadecimal, and revocation_time a time such as 2030-12-31T00:00:00Z"
+            f"{label}: serial_number must be hexadecimal, and revocation_time must be a timestamp such as "
+            "2030-12-31T00:00:00Z"
         ) from None
     if time < der.EARLIEST_UTC_TIME.timestamp():
         raise InvalidRequest(f"{label}: revocation_time must not be before 1950 (RFC 5280)")

@@ -121,7 +121,7 @@ async def _sign(tenant: Tenant, path: str, request: CertificateRequest, key: str
         raise InvalidRequest(f"{mount.point} has no issuer yet")
     issuer_ttl = x509.load_pem_x509_certificate(issuer).not_valid_after_utc.timestamp() - tenant.clock.time()
     if issuer_ttl <= 0:
-        raise InvalidRequest(f"the default issuer of {mount.point} has expired: create another one")
+        raise InvalidRequest(f"the default issuer of the PKI mount {mount.point} has expired: create a new issuer")
     csr = request.csr.public_bytes(Encoding.PEM).decode()
     incoming = LogicalRequest(
         new_request_id(),

@@ -177,7 +177,10 @@ async def _own_account_policy(subrequests: Subrequests, mount: Mount) -> str:
             await subrequests.ask("update", f"sys/policies/acl/{name}", {"policy": text}, transactional("write_policy"))
         if stored is None or stored["policy"] == text:
             return name
-    raise InvalidRequest(f"there are too many policies whose names begin with {base}")
+    raise InvalidRequest(
+        f"failed to create the policy that lets users manage their own login: the name {base} and its numbered "
+        f"variants, such as {base}-2, are all used by other policies; delete or rename one of them"
+    )
 
 
 async def _read(subrequests: Subrequests, path: str) -> Any:

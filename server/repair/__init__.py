@@ -1,4 +1,4 @@
-"""Repairs the storage of a stopped single node, after its disk has damaged it.
+"""Repairs the damaged storage of a single node while the server is stopped.
 
 ``run`` has the steps of ``caveau operator repair``. ``keys`` recovers the keyring, and ``entries`` decides what
 replaces each damaged entry. ``storage/repair`` reads and replaces the files.

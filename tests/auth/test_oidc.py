@@ -303,7 +303,7 @@ async def test_an_id_token_in_a_form(server, television):
         state | {"id_token": jwt.encode(claims | overrides, DeviceFlowProvider.key, "RS256")}
         for overrides in ({}, {"nonce": "x"})
     )
-    with pytest.raises(InvalidRequest, match="belongs to another login"):
+    with pytest.raises(InvalidRequest, match="nonce does not match this login attempt"):
         await server.call("update", MOUNT + "oidc/callback", other, token="")
     assert (await server.call("update", MOUNT + "oidc/callback", form, token="")).status == 200
     with pytest.raises(InvalidRequest, match="invalid client_nonce"):

@@ -1474,8 +1474,8 @@ INTENDED = (
         ours=r"200|404|405|application/problem\+json|no errors|.*ACME is turned off.*",
     ),
     Intended(
-        "Caveau's `allowed_addresses` setting limits the IP addresses that Caveau connects to when it validates "
-        "ACME challenges. OpenBao lacks this setting.",
+        "Caveau's `allowed_addresses` setting lets ACME validation connect to addresses that are blocked by "
+        "default, such as loopback addresses. OpenBao lacks this setting.",
         request=r".*\$pki/config/acme.*",
         aspect=r"keys data\.allowed_addresses",
         theirs="absent",

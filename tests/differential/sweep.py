@@ -86,10 +86,10 @@ _NOT_SWEPT = (
 )  # fmt: skip
 _BODY = '{"no_such_parameter": 1}'
 
-_RAFT_ONLY = "Supported with Raft storage, which the comparison does not use. `tests/clients` tests this path instead."
+_NO_CLUSTER = "The comparison with OpenBao does not run a cluster, so `tests/clients` tests this path instead."
 ABSENT = {
-    "/sys/storage/raft/": _RAFT_ONLY,
-    "/sys/ha-status": _RAFT_ONLY,
+    "/sys/storage/raft/": f"Supported with Raft storage. {_NO_CLUSTER}",
+    "/sys/ha-status": f"Supported. {_NO_CLUSTER}",
     "/sys/config/reload/": "Not supported. In OpenBao, this path has no effect. Send SIGHUP to reload the settings.",
     "/sys/internal/inspect/request": "Not supported. This path shows OpenBao's internal request structure.",
     "/sys/namespaces/{path}/": "Per-namespace seals are not supported. The server's seal protects all namespaces.",

@@ -77,7 +77,7 @@ def test_split_rejects_invalid_arguments(secret: bytes, shares: int, threshold: 
         ([b"a", b"b"], "at least two bytes"),
         ([b"ab", b"abc"], "same length"),
         ([b"ab", b"cb"], "duplicate part"),
-        ([b"a\0", b"bc"], "x coordinate 0"),
+        ([b"a\0", b"bc"], "x coordinate is 0"),
     ],
 )
 def test_combine_rejects_invalid_shares(parts: list[bytes], text: str) -> None:

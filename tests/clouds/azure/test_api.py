@@ -50,7 +50,7 @@ def test_the_managed_identity_of_app_service(monkeypatch):
         asyncio.run(azure(http := FakeHttpClient({API: {}})).request("GET", API, "/x"))
         assert http.seen[0][2]["Authorization"] == "Bearer eyJ"
         monkeypatch.setenv("IDENTITY_HEADER", "wrong")
-        with pytest.raises(InvalidRequest, match=r"Azure's credentials cannot be used: .*Unauthorized"):
+        with pytest.raises(InvalidRequest, match=r"Azure with the server's managed identity: .*Unauthorized"):
             asyncio.run(azure(http).request("GET", API, "/x"))
 
 

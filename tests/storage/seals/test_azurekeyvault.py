@@ -93,7 +93,7 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
             environment={"AZURE_AUTHORITY_HOST": f"https://{address}", "REQUESTS_CA_BUNDLE": str(authority.pem)},
             other_key={"key_name": "other"},
             failures={
-                "Azure's credentials cannot be used: .*AADSTS7000215: Invalid client secret provided.$": {
+                "failed to authenticate to Azure: .*AADSTS7000215: Invalid client secret provided.$": {
                     "client_secret": "wrong~example"
                 },
                 f"{REFUSING_ADDRESS} cannot be reached": {"resource": REFUSING_ADDRESS.removeprefix("127.")},
@@ -117,7 +117,7 @@ class TestAzureKeyVault(Conformance):
         monkeypatch.setenv("IDENTITY_HEADER", SECRET)
         self._assert_round_trip(kms, tenant_id="", client_id="", client_secret="")
         self._assert_round_trip(kms, tenant_id="", client_secret="")
-        with pytest.raises(StoreError, match=r"Azure's credentials cannot be used: .* No such managed identity"):
+        with pytest.raises(StoreError, match=r"Azure with the server's managed identity: .* No such managed identity"):
             self._assert_round_trip(kms, tenant_id="", client_id="another", client_secret="")
 
     @staticmethod

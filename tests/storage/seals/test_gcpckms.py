@@ -92,8 +92,10 @@ def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
             },
             other_key={"crypto_key": "other"},
             failures={
-                "credentials cannot be used: .*invalid_grant: Invalid JWT Signature": {"credentials": other},
-                "credentials cannot be used: .*No such file": {"credentials": "/none.json"},
+                "failed to authenticate to Google: .*invalid_grant: Invalid JWT Signature": {"credentials": other},
+                "failed to read the server's Google Cloud credentials file: .*No such file": {
+                    "credentials": "/none.json"
+                },
                 f"{REFUSING_ADDRESS} cannot be reached": {"endpoint": f"http://{REFUSING_ADDRESS}"},
                 "cannot be reached: .*40 more bytes expected": {"endpoint": f"http://{truncating}"},
             },
