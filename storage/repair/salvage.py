@@ -197,7 +197,7 @@ class Salvage:
             applied = position.applied
             self._index, self._term = max(self._index, applied), max(self._term, position.term)
         else:  # the log is compacted only up to an entry that is durable in the state file
-            applied = next(iter(log.entries), INITIAL_INDEX)
+            applied = self._applied_restore(log) or next(iter(log.entries), INITIAL_INDEX)
         if log.end_is_lost or log.last_written_index < applied:
             self.lost_writes.append("the end of the Raft log was lost")
             if self.is_out_of_order:  # the state file has pages from different times, so its position is not reliable
@@ -213,6 +213,24 @@ class Salvage:
         if missing := log.missing_after(applied):
             self.lost_writes.append(f"{missing} entries of the Raft log were lost")
         self._replay(log, applied)
+
+    def _applied_restore(self, log: SalvagedLog) -> int:
+        """Return the index of a restore that the state file must already contain, or 0.
+
+        If the start of a restore has been compacted, it has been applied, and has created a staged file. That file
+        exists until the restore makes it the state file. Applying the restore again would discard the data.
+        """
+        if any(self._location.directory.glob("staged-*.sqlite3")):
+            return 0
+        index = next(iter(log.entries), 0)
+        while entry := log.entries.get(index):  # a hole could hide the start of the restore
+            kind, rows = _decode(entry)
+            if kind is EntryKind.RESTORE:
+                return index
+            if kind is None or (kind is EntryKind.STAGE and not rows):
+                break
+            index += 1
+        return 0
 
     def _contradicts(self, log: SalvagedLog, applied: int) -> bool:
         """Return whether the state file has another value for a key than the last entry that wrote it."""

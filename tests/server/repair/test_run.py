@@ -14,10 +14,12 @@ from caveau.server.repair.run import HasPeers
 from caveau.server.snapshots.local_directories import remember_directory
 from caveau.storage.inmem import InmemStore
 from caveau.storage.raft.interface import Server
+from caveau.storage.raft.log import commands
+from caveau.storage.raft.log.wal import Entry
 from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.check import check_files
 from caveau.storage.repair.location import Location
-from caveau.storage.repair.raft_files import read_position
+from caveau.storage.repair.raft_files import read_position, write_log
 from caveau.storage.sqlite_wal import read_wal
 from caveau.tests.server import harness
 from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft, write_sqlite
@@ -159,6 +161,19 @@ def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_pat
     assert not history.repair(location).has_loss
     assert history.stored(location) == expected
     assert [server.id for server in read_position(location.database).configuration.servers] == ["one"]
+
+
+def test_a_restore_in_a_compacted_log_does_not_discard_a_state_file_without_a_position(history, files):
+    location, key = files("raft"), history.key("/late-11")
+    position = read_position(location.database)
+    for segment in location.directory.glob("*.wal"):
+        segment.unlink()
+    last_chunk = commands.encode_batch({key: history.entries[key]}, commands.EntryKind.STAGE)
+    tail = [Entry(last_chunk, position.applied - 1, 3), Entry(commands.RESTORE, position.applied, 3)]
+    write_log(location.directory, 3, "one", tail)
+    zero_page_of(location, ALONE[0].address.encode())
+    history.repair(location)
+    assert history.stored(location) == history.entries
 
 
 def test_log_entries_after_a_destroyed_one_are_applied(history, files):
