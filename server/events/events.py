@@ -38,7 +38,7 @@ class Event:
     @property
     def sudo(self) -> bool:
         """Whether subscribers need ``sudo`` for the path."""
-        return self.type.startswith("anomaly/")
+        return self.type.startswith(("anomaly/", "storage/"))
 
     @classmethod
     def load(cls, text: bytes) -> Event:
