@@ -118,6 +118,7 @@ class StorageMonitor:
         with suppress(StoreError):  # the seal is unreachable, or needs a damaged entry; both are reported elsewhere
             stored = await seal.physical.get(SEAL_CONFIG), await seal.physical.get(STORED_ROOT)
             try:
+                await seal.root_key.config()
                 usable = await seal.root_key.current_seal_unwraps(stored[0] or b"", stored[1] or b"")
                 damaged = "" if usable else STORED_ROOT
             except (ValueError, KeyError, TypeError):

@@ -8,9 +8,10 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Literal
 
-from ...framework.errors import CorruptEntry
-from ...storage.barrier import KEYRING, ROOT
+from ...framework.errors import CorruptEntry, StoreError
+from ...storage.barrier import KEYRING, ROOT, Barrier
 from ...storage.damaged_keys import original_key
+from ...storage.seals.shamir import ShamirSeal
 from ...storage.store import Transaction
 from ..seal.root_key import SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
@@ -43,8 +44,10 @@ async def repair_entries(
         actions |= dict.fromkeys(lost_keys, "repaired")
     for key in sorted(damaged - UNENCRYPTED_KEYS - {ROOT}):
         # The unseal key is needed for every rotation of the root key, and nothing would create it again.
-        may_discard = discard and key != SHAMIR_KEY
-        if action := await namespaces.store.run(_repair_entry, 3, namespaces, key, older_entries.get(key), may_discard):
+        may_discard, older = discard and key != SHAMIR_KEY, older_entries.get(key)
+        if key == SHAMIR_KEY and not await _is_current_unseal_key(barrier, older or b""):
+            older = None
+        if action := await namespaces.store.run(_repair_entry, 3, namespaces, key, older, may_discard):
             actions[key] = action
     if STORED_ROOT in damaged:
         async with seal.lock:
@@ -53,6 +56,19 @@ async def repair_entries(
     for key, action in actions.items():
         _log.warning("the damaged entry at %r was %s", key, action)
     return actions
+
+
+async def _is_current_unseal_key(barrier: Barrier, entry: bytes) -> bool:
+    """Return whether ``entry``, an encrypted ``SHAMIR_KEY``, has the unseal key that wraps the stored root key.
+
+    A snapshot from before a rekey has the previous unseal key. If that key were restored, it would wrap the next root
+    key. The replaced key shares would then unseal the server again, and the current ones would not.
+    """
+    try:
+        await ShamirSeal(barrier.decrypt(SHAMIR_KEY, entry)).unwrap(await barrier.physical.get(STORED_ROOT) or b"")
+    except StoreError:
+        return False
+    return True
 
 
 async def _repair_entry(
