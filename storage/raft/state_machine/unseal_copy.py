@@ -50,8 +50,14 @@ class UnsealCopy:
         return cls(stored["node_id"], stored["rows"], configuration, stored["format"])
 
     def save(self, directory: Path) -> None:
-        """Durably replace the file, or delete it if the node has no peers. Raises OSError."""
+        """Durably replace the file, or delete it if the node has no peers. Raises OSError.
+
+        No outdated copy remains, even if the write fails. Key shares from before a rekey would open such a copy, and a
+        node that started over from it would reject the current shares.
+        """
         path = directory / UNSEAL_COPY
+        for leftover in directory.glob(f"{UNSEAL_COPY}.*"):  # from a write that a crash has interrupted
+            leftover.unlink()
         if len(self.configuration.servers) < 2:
             path.unlink(missing_ok=True)
             return
@@ -64,8 +70,13 @@ class UnsealCopy:
                 "rows": dict(self.rows),
             }
         )
-        write_private(path, hashlib.sha256(content).digest() + content)
-        sync_path(directory)
+        try:
+            write_private(path, hashlib.sha256(content).digest() + content)
+        except OSError:
+            path.unlink(missing_ok=True)
+            raise
+        finally:
+            sync_path(directory)
 
     def find_damaged_key(self, rows: Mapping[str, bytes]) -> str | None:
         """Compare the ``rows`` of a state file with this copy, and return the key of the one that is damaged, if any.
