@@ -22,6 +22,7 @@ from .site import Site
 from .undo import undo
 
 _FLAGS = (
+    Flag("allow-incomplete", "bool", "With -restore, accept a snapshot that was taken of damaged storage."),
     Flag(
         "delete-data", "bool", "With -undo, also delete all secrets, snapshots and key files, including the unseal key."
     ),
@@ -72,6 +73,8 @@ def setup(run: Invocation) -> int:
             return undo(run, site, confirm_plan)
         if run.flags.get_bool("delete-data"):
             raise CommandError("-delete-data needs -undo", 1)
+        if run.flags.get_bool("allow-incomplete") and not run.flags.get_string("restore"):
+            raise CommandError("-allow-incomplete needs -restore", 1)
         return _setup(run, site)
     except OSError as error:
         raise CommandError(f"{error.filename or 'setup'}: {error.strerror}") from None
@@ -123,14 +126,14 @@ def _setup(run: Invocation, site: Site) -> int:
     changed = installation.install() if site.system else False
     configuration.write_missing_files(site)
     if snapshot and replaces_data:
-        _verify_unseal_key(site, snapshot)
+        _verify_snapshot(run, site, snapshot)
         damaged_data.stop_if_damaged(site, runner)
         print(f"\nThe damaged data was moved to {damaged_data.move_aside(site)}")
         data_lost = True
     if data_lost:  # the configuration and the key were restored from a backup
         configuration.write_secret(site, site.password_file, configuration.generate_password())
     if snapshot and site.password_file.exists():
-        _verify_unseal_key(site, snapshot)
+        _verify_snapshot(run, site, snapshot)
     if run.flags.get_bool("new-password"):
         configuration.write_secret(site, site.password_file, configuration.generate_password())
     local_server = LocalServer(site)
@@ -170,26 +173,31 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
     configuration.write_secret(site, site.unseal_key, key)
 
 
-def _verify_unseal_key(site: Site, snapshot: Path) -> None:
-    """Check that the unseal key opens the snapshot. Raises CommandError if it does not.
+def _verify_snapshot(run: Invocation, site: Site, snapshot: Path) -> None:
+    """Raise CommandError if the unseal key does not open the snapshot, or if the server would reject it as incomplete.
 
-    This must happen before the server first starts, because it cannot switch to another key afterwards.
+    This must happen before any data is moved aside. It must also happen before the server first starts, because the
+    server cannot switch to another key afterwards.
     """
     from ...framework.errors import CaveauError
     from ...server.config import load
     from ...server.process.parts import make_seal
     from ...server.snapshots.reader import open_snapshot
+    from ...storage.snapshots.archive import incomplete_reason
 
-    async def read() -> None:
+    async def read() -> str:
         async with open_snapshot(snapshot) as opened_snapshot:
             await opened_snapshot.unseal(await asyncio.to_thread(lambda: make_seal(load([str(site.config_file)]))), ())
+            return incomplete_reason(opened_snapshot.meta)
 
     try:
-        asyncio.run(read())
+        incomplete = asyncio.run(read())
     except CaveauError as error:
         if not site.data.exists():
             site.unseal_key.unlink()  # the next setup asks for it again
         raise CommandError(f"{snapshot} cannot be decrypted with this unseal key: {error}", 1) from None
+    if incomplete and not run.flags.get_bool("allow-incomplete"):
+        raise CommandError(f"{snapshot}: {incomplete}. Restore a complete snapshot, or add -allow-incomplete.", 1)
 
 
 def _first_login(
@@ -204,7 +212,7 @@ def _first_login(
     logged_in = local_server.log_in(password)
     if snapshot:
         if logged_in:  # otherwise the snapshot is already restored, with its own passwords
-            local_server.restore(snapshot)
+            local_server.restore(snapshot, allow_incomplete=run.flags.get_bool("allow-incomplete"))
             runner.start(restart=True)  # restart to get a certificate from the restored CA immediately
             local_server.wait_until_ready(runner)
         print("\nThe snapshot was restored. Use the passwords and recovery keys that were valid when it was taken.")

@@ -1,13 +1,31 @@
 """``caveau setup -restore`` on a machine that already has a server."""
 
 import os
+import sqlite3
 import subprocess
 import sys
+from contextlib import closing
 from pathlib import Path
 
 import pytest
+from caveau.storage.entry_stream import entry_size
+from caveau.storage.snapshots.archive import archive_chunks, unpack
 from caveau.tests.peers import free_port
 from caveau.tests.waiting import until
+
+
+def incomplete_copy(snapshot, directory):
+    """Write a copy of a snapshot with an additional damaged entry into a new directory, and return its path."""
+    directory.mkdir()
+    archive = unpack(snapshot, directory)
+    with closing(sqlite3.connect(archive.state)) as state:
+        entries = [*state.execute("SELECT CAST(k AS BLOB), v FROM entries ORDER BY k"), (b"~damaged", bytes(60))]
+    meta = {name: value for name, value in archive.meta.items() if name != "version"}
+    meta |= {"incomplete": True, "damaged_entries": 1, "damaged_pages": False}
+    size = sum(entry_size(*entry) for entry in entries)
+    copy = directory / "copy.incomplete.snap"
+    copy.write_bytes(b"".join(archive_chunks(entries, size, meta, lambda sums: archive.sealed)))
+    return copy
 
 
 @pytest.mark.long
@@ -28,10 +46,14 @@ def test_only_damaged_data_is_replaced_with_the_snapshot(tmp_path):
             until(lambda: any(state.glob("snapshots/*.snap")))
         finally:
             server.terminate()
-    restore = f"-restore={next(state.glob('snapshots/*.snap'))}"
+    snapshot = next(state.glob("snapshots/*.snap"))
+    restore = f"-restore={snapshot}"
     assert "its data is intact" in setup(restore).stderr
     for segment in state.glob("data/*.wal"):
         segment.write_bytes(b"damaged")
-    restored = setup(restore)
+    restore_incomplete = f"-restore={incomplete_copy(snapshot, tmp_path / 'incomplete')}"
+    assert "add -allow-incomplete" in setup(restore_incomplete).stderr
+    assert not any(state.glob("data.damaged-*"))
+    restored = setup(restore_incomplete, "-allow-incomplete")
     assert "The snapshot was restored" in restored.stdout, restored.stderr
     assert {file.read_bytes() for file in state.glob("data.damaged-*/*.wal")} == {b"damaged"}

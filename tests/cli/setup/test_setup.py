@@ -262,6 +262,7 @@ def test_another_server_is_left_alone(manual_setup, home, existing, message):
     (["-name=a b"], "-name must be"),
     (["-port=80"], "-port must be"),
     (["-delete-data"], "needs -undo"),
+    (["-allow-incomplete"], "needs -restore"),
     (["-restore=none.snap"], "file not found"),
 ])  # fmt: skip
 def test_usage_errors_are_reported_before_anything_is_written(manual_setup, home, arguments, message):
