@@ -200,7 +200,13 @@ class Follower(ABC):
             self._next_tick = 0.0
         self._state = state
         self._on_state(sent_at)
-        if not self._holds_lease and state.commits > self.last_applied:
+        if self._holds_lease:
+            return
+        if state.epoch > known.epoch and (state.lease is None or state.epoch > known.epoch + 1):
+            # This server has not seen where the next epoch began, so it cannot rule out that the database lost commits
+            # and reused their numbers. The change log after ``applied`` would then omit keys that have changed.
+            self._apply(state.commits, None)
+        elif state.commits > self.last_applied:
             self._apply(state.commits, keys)
 
     def _apply(self, number: int, keys: Collection[str] | None) -> None:

@@ -253,6 +253,21 @@ async def test_lost_writes_are_noticed_after_another_server_has_reused_their_num
     await until(lambda: "has lost acknowledged writes" in old.engine.failure)
 
 
+async def test_a_standby_reloads_everything_if_it_has_missed_an_epoch(member, psql):
+    """The missed epoch may have started on a database that had lost commits, and may have reused their numbers."""
+    leader, standby = await member(leads=True), await member()
+    await leader.commit({"k": b"v"})
+    await standby.engine.read_index()
+    changes = Changes(standby)
+    await psql(
+        "UPDATE caveau_leader SET epoch = 3; UPDATE caveau_store SET value = convert_to(jsonb_set(jsonb_set("
+        "convert_from(value, 'UTF8')::jsonb, '{epoch}', '3'), '{commits}', '1')::text, 'UTF8')"
+        " WHERE position('lease'::bytea in key) = 2"
+    )
+    await standby.engine.read_index()
+    assert None in changes.keys
+
+
 async def test_a_cluster_and_an_exclusive_server_exclude_each_other(member, url, monkeypatch):
     monkeypatch.setattr(coordinator, "_EXCLUSIVE_TICK_SECONDS", 0.02)
     monkeypatch.setattr(election, "_EXCLUSIVE_GRACE_SECONDS", 0.0)
