@@ -10,7 +10,7 @@ import ssl
 from collections.abc import Callable
 
 from ...framework import tasks
-from ..http.listening_sockets import listening_socket
+from ..http.listening_sockets import BACKLOG, listening_socket
 from .hello import CallbackProtocol
 
 _log = logging.getLogger(__name__)
@@ -40,6 +40,8 @@ class ClusterPort:
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self.protocols: dict[str, Factory] = {}
+        self.listens_on_bind = True
+        """If false, the system rejects connections until the first call of ``serve``."""
         self._context = context
         self._sockets: list[socket.socket] = []
         self._serving = False
@@ -47,17 +49,21 @@ class ClusterPort:
 
     def bind(self, host: str, port: int) -> int:
         """Bind a socket to an address ("": all addresses), and return its port number. Raises OSError."""
-        sock = listening_socket(host, port)
+        sock = listening_socket(host, port, listen=self.listens_on_bind)
         sock.setblocking(False)
         self._sockets.append(sock)
         number: int = sock.getsockname()[1]
         return number
 
     def serve(self) -> None:
-        """Start accepting connections. ``protocols`` must be complete by now."""
+        """Start accepting connections. ``protocols`` must be complete by now.
+
+        Raises OSError if ``listens_on_bind`` is false and another process has taken the port since.
+        """
         self._context.set_alpn_protocols(list(self.protocols))
         self._serving = True
         for listening in self._sockets:
+            listening.listen(BACKLOG)
             self._listen(listening)
 
     def set_context(self, context: ssl.SSLContext) -> None:

@@ -2,17 +2,23 @@
 
 There is no joining: every server that can read the tables and is unsealed is a member. The nodes derive their CA from
 the root key, so only unsealed nodes can connect to each other, and replacing the root key also replaces the CA.
+
+Anyone who can write to the tables can change the cluster's rows. Clients send their tokens to the address to which they
+are redirected, so each node authenticates its addresses with the root key.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hmac
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import asdict, fields
+from dataclasses import asdict, fields, replace
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
+
+import orjson
 
 from ...framework import tasks
 from ...framework.clock import Clock
@@ -57,6 +63,8 @@ class PostgresqlNode(ClusterNode):
         self._was_unsealed = False
         self._is_bootstrapping = False
         self._unreachable_leader: Server | None = None
+        self._is_port_open = False
+        self.port.listens_on_bind = False  # see ``_open_port_for_peers``
 
     # Process startup
 
@@ -141,7 +149,6 @@ class PostgresqlNode(ClusterNode):
         """
         await self._renew_credentials(barrier)
         self._barrier, self._ca_root_key, self._was_unsealed = barrier, barrier.keyring.root_key, True
-        self.port.serve()
         self._join()
         with suppress(TimeoutError):
             async with asyncio.timeout(_ELECTION_TIMEOUT_SECONDS):
@@ -153,12 +160,20 @@ class PostgresqlNode(ClusterNode):
         """Release the lease and leave the cluster."""
         self._barrier, self._ca_root_key = None, b""
         self.port.pause()
+        self._is_port_open = False
         self.tls.credentials = None
         if not self._is_bootstrapping:  # a failed initialization needs the lease to roll back
             await self.engine.leave()
 
     def _join(self) -> None:
-        self.engine.join(self.address, asdict(self.node_info()))
+        """Become a member, or update the information that this node publishes with its heartbeats."""
+        info = self.node_info()
+        self.engine.join(self.address, {**asdict(info), "mac": self._address_mac(info)})
+
+    def _address_mac(self, info: NodeInfo) -> str:
+        """Return the HMAC that proves that a node with the root key has published these addresses."""
+        claims = orjson.dumps(["addresses of a cluster member", info.id, info.api_addr, info.cluster_addr])
+        return hmac.digest(self._ca_root_key, claims, "sha256").hex()
 
     async def step_down(self) -> None:
         if self.engine.is_leader:
@@ -178,14 +193,23 @@ class PostgresqlNode(ClusterNode):
             return None
 
     async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
-        """Return a member's node info from its last heartbeat, which works without a connection to the member."""
+        """Return a member's node info from its last heartbeat, which works without a connection to the member.
+
+        An unsealed node omits the addresses unless they are authentic. A sealed node cannot check them, but it never
+        redirects clients either.
+        """
         if server.id == self.node:
             return self.node_info()
         for member in self.engine.members:
             if member.node == server.id:
-                return NodeInfo(**{field.name: member.info.get(field.name, "") for field in fields(NodeInfo)})
+                info = NodeInfo(**{field.name: member.info.get(field.name, "") for field in fields(NodeInfo)})
+                is_authentic = hmac.compare_digest(
+                    str(member.info.get("mac")).encode(), self._address_mac(info).encode()
+                )
+                return info if is_authentic or self._barrier is None else replace(info, api_addr="", cluster_addr="")
         if (address := self.engine.exclusive_address) is not None:
-            return NodeInfo(server.id, "", address, "", "")
+            # A release without leases does not authenticate its address, so trust it only during the upgrade.
+            return NodeInfo(server.id, "", "" if self.engine.is_upgraded else address, "", "")
         return None
 
     @property
@@ -238,7 +262,9 @@ class PostgresqlNode(ClusterNode):
     # Maintenance
 
     async def _maintenance_loop(self) -> None:
-        """Keep this node's certificate valid, and release a lease that was acquired only for initialization."""
+        """Keep this node's certificate valid, open the cluster port when it is needed, and release a lease that was
+        acquired only for initialization.
+        """
         while True:
             await asyncio.sleep(_TICK_SECONDS)
             try:
@@ -249,9 +275,21 @@ class PostgresqlNode(ClusterNode):
                             await self.engine.leave()
                 if self._barrier is not None and self._is_renewal_due(self._barrier):
                     await self._renew_credentials(self._barrier)
+                self._open_port_for_peers()
             except Exception:
                 _log.exception("cluster maintenance failed and will be retried")
                 await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
+
+    def _open_port_for_peers(self) -> None:
+        """Start listening on the cluster port once there is another member, so that a single server opens no port."""
+        if self._is_port_open or self._barrier is None:
+            return
+        if any(member.node != self.node for member in self.engine.members):
+            self._is_port_open = True
+            try:
+                self.port.serve()
+            except OSError as error:
+                _log.warning("standbys will redirect clients to this server instead of forwarding requests: %s", error)
 
     def _is_renewal_due(self, barrier: Barrier) -> bool:
         credentials = self.tls.credentials
@@ -268,6 +306,7 @@ class PostgresqlNode(ClusterNode):
         await self.set_credentials(await asyncio.to_thread(ca.issue_credentials, self.node, now))
         if self._barrier is not None:  # it may have been sealed meanwhile
             self._ca_root_key = root_key
+            self._join()
 
     # Events from the engine
 

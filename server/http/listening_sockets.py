@@ -32,16 +32,30 @@ def tcp_socket(config: ListenerConfig) -> socket.socket:
         raise ConfigError(f"{config.origin or 'listener'}: cannot listen on {config.address}: {reason}") from None
 
 
-def listening_socket(host: str, port: int) -> socket.socket:
+def listening_socket(host: str, port: int, *, listen: bool = True) -> socket.socket:
     """Create a TCP socket that listens on ``host``, or on all addresses if it is empty. Raises OSError on failure.
 
-    As in Go, IPv4 is preferred if a name has several addresses.
+    As in Go, IPv4 is preferred if a name has several addresses. Without ``listen``, the socket is only bound, and the
+    system rejects connections until the caller calls its ``listen`` method.
     """
-    if host in ("", "::") and socket.has_dualstack_ipv6():
-        return socket.create_server(("::", port), family=socket.AF_INET6, backlog=BACKLOG, dualstack_ipv6=True)
-    candidates = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)  # noqa: S104
-    family, _, _, _, address = min(candidates, key=lambda candidate: candidate[0] != socket.AF_INET)
-    return socket.create_server((str(address[0]), port), family=family, backlog=BACKLOG)
+    if is_dual_stack := host in ("", "::") and socket.has_dualstack_ipv6():
+        family, host = socket.AF_INET6, "::"
+    else:
+        candidates = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)  # noqa: S104
+        family, _, _, _, address = min(candidates, key=lambda candidate: candidate[0] != socket.AF_INET)
+        host = str(address[0])
+    if listen:
+        return socket.create_server((host, port), family=family, backlog=BACKLOG, dualstack_ipv6=is_dual_stack)
+    sock = socket.socket(family, socket.SOCK_STREAM)
+    try:
+        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        if family == socket.AF_INET6:
+            sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
+        sock.bind((host, port))
+    except BaseException:
+        sock.close()
+        raise
+    return sock
 
 
 def unix_socket(config: ListenerConfig) -> socket.socket:

@@ -56,6 +56,7 @@ _log = logging.getLogger("caveau.server.process")
 DRAIN_SECONDS = 10.0
 """How long in-flight requests get to finish at shutdown."""
 _UNSEAL_RETRY_SECONDS = 2.0, 60.0  # initial and maximum backoff
+_DATABASE_WAIT_SECONDS = 3.0  # how long a starting server waits for a shared database before it serves without one
 _GC_TUNING_DELAY_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
 _COMPATIBILITY_BANNER = (  # Testcontainers and similar tools wait for these lines, and time out without them
     "For tools that wait for the startup message of Vault or OpenBao:\n"
@@ -141,6 +142,7 @@ class _Process:
         self.usage_period = usage.parse_period(config.telemetry.usage_gauge_period)  # seconds
         self.tasks = tasks.Group()
         self.deposed: Exception | None = None
+        self.is_serving = False
         self.control: DevControl | None = None
         self.dev_cluster: DevCluster | None = None
         self.dev_peers = contextlib.AsyncExitStack()  # stops the other nodes of ``dev_cluster``
@@ -198,15 +200,19 @@ class _Process:
         self.install_signal_handlers(signals)
         if self.shutdown_requested.is_set():
             return
-        if not await self.open():
+        core = self.new_core() if isinstance(self.physical, SharedDatabase) else None
+        if not await self.open(core):
+            if core is not None:
+                await self.stop(core)
             await self.close_seals()
             return
         try:
-            core = self.new_core()
+            core = core or self.new_core()
             await self.attach_storage(core)
             self.start_background_tasks(core)
             try:
-                self.print_banner()
+                if not self.is_serving:
+                    self.print_banner()
                 await self.start(core)
                 await self.shutdown_requested.wait()
             finally:
@@ -229,7 +235,8 @@ class _Process:
             from ..edge.edge import Edge
 
             self.ha.handle_forwarded = Edge(core, FORWARDED_LISTENER, between_nodes=True).handle
-        await migration.check(self.physical)  # after creating the core, which is needed to close a cluster
+        async with core.seal.lock:  # a server that is already serving must not be unsealed before this check
+            await migration.check(self.physical)  # after creating the core, which is needed to close a cluster
         if location := location_of(self.physical):
             await check_seal_entries(self.physical, location)
         core.seal.repair_advice = _repair_advice(self.config)
@@ -313,13 +320,24 @@ class _Process:
         if self.tracing is not None:
             await asyncio.to_thread(self.tracing.close)
 
-    async def open(self) -> bool:
-        """Open storage, which may wait for a database. Returns False if shutdown was requested first."""
+    async def open(self, core: Core | None) -> bool:
+        """Open storage, which may wait for a database. Returns False if shutdown was requested first.
+
+        If ``core`` is given and the wait is long, it serves requests meanwhile. Otherwise, clients would hang, and
+        systemd or Kubernetes would stop the server because of the database outage.
+        """
         opening, shutdown = (
             asyncio.create_task(self.physical.open()),
             asyncio.create_task(self.shutdown_requested.wait()),
         )
-        await asyncio.wait({opening, shutdown}, return_when=asyncio.FIRST_COMPLETED)
+        pending = {opening, shutdown}
+        if core is not None:
+            done, _ = await asyncio.wait(pending, timeout=_DATABASE_WAIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            if not done:
+                self.print_banner()
+                await self.serve_requests(core)
+                notify_systemd("READY=1")
+        await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
         shutdown.cancel()
         opening.cancel()  # no effect if it is done
         await asyncio.wait({opening})
@@ -330,6 +348,7 @@ class _Process:
 
     async def serve_requests(self, core: Core) -> None:
         """Start the listeners, and the tasks for certificate renewal, reloads and service registration."""
+        self.is_serving = True
         if self.dev and self.dev.control:
             await self.enable_dev_control(core)
         for listener in self.listeners:
@@ -408,13 +427,14 @@ class _Process:
         self.start_background_tasks(core)
         cleanup.push_async_callback(self.stop, core)
         await core.start()
-        await self.serve_requests(core)
+        if not self.is_serving:
+            await self.serve_requests(core)
         return core
 
     async def start(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server if it is configured to, start serving, and report readiness."""
         keys: DevKeys | None = None
-        if self.dev or not core.seal.uses_shamir:
+        if not self.is_serving and (self.dev or not core.seal.uses_shamir):
             # needed immediately, and importing it in a thread is slower
             from .. import unsealed  # noqa: F401
         try:
@@ -431,7 +451,8 @@ class _Process:
             _log.warning('storage "inmem" loses all data when the server stops; use it only for development')
         if not self.dev and (warning := unauthenticated_access_warning(self.config)):
             _log.warning("%s", warning)
-        await self.serve_requests(core)
+        if not self.is_serving:
+            await self.serve_requests(core)
         if self.dev and keys is not None:
             await self.complete_dev_setup(core, self.dev, keys)
         asyncio.get_running_loop().call_later(_GC_TUNING_DELAY_SECONDS, lambda: memory.tune_gc(core.namespaces))

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Protocol
 from ... import VAULT_VERSION, __version__
 from ...framework import Field, NoParams, Params, Response, read
 from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, Sealed
+from ...framework.errors import InvalidRequest, Sealed, StoreError
 from ...framework.wire import parse_bool
 from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
@@ -78,9 +78,17 @@ class HealthRoutes(SystemRoutes):
     @read("health", auth=False, sealed=True, node="this")
     async def health(self, req: CoreRequest, p: HealthParams) -> Response:
         """Show whether the server is initialized, unsealed and active. The status code depends on this."""
-        codes = _status_codes(p)
         server, role = self.server, self.server.role
-        initialized = await server.seal.initialized()
+        shares_database = server.ha is not None and server.seal.storage_type == "postgresql"
+        codes = _status_codes(p, shares_database=shares_database)
+        try:
+            initialized = await server.seal.initialized()
+        except StoreError:
+            if not shares_database:
+                raise
+            # A liveness probe that accepts a sealed server must pass during a database outage. The state is unknown,
+            # but reporting the server as uninitialized could make a script initialize it.
+            initialized = True
         mode = "unknown" if server.sealed else "disabled"
         body: dict[str, Any] = {
             "initialized": initialized,
@@ -195,7 +203,7 @@ class HealthRoutes(SystemRoutes):
         return Response(data=disabled | {"dr": disabled, "performance": disabled})
 
 
-def _status_codes(p: HealthParams) -> dict[str, int]:
+def _status_codes(p: HealthParams, *, shares_database: bool) -> dict[str, int]:
     """Return the HTTP status code for each server state, by parameter name. Raises InvalidRequest for an invalid
     parameter.
     """
@@ -206,6 +214,9 @@ def _status_codes(p: HealthParams) -> dict[str, int]:
                 codes[standby] = codes["activecode"]
         except ValueError:
             raise InvalidRequest("") from None
+    # Health checks written for PostgreSQL storage expect an ordinary standby, as in Vault Community and Caveau 0.1.0.
+    if shares_database and not p.performancestandbycode and not parse_bool(p.perfstandbyok):
+        codes["performancestandbycode"] = codes["standbycode"]
     return codes
 
 

@@ -56,6 +56,8 @@ class Coordinator(Follower):
         self.election = Election(self.node, multiplier)
         self.exclusive_address: str | None = None
         """The API address of ``EXCLUSIVE_SERVER`` while there is one, or "" if it has announced none."""
+        self.is_upgraded = False
+        """Whether this process has ever seen the schema version that excludes releases without leases."""
         self.key_term: Callable[[], int] = lambda: 0
         """Set this to a function that returns the term of the newest encryption key that this server has loaded."""
         self._writer = LeaseWriter(database, self._session_lock, self._abandon_lease)
@@ -215,6 +217,7 @@ class Coordinator(Follower):
 
     def _on_state(self, sent_at: float) -> None:
         """Extend the lease if the database has confirmed it, and otherwise give it up."""
+        self.is_upgraded |= self._state.schema >= SCHEMA_VERSION
         if (lease := self._writer.lease) is not None:
             if self._state.epoch != lease.epoch:
                 self._abandon_lease("another server has become the leader")

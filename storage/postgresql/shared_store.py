@@ -53,6 +53,7 @@ class SharedStore(BaseStore):
 
         def should_retry(error: Exception) -> bool:
             self.engine.election.record_reconnect(boot_time() + _OPEN_RETRY_SECONDS)
+            self.engine.outage = str(error)
             return isinstance(error, StoreUnreachable)
 
         await self._connect(connect, should_retry, _OPEN_RETRY_SECONDS)
@@ -86,6 +87,11 @@ class SharedStore(BaseStore):
                 await engine.refresh(tick=True)
                 while any(member.key_term < key_term for member in engine.members if member.node != engine.node):  # noqa: ASYNC110
                     await asyncio.sleep(_POLL_INTERVAL_SECONDS)
+
+    def _require_open(self) -> None:
+        """Raise StoreUnreachable (503) while ``open`` waits for the database, because the server already serves."""
+        if not self._is_open:
+            raise StoreUnreachable(self.engine.outage)
 
     async def _write(self, commit: Commit) -> int:
         return await self.engine.write(commit)

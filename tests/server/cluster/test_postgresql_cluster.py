@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 import signal
+import socket
+from urllib.parse import urlsplit
 
 import pytest
 from caveau.tests import released
@@ -15,7 +17,7 @@ from websockets.sync.client import connect
 
 pytestmark = pytest.mark.slow
 
-ACTIVE, STANDBY, DISCONNECTED, SEALED = 200, 473, 474, 503
+ACTIVE, STANDBY, DISCONNECTED, SEALED = 200, 429, 474, 503
 
 
 @pytest.fixture
@@ -41,7 +43,11 @@ def active_first(servers, *pair):
 
 
 def test_a_standby_serves_clients_and_takes_over_without_being_unsealed_again(servers):
-    pair = servers.add("worker_processes = 1"), servers.add("worker_processes = 1")
+    first = servers.add("worker_processes = 1")
+    cluster_address = urlsplit(servers.call(first, "GET", "sys/leader")["leader_cluster_address"])
+    with pytest.raises(ConnectionRefusedError):  # a single server opens no cluster port
+        socket.create_connection(("127.0.0.1", cluster_address.port), timeout=60).close()
+    pair = first, servers.add("worker_processes = 1")
     for number in range(10):
         servers.call(pair[number % 2], "POST", "kv/a", {"number": number})
         for server in pair:
@@ -61,6 +67,8 @@ def test_a_standby_serves_clients_and_takes_over_without_being_unsealed_again(se
 
     until(status_is_consistent)
     active, standby = active_first(servers, *pair)
+    for query in ("standbyok=true", "perfstandbyok=true", "standbycode=200", "performancestandbycode=200"):
+        assert servers.send(standby, "GET", f"sys/health?{query}")[0] == 200, query
     url = f"ws://127.0.0.1:{port_of(standby)}/v1/sys/events/subscribe/kv*?json=true"
     with connect(url, additional_headers={"X-Vault-Token": servers.token}, proxy=None, open_timeout=60) as events:
         servers.call(active, "POST", "kv/watched", {"a": "b"})
@@ -134,12 +142,18 @@ def test_a_database_outage_neither_seals_nor_stops_a_server(servers, postgresql,
     pair = servers.add(), servers.add()
     postgresql.stop("immediate")
     try:
+        servers.multiplier = 10
+        late = servers.launch()
         for server in pair:
             servers.wait_for_health(server, DISCONNECTED)
             assert servers.send(server, "GET", "kv/a")[0] == 503
             assert servers.call(server, "GET", "sys/seal-status")["sealed"] is False
+        late.wait_for(lambda: "Listener 1" in late.out)
+        assert servers.send(late, "GET", "sys/health?sealedcode=204")[0] == 204
+        assert [servers.send(late, "GET", path)[0] for path in ("kv/a", "sys/seal-status")] == [503, 503]
     finally:
         postgresql.start()
+    assert servers.call(late.started(), "GET", "sys/seal-status")["initialized"] is True
     for server in pair:
         assert servers.call(server, "GET", "kv/a")["data"] == {"written": "before"}
         servers.call(server, "POST", "kv/b", {"written": "after"})
@@ -166,6 +180,28 @@ def test_a_standby_redirects_if_it_cannot_forward(servers, postgresql, config):
         return (status, headers.get("Location")) == (307, f"{api_address(active)}/v1/kv/a?b=c")
 
     until(is_redirected)
+
+
+def test_clients_are_not_redirected_to_an_address_that_was_changed_in_the_database(servers, postgresql, database):
+    pair = servers.add("disable_clustering = true"), servers.add("disable_clustering = true")
+    active, standby = active_first(servers, *pair)
+
+    def redirect():
+        return servers.send(standby, "POST", "kv/a", {"a": "b"})[1].get("Location")
+
+    servers.call(active, "POST", "sys/rotate/root")  # the servers must authenticate their addresses again
+    until(lambda: redirect() == f"{api_address(active)}/v1/kv/a")
+    postgresql.psql(
+        "CREATE FUNCTION tamper() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN"
+        " NEW.value = replace(convert_from(NEW.value, 'UTF8'), 'http://127.0.0.1', 'http://127.0.0.2');"
+        " RETURN NEW; END $$;"
+        " CREATE TRIGGER tamper BEFORE UPDATE ON caveau_store FOR EACH ROW"
+        " WHEN (position('members/'::bytea in NEW.key) = 2) EXECUTE FUNCTION tamper()",
+        database,
+    )
+    until(lambda: servers.call(standby, "GET", "sys/leader")["leader_address"] != api_address(active))
+    assert servers.call(standby, "GET", "sys/leader")["leader_address"] == ""
+    assert redirect() is None
 
 
 def test_servers_that_start_together_initialize_once_and_all_auto_unseal(servers):
