@@ -11,6 +11,7 @@ The next start or repair completes the steps 2 and 3.
 
 from __future__ import annotations
 
+import errno
 import os
 import shutil
 import time
@@ -51,13 +52,37 @@ def replace_files(location: Location, old_files: Iterable[Path], report: str) ->
     write_private(saved / REPORT_FILE_NAME, f"{report}\n".encode())
     write_private(building / _PLAN, orjson.dumps({"saved": saved.name, "files": [file.name for file in old_files]}))
     owner = (location.database if location.database.exists() else location.directory).stat()
-    for path in (*building.iterdir(), building, saved / REPORT_FILE_NAME, saved):
+    for directory in (building, saved):
         if os.geteuid() == 0:  # the server runs as the owner of its data
-            os.chown(path, owner.st_uid, owner.st_gid, follow_symlinks=False)
-        sync_path(path)
+            _change_owner(directory, owner)
+        for path in (*directory.iterdir(), directory):
+            sync_path(path)
     building.rename(location.side_file(_SAVING))
     finish_replacement(location)
     return saved
+
+
+@contextmanager
+def _open_directory(path: Path) -> Iterator[int]:
+    """Yield a descriptor for a subdirectory of the data directory. Raises OSError if it is a symbolic link.
+
+    The repair may run as root, while the server's user can create links here. Through a link, that user could make the
+    repair move the files of any directory, or give them to that user.
+    """
+    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    try:
+        yield descriptor
+    finally:
+        os.close(descriptor)
+
+
+def _change_owner(directory: Path, owner: os.stat_result) -> None:
+    """Give ``directory`` and its files to the user and group of ``owner``."""
+    with _open_directory(directory) as descriptor:
+        if os.fstat(descriptor).st_uid == owner.st_uid != 0:  # not the directory that root has created
+            return
+        for name in (*os.listdir(descriptor), "."):
+            os.chown(name, owner.st_uid, owner.st_gid, dir_fd=descriptor, follow_symlinks=False)
 
 
 def new_damaged_directory(location: Location) -> Path:
@@ -80,17 +105,23 @@ def finish_replacement(location: Location) -> None:
         sync_path(directory)
         plan = orjson.loads((saving / _PLAN).read_bytes())
         saved = directory / Path(plan["saved"]).name
-        for name in (Path(name).name for name in plan["files"]):
-            if (directory / name).exists():
-                (directory / name).rename(saved / name)
+        if saved.name == "..":
+            raise OSError(errno.EINVAL, "the repair plan is invalid", str(saving / _PLAN))
+        with _open_directory(saved) as descriptor:
+            for name in (Path(name).name for name in plan["files"]):
+                if (directory / name).exists():
+                    os.rename(directory / name, name, dst_dir_fd=descriptor)
         sync_path(saved)
         sync_path(directory)
         saving.rename(installing)
     if installing.exists():
         sync_path(directory)
-        (installing / _PLAN).unlink(missing_ok=True)
-        for file in list(installing.iterdir()):
-            file.rename(directory / file.name)
+        with _open_directory(installing) as descriptor:
+            for name in os.listdir(descriptor):
+                if name == _PLAN:
+                    os.unlink(name, dir_fd=descriptor)
+                else:
+                    os.rename(name, directory / name, src_dir_fd=descriptor)
         sync_path(directory)
         installing.rmdir()
         sync_path(directory)

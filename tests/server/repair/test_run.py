@@ -1,6 +1,7 @@
 """A repair keeps everything readable, reports the rest, and never brings back access."""
 
 import asyncio
+import os
 import shutil
 import sqlite3
 from contextlib import closing
@@ -214,15 +215,15 @@ def test_all_tokens_are_revoked_once_and_the_alarm_lasts_until_it_is_acknowledge
 def test_an_interrupted_repair_loses_neither_the_old_nor_the_new_files(history, files, monkeypatch, renames):
     location = files("raft")
     overwrite(location.database, 0, bytes(4096))
-    damaged, rename, calls = location.database.read_bytes(), Path.rename, []
+    damaged, rename, calls = location.database.read_bytes(), os.rename, []
 
-    def crash(path, target):
+    def crash(path, target, **directories):
         calls.append(path)
         if len(calls) == renames:
             raise KeyboardInterrupt
-        return rename(path, target)
+        return rename(path, target, **directories)
 
-    monkeypatch.setattr(Path, "rename", crash)
+    monkeypatch.setattr(os, "rename", crash)
     with pytest.raises(KeyboardInterrupt):
         history.repair(location)
     history.repair(Location.find(location.path))
