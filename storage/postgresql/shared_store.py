@@ -31,7 +31,7 @@ class SharedStore(BaseStore):
         table: str = "caveau_store",
         leader_table: str = "caveau_leader",
         parallel: int = 16,
-        idle: int = 4,
+        idle: int = 16,
         create: bool = True,
         multiplier: float = 1.0,
     ) -> None:

@@ -21,7 +21,7 @@ _OPEN_RETRY_SECONDS = 1.0  # between attempts to connect
 _MAX_MULTIPLIER = 10
 _NUMERIC_DEFAULTS = {
     "max_parallel": 16,
-    "max_idle_connections": 4,
+    "max_idle_connections": 16,  # With fewer than max_parallel, concurrent reads keep closing and opening connections.
     "max_connect_retries": 0,
     "performance_multiplier": 1,
 }
@@ -39,7 +39,7 @@ class PostgresqlStore(BaseStore):
         table: str = "caveau_store",
         leader_table: str = "caveau_leader",
         parallel: int = 16,
-        idle: int = 4,
+        idle: int = 16,
         create: bool = True,
         retries: int = 0,
         patience: float = RECONNECT_TIMEOUT_SECONDS,
