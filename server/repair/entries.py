@@ -43,17 +43,67 @@ class EntryRecovery:
 
     def run(self) -> None:
         salvage = self._salvage
+        for key, versions in self._conflicts().items():
+            if key not in _UNVERIFIABLE_KEYS:
+                self._resolve_conflict(key, versions)
         for key, value in list(salvage.unreadable.items()):
             if key not in _UNVERIFIABLE_KEYS:
                 self._recover(key, value)
         for key, value in salvage.entries():
             if key not in _UNVERIFIABLE_KEYS and value != PLACEHOLDER and not self._is_intact(key, value):
                 self._recover(key, value)
+        if not self.has_corrected_key:
+            salvage.gaps = sorted({*salvage.gaps, *salvage.possible_gaps})
         if salvage.gaps or salvage.vanished:
             known_keys = {*salvage.earlier_keys(), *(key for gap in salvage.gaps for key in self._snapshot.keys(gap))}
             for key in sorted(known_keys - _UNVERIFIABLE_KEYS - self._outcome.fates.keys()):
                 if salvage.may_be_missing(key) and salvage.earlier_versions(key)[:1] != [None]:
                     self._recover(key, None)
+
+    def _conflicts(self) -> dict[str, list[bytes | None]]:
+        """Return the versions of each entry that has more than one, the likeliest first. None stands for a deletion."""
+        salvage, snapshot = self._salvage, self._snapshot
+        conflicts = {key: [salvage.get(key), *values] for key, values in salvage.duplicates.items()}
+        logged: dict[str, list[bytes | None]] = {}
+        has_outdated_pages = salvage.is_out_of_order
+        for key, write in salvage.conflicting_writes.items():
+            stored = salvage.get(key)
+            if stored is None and (key in salvage.unreadable or salvage.may_be_missing(key)):
+                continue
+            is_in_snapshot = snapshot.get(key) == stored
+            if is_in_snapshot and snapshot.includes(write.log_index):
+                continue
+            has_outdated_pages |= write.is_newer or (is_in_snapshot and stored is not None)
+            versions = conflicts.get(key, [stored])
+            logged[key] = [write.value, *versions] if write.is_newer else [*versions, write.value]
+        # Unless a page is known to be outdated, the lost end of the log explains why the state file differs from it.
+        return conflicts | logged if has_outdated_pages else conflicts
+
+    def _resolve_conflict(self, key: str, versions: list[bytes | None]) -> None:
+        """Keep at most one of the versions that a disk has left behind by dropping the writes to some pages."""
+        stored = self._salvage.get(key)
+        intact: list[bytes | None] = []
+        is_stored_damaged = False
+        for value in dict.fromkeys(versions):
+            if value is None or self._is_intact(key, value):
+                intact.append(value)
+            elif not self._correct_key(key, value):  # a flipped bit can turn one key into another one that exists
+                is_stored_damaged |= value == stored
+        if is_stored_damaged or not intact:
+            return  # ``_recover`` treats the other versions as earlier ones
+        if len(intact) == 1:
+            self._salvage.put(key, intact[0])
+            return
+        # Ciphertexts do not show which one is newer, so no version of access data is safe. Of any other entry, the
+        # version that the snapshot lacks is probably the newer one. If it is not, the snapshot still has the other.
+        if _DENYING.match(key):
+            value, fate = PLACEHOLDER, Fate.DENIED
+        elif _WITHHELD.match(key):
+            value, fate = None, Fate.WITHHELD
+        else:
+            value, fate = next(value for value in intact if value != self._snapshot.get(key)), Fate.AMBIGUOUS
+        self._salvage.put(key, value)
+        self._outcome.fates[key] = fate
 
     def _is_intact(self, key: str, value: bytes) -> bool:
         if self._barrier is None:
@@ -77,16 +127,23 @@ class EntryRecovery:
         if self._barrier is None or self._remaining_bits < 0:
             return False
         self._remaining_bits -= 8 * min(len(damaged), _MAX_SEARCHED_BITS // 16)
-        if original := next((variant for variant in text_variants(key) if self._is_intact(variant, damaged)), None):
-            # The server could not see the entry, so it may have written a newer one or deleted it in the meantime.
-            if self._salvage.get(original) is None and original not in self._salvage.deleted:
-                self._salvage.put(original, damaged)
-            self._outcome.fates[original], self.has_corrected_key = Fate.REPAIRED, True
+        if self._correct_key(key, damaged):
             return True
         if value := next((variant for variant in single_bit_variants(damaged) if self._is_intact(key, variant)), None):
             self._salvage.put(key, value)
             self._outcome.fates[key] = Fate.REPAIRED
         return value is not None
+
+    def _correct_key(self, key: str, value: bytes) -> bool:
+        """Store ``value`` if it decrypts at a key that differs from ``key`` in one bit, and return whether it does."""
+        if self._barrier is None:
+            return False
+        if original := next((variant for variant in text_variants(key) if self._is_intact(variant, value)), None):
+            # The server could not see the entry, so it may have written a newer one or deleted it in the meantime.
+            if self._salvage.get(original) is None and original not in self._salvage.deleted:
+                self._salvage.put(original, value)
+            self._outcome.fates[original], self.has_corrected_key = Fate.REPAIRED, True
+        return original is not None
 
     def _replacement(self, key: str, damaged: bytes | None) -> tuple[bytes | None, Fate]:
         """Return the best value for a lost entry that cannot widen access."""

@@ -18,6 +18,7 @@ class Fate(StrEnum):
 
     REPAIRED = "Repaired without loss"
     OLDER = "Recovered from an earlier write, and possibly out of date"
+    AMBIGUOUS = "Found in more than one version, and possibly out of date"
     FROM_SNAPSHOT = "Restored from the snapshot, and possibly out of date"
     DENIED = "Lost, and denying access until you write them again or delete them"
     WITHHELD = "Lost, and not restored, because they may have been revoked or deleted on purpose"

@@ -35,6 +35,7 @@ class FallbackSnapshot:
         """Raises InvalidRequest if the snapshot at ``named`` cannot be used."""
         self._location, self._named, self._salvage, self._outcome = location, named, salvage, outcome
         self._directory = work / "snapshot"
+        self._index = 0
         if named is not None:
             _ = self._reader
 
@@ -43,6 +44,10 @@ class FallbackSnapshot:
 
     def keys(self, gap: KeyRange) -> list[str]:
         return [] if self._reader is None else self._reader.keys_between(*gap)
+
+    def includes(self, log_index: int) -> bool:
+        """Return whether the snapshot was taken after an entry of the Raft log."""
+        return self._reader is not None and self._index >= log_index
 
     def close(self) -> None:
         """Delete the unpacked snapshot."""
@@ -79,4 +84,5 @@ class FallbackSnapshot:
             reader.close()
             raise InvalidRequest("it is a snapshot of another server")
         self._outcome.snapshot = f"{file}, taken at {archive.meta.get('time')}"
+        self._index = index if isinstance(index := archive.meta.get("index"), int) else 0
         return reader

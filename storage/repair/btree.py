@@ -45,10 +45,12 @@ class TreeReader:
         self._visited: set[int] = set()
         self._intact_leaves: list[tuple[str, str]] = []  # their first and last keys
         self.gaps: list[KeyRange] = []
-        self.unreachable_keys: set[str] = set()
-        """The keys on pages that are in use, but that a tree with pages from different times does not lead to."""
+        self.unreachable_rows: list[Row] = []
+        """The rows on pages that are in use, but that a tree with pages from different times does not lead to."""
         self.is_out_of_order = False
         """A key has changed, or the file combines pages from different points in time."""
+        self.possible_gaps: list[KeyRange] = []
+        """The ranges in which entries may be missing if the pages are from different points in time."""
         schema = (file.row(cell) for _, page in self._table_leaves(1, set()) for cell in page.cells)
         roots = {row[1]: row[3] for row in schema if len(row) == 5 and isinstance(row[3], int)}
         self._kv_root = roots.get("kv", kv_root)
@@ -65,8 +67,9 @@ class TreeReader:
             self.gaps = self._without_intact_leaves(self.gaps)
         if self.is_out_of_order:  # an old parent page can skip a whole page without leaving a gap
             for row in self._orphans([KeyRange()]):
-                self.unreachable_keys.add(row.key)
+                self.unreachable_rows.append(row)
                 yield row._replace(current=False)
+            self.possible_gaps = self._without_intact_leaves(self.possible_gaps)
 
     def _walk(self, number: int, exact: KeyRange, plausible: KeyRange, depth: int) -> Iterator[Row]:
         """Yield the rows of the subtree at page ``number``, for which its parent has the range ``exact``.
@@ -94,7 +97,9 @@ class TreeReader:
         elif page.type == INDEX_LEAF:
             self._add_intact_leaf(keys)
         bounds = [exact.after, *keys, exact.before]
-        self.is_out_of_order |= bounds != sorted(bounds)
+        if bounds != sorted(bounds):
+            self.is_out_of_order = True
+            self.possible_gaps.append(exact)
         yield from (row._replace(current=not is_free) for _, row in cells)
         if page.type == INDEX_INTERIOR:
             outer = [plausible.after, *bounds, plausible.before]

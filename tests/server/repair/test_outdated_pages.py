@@ -1,0 +1,110 @@
+"""A disk that drops the writes to some pages leaves a database whose pages are from different points in time."""
+
+from contextlib import closing
+from dataclasses import replace
+
+import pytest
+from caveau.server.repair.entries import PLACEHOLDER
+from caveau.server.repair.outcome import Fate
+from caveau.storage.repair.location import Location
+from caveau.storage.repair.pages import INDEX_LEAF, PageFile
+from caveau.storage.sqlite_wal import PAGE_BYTES
+from caveau.tests.storage.repair.stores import overwrite, write_raft
+
+from .conftest import write_snapshot
+
+# No key of the history, whose IDs are random, sorts between these keys and their neighbors in the tests.
+SECRET, POLICY, TOKEN = (f"namespaces/root/{path}" for path in ("logical/x/v1/a", "sys/policy/a", "sys/token/id/~a"))
+
+
+@pytest.fixture
+def encrypt(history, files):
+    """Return a function that returns ciphertexts of equal length for a key."""
+
+    async def encrypt_all(server):
+        keys = [SECRET, POLICY, TOKEN, *(f"{SECRET}{number:02}" for number in range(30))]
+        return {key: [server.core.seal.barrier.encrypt(key, bytes(400)) for _ in range(3)] for key in keys}
+
+    return history.run(files("sqlite"), encrypt_all).__getitem__
+
+
+def snapshot_of(directory, entries):
+    write_snapshot(directory / "old.snap", sorted((key.encode(), value) for key, value in entries.items()))
+    return directory / "old.snap"
+
+
+@pytest.mark.parametrize("is_old_first", [True, False])
+@pytest.mark.parametrize(("key", "fate"), [(SECRET, Fate.AMBIGUOUS), (POLICY, Fate.DENIED), (TOKEN, Fate.WITHHELD)])
+def test_two_versions_of_an_entry_are_reported(history, encrypt, tmp_path, key, fate, is_old_first):
+    old, new, _ = encrypt(key)
+    first, second = (old, new) if is_old_first else (new, old)
+    neighbor = f"{key[:-1]}b"
+    location = replace(history, batches=[history.entries | {key: first, neighbor: second}]).write(
+        "sqlite", tmp_path / "damaged"
+    )
+    rename(location, neighbor, key, second)
+    assert history.repair(location, snapshot=snapshot_of(tmp_path, {key: old})).fates == {key: fate}
+    assert history.stored(location).get(key) == {SECRET: new, POLICY: PLACEHOLDER}.get(key)
+
+
+def rename(location, key, new_key, value):
+    """Change the key of a row in place, including the copies in the free space of pages."""
+    location.database.write_bytes(
+        location.database.read_bytes().replace(key.encode() + value, new_key.encode() + value)
+    )
+
+
+@pytest.mark.parametrize(("key", "damaged_key"), [("00", "01"), ("01", "00")])
+def test_a_flipped_bit_that_duplicates_a_key_loses_neither_entry(history, encrypt, tmp_path, key, damaged_key):
+    entries = history.entries | {SECRET + name: encrypt(SECRET + name)[0] for name in ("00", "01")}
+    location = replace(history, batches=[entries]).write("sqlite", tmp_path / "damaged")
+    rename(location, SECRET + key, SECRET + damaged_key, entries[SECRET + key])
+    assert not history.repair(location).has_loss
+    assert history.stored(location) == entries
+
+
+def test_entries_that_a_page_from_another_time_hides_come_from_the_snapshot(history, encrypt, tmp_path):
+    secrets = {key: encrypt(key)[0] for key in (f"{SECRET}{number:02}" for number in range(30))}
+    location = replace(history, batches=[history.entries | secrets]).write("sqlite", tmp_path / "damaged")
+    with closing(PageFile(location.database, [])) as file:
+        pages = {number: page for number in file.numbers if (page := file.page(number)) and page.type == INDEX_LEAF}
+        leaves = {number: [file.row(cell)[0] for cell in page.cells] for number, page in pages.items()}
+    keys, number = min((keys, number) for number, keys in leaves.items() if {*keys} <= {*list(secrets)[2:]})
+    # At another time, the page began two keys earlier, so it did not have its last two keys.
+    start = list(secrets).index(keys[0]) - 2
+    page = location.database.read_bytes()[(number - 1) * PAGE_BYTES : number * PAGE_BYTES]
+    for key, earlier_key in zip(keys, list(secrets)[start:], strict=False):
+        page = page.replace(key.encode() + secrets[key], earlier_key.encode() + secrets[earlier_key])
+    overwrite(location.database, (number - 1) * PAGE_BYTES, page)
+    outcome = history.repair(location, snapshot=snapshot_of(tmp_path, secrets))
+    assert outcome.fates == dict.fromkeys(keys[-2:], Fate.FROM_SNAPSHOT)
+    assert history.stored(location) == history.entries | secrets
+
+
+def write_node_whose_log_ends_early(history, path, state, log):
+    """Write a Raft node whose state file has the writes ``state``, and whose log has fewer entries, ``log``."""
+    write_raft(path / "node", [history.entries, *state, {}, {}, {}], trailing=1)
+    write_raft(path / "earlier", [history.entries, *log], trailing=len(log))
+    for segment in (path / "node").glob("*.wal"):
+        segment.unlink()
+    for segment in (path / "earlier").glob("*.wal"):
+        segment.rename(path / "node" / segment.name)
+    return Location.find(path / "node")
+
+
+@pytest.mark.parametrize("evidence", ["snapshot", "log"])
+def test_the_log_replaces_an_outdated_page_but_restores_no_access_data(history, encrypt, tmp_path, evidence):
+    old, new = ({key: encrypt(key)[version] for key in (SECRET, POLICY, TOKEN)} for version in (0, 1))
+    log = [old, new | {TOKEN: None}] if evidence == "log" else [new | {TOKEN: None}]
+    location = write_node_whose_log_ends_early(history, tmp_path, [old], log)
+    outcome = history.repair(location, snapshot=snapshot_of(tmp_path, old) if evidence == "snapshot" else None)
+    assert outcome.fates == {SECRET: Fate.AMBIGUOUS, POLICY: Fate.DENIED, TOKEN: Fate.WITHHELD}
+    assert history.stored(location) == history.entries | {SECRET: new[SECRET], POLICY: PLACEHOLDER}
+
+
+def test_a_log_that_ends_early_does_not_undo_later_writes(history, encrypt, tmp_path):
+    oldest, old, new = ({key: encrypt(key)[version] for key in (SECRET, TOKEN)} for version in range(3))
+    location = write_node_whose_log_ends_early(history, tmp_path, [old, new | {TOKEN: None}], [old])
+    outcome = history.repair(location, snapshot=snapshot_of(tmp_path, oldest))
+    assert (outcome.fates, outcome.lost_writes) == ({}, ["the end of the Raft log was lost"])
+    assert history.stored(location) == history.entries | {SECRET: new[SECRET]}
