@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import gc
 import shutil
 import tempfile
 from collections.abc import Iterator, Mapping
@@ -18,6 +19,8 @@ from .global_flags import IGNORED_HTTP_FLAGS
 from .invocation import Invocation
 
 if TYPE_CHECKING:
+    from socket import socket
+
     from ..server.config import ServerConfig
     from ..server.process.signals import Signals
 
@@ -148,13 +151,18 @@ def server(run: Invocation) -> int:
     """Run a server until it exits, and return its exit code."""
     from ..server.process.signals import Signals
 
-    with Signals() as signals:  # install the handlers before the slow imports
-        return _serve(run, signals)
+    gc.disable()  # until ``memory.tune_gc``, because nearly all objects created during startup are permanent
+    try:
+        with Signals() as signals:  # install the handlers before the slow imports
+            return _serve(run, signals)
+    finally:
+        gc.enable()
 
 
 def _serve(run: Invocation, signals: Signals) -> int:
     """Validate the flags, load the configuration, and run a regular or a dev server. Returns the exit code."""
     from ..server.config import ConfigError, check, env_variable, load
+    from ..server.http.listening_sockets import bind_early
 
     flags = run.flags
     for name, (_, reason) in _UNSUPPORTED_FLAGS.items():
@@ -175,11 +183,16 @@ def _serve(run: Invocation, signals: Signals) -> int:
         raise CommandError("Must specify at least one config path using -config, or -dev for a dev server", 1)
     try:
         config = replace(_with_log_flags(load(paths), flags), asked_again=tuple(flags.get_strings("initialize-again")))
+        addresses = [listener.address for listener in config.listeners if listener.type == "tcp"]
         if dev:
-            return _serve_dev(config, flags, signals)
-        from ..server.process.process import run as serve
+            address = flags.get_string("dev-listen-address") or _DEV_ADDRESS
+            with bind_early([address, *addresses]) as early_sockets:
+                return _serve_dev(config, flags, signals, address, early_sockets)
+        config = check(config)
+        with bind_early(addresses) as early_sockets:
+            from ..server.process.process import run as serve
 
-        return serve(check(config), signals)
+            return serve(config, signals, early_sockets)
     except ConfigError as error:
         raise CommandError(str(error), 1) from None
 
@@ -198,8 +211,10 @@ def _with_log_flags(config: ServerConfig, flags: Flags) -> ServerConfig:
     return replace(config, **values)
 
 
-def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
-    """Run a dev server with the options from the ``-dev-*`` flags, and return its exit code."""
+def _serve_dev(
+    config: ServerConfig, flags: Flags, signals: Signals, address: str, early_sockets: dict[str, socket]
+) -> int:
+    """Run a dev server at ``address`` with the options from the ``-dev-*`` flags, and return its exit code."""
     from ..server.config import check
     from ..server.process.dev import CA_FILE, DevOptions, dev_config
     from ..server.process.process import run as serve
@@ -221,7 +236,6 @@ def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
         seed = Path(flags.get_string("dev-seed"))
         if not seed.is_dir():
             seed = dev_seed.load_seed(str(seed))
-    address = flags.get_string("dev-listen-address") or _DEV_ADDRESS
     if plugin_directory := flags.get_string("dev-plugin-dir"):
         if not Path(plugin_directory).is_dir():
             raise CommandError(f"-dev-plugin-dir: {plugin_directory} is not a directory", 1)
@@ -255,7 +269,7 @@ def _serve_dev(config: ServerConfig, flags: Flags, signals: Signals) -> int:
             plugins=bool(plugin_directory),
             peers=peers,
         )
-        return serve(config, signals, dev=options)
+        return serve(config, signals, early_sockets, dev=options)
 
 
 @contextlib.contextmanager

@@ -72,14 +72,17 @@ class Listener:
     def url(self) -> str:
         return f"{self.config.scheme}://{self.address}"
 
-    def bind(self) -> None:
-        """Load the certificates and bind the address, before the event loop runs. Raises ConfigError on failure."""
+    def bind(self, early_sockets: dict[str, socket.socket] | None = None) -> None:
+        """Load the certificates and bind the address, before the event loop runs. Raises ConfigError on failure.
+
+        If ``early_sockets`` (see ``bind_early``) has a socket for the address, the listener removes and uses it.
+        """
         if self.config.type == "unix":
             self._socket = unix_socket(self.config)
             self._unix_inode = Path(self.address).stat().st_ino
         else:
             self.load_certificates()
-            self._socket = tcp_socket(self.config)
+            self._socket = (early_sockets or {}).pop(self.address, None) or tcp_socket(self.config)
             host, port, *_ = self._socket.getsockname()
             self.address = join_address(host, port)
         self._socket.setblocking(False)

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import socket
 import stat
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from ...framework.owners import resolve_owner
@@ -18,6 +20,24 @@ _BIND_REASONS = {
     errno.EADDRNOTAVAIL: "the address is not assigned to this machine",
     errno.EACCES: "permission denied; ports below 1024 require the CAP_NET_BIND_SERVICE capability",
 }
+
+
+@contextlib.contextmanager
+def bind_early(addresses: Iterable[str]) -> Iterator[dict[str, socket.socket]]:
+    """Listen on TCP addresses while the server's code is imported, so that early clients wait and are not refused.
+
+    Yields the sockets by address, and closes those that are still in the dictionary when the block exits. An address
+    that cannot be bound is skipped: its listener tries again later, and reports the error.
+    """
+    sockets: dict[str, socket.socket] = {}
+    try:
+        for address in dict.fromkeys(addresses):
+            with contextlib.suppress(OSError, ValueError):
+                sockets[address] = listening_socket(*split_address(address))
+        yield sockets
+    finally:
+        for unused in sockets.values():
+            unused.close()
 
 
 def tcp_socket(config: ListenerConfig) -> socket.socket:

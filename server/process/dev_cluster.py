@@ -18,8 +18,12 @@ from ..cluster.settings import JoinTarget
 from ..config import ServerConfig, StorageConfig
 from ..config.values import join_address, split_address
 from ..core import Core
+from ..http.connection import Handler
+from ..http.http_request import HttpRequest
+from ..http.response import HttpResponse
 
 _NODE_COUNT = 3
+_JOIN_PATH_PREFIX = "/v1/sys/storage/raft/bootstrap/"
 _TIMEOUT_SECONDS = 50.0  # less than the fixtures wait, so that they can report the error
 _POLL_INTERVAL_SECONDS = 0.01
 
@@ -46,6 +50,17 @@ def node_configs(config: ServerConfig, directory: Path) -> list[ServerConfig]:
             )
         )
     return configs
+
+
+def hold_requests(inner: Handler, formed: asyncio.Event) -> Handler:
+    """Wrap a node's handler so that requests wait until the cluster is ``formed``, except for those that form it."""
+
+    async def handle(request: HttpRequest) -> HttpResponse:
+        if not request.raw_path.startswith(_JOIN_PATH_PREFIX):
+            await formed.wait()
+        return await inner(request)
+
+    return handle
 
 
 class DevNode(NamedTuple):

@@ -1,18 +1,19 @@
 """The server process, from its configuration to its exit code.
 
-The startup order matters. Addresses are bound before storage is opened, so that a wrong address does no harm, and
-requests are served only after the core has started.
+The startup order matters. The command binds the TCP addresses before it imports this module, so that early clients
+wait. All addresses are bound before storage is opened, so that a wrong address does no harm. Requests are served only
+after the core has started.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
-import gc
 import logging
 import os
 import shlex
 import signal
+import socket
 import sys
 from dataclasses import replace
 from functools import partial
@@ -29,6 +30,7 @@ from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
 from ..runtime import memory
 from ..runtime.event_loop import loop_factory
+from ..sys import usage
 from ..telemetry.tracing import Tracing, tracing
 from . import certificate_watcher, parts
 from .banner import banner
@@ -68,12 +70,14 @@ _THREAD_SWITCH_INTERVAL_SECONDS = 0.0005
 leases expired, 99.5 % of echoes took less than 0.6 ms with an interval of 0.2 ms, and less than 6.5 ms with 5 ms."""
 
 
-def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None) -> int:
+def run(
+    config: ServerConfig, signals: Signals, early_sockets: dict[str, socket.socket], *, dev: DevOptions | None = None
+) -> int:
     """Run a server until SIGTERM or SIGINT. ``signals`` holds the signals that arrived earlier.
 
-    Returns the exit code: 0, or 1 after printing the error to standard error.
+    ``early_sockets`` comes from ``bind_early``. Returns the exit code: 0, or 1 after printing the error to standard
+    error.
     """
-    gc.disable()  # during startup, because nearly all objects created there are permanent
     set_process_title()
     set_limits()
     sys.setswitchinterval(_THREAD_SWITCH_INTERVAL_SECONDS)
@@ -81,7 +85,7 @@ def run(config: ServerConfig, signals: Signals, *, dev: DevOptions | None = None
         start_logging(config)
         process = _Process(config, dev, _create_worker_pool(config, dev))
         try:
-            process.prepare()
+            process.prepare(early_sockets)
             with pid_file(config), asyncio.Runner(loop_factory=loop_factory()) as runner:
                 runner.run(process.serve(signals))
         finally:
@@ -126,8 +130,7 @@ class _Process:
     """
 
     def __init__(self, config: ServerConfig, dev: DevOptions | None, workers: WorkerPool | None) -> None:
-        from ..http.listeners import Listener
-        from ..sys import usage  # after garbage collection is disabled
+        from ..http.listeners import Listener  # here, so that ``run`` reports an incompatible aiohttp
 
         self.config = config
         self.dev = dev
@@ -145,6 +148,8 @@ class _Process:
         self.is_serving = False
         self.control: DevControl | None = None
         self.dev_cluster: DevCluster | None = None
+        # For the nodes of ``-dev-three-node``, an event that is set once they have formed the cluster.
+        self.dev_cluster_formed = asyncio.Event() if dev and dev.peers else None
         self.dev_peers = contextlib.AsyncExitStack()  # stops the other nodes of ``dev_cluster``
         self.parent: asyncio.ReadTransport | None = None  # standard input
         self.registration: Registration | None = None
@@ -153,7 +158,7 @@ class _Process:
         self.renewers: dict[Listener, CertificateRenewer] = {}
         self.renewal_lock = asyncio.Lock()  # shared by the certificate renewers
 
-    def prepare(self) -> None:
+    def prepare(self, early_sockets: dict[str, socket.socket]) -> None:
         """Create the components and bind the addresses, so that errors surface before anything starts."""
         self.physical = parts.make_store(self.config.storage)
         self.seal, self.disabled_seals = parts.make_seal(self.config), parts.make_disabled_seals(self.config)
@@ -162,7 +167,7 @@ class _Process:
         for listener in self.listeners:
             if listener.config.tls_acme_domains:
                 _ensure_certificate(listener)
-            listener.bind()
+            listener.bind(early_sockets)
         if self.dev and self.dev.persist:  # holding the address proves that no other server is starting there
             clear_unfinished(self.dev.persist)
         if self.dev and self.dev.cluster_json:
@@ -244,8 +249,6 @@ class _Process:
 
     def start_background_tasks(self, core: Core) -> None:
         """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
-        from ..sys import usage
-
         self.tasks.spawn(_roll_metrics_periodically(core))
         self.tasks.spawn(core.lost_writes.remind())
         if self.usage_period:
@@ -349,8 +352,6 @@ class _Process:
     async def serve_requests(self, core: Core) -> None:
         """Start the listeners, and the tasks for certificate renewal, reloads and service registration."""
         self.is_serving = True
-        if self.dev and self.dev.control:
-            await self.enable_dev_control(core)
         for listener in self.listeners:
             await listener.serve(self.create_handler(core, listener))
         self.start_certificate_renewal(core)
@@ -384,7 +385,13 @@ class _Process:
 
         edge = Edge(core, listener.config)
         listener_handler = build_handler(edge, listener.config, core.config, core.role.node)
-        return listener_handler if self.control is None else self.control.wrap(listener_handler)
+        if self.control is not None:
+            listener_handler = self.control.wrap(listener_handler)
+        if self.dev_cluster_formed is not None:
+            from .dev_cluster import hold_requests
+
+            listener_handler = hold_requests(listener_handler, self.dev_cluster_formed)
+        return listener_handler
 
     def restart_workers(self) -> None:
         """Replace the worker processes, if there are any, after a change of settings or certificates."""
@@ -399,25 +406,32 @@ class _Process:
         self.control = DevControl(core, self.physical if isinstance(self.physical, InmemStore) else None)
         self.parent = await watch_parent_exit(self.shutdown_requested)
 
-    async def complete_dev_setup(self, core: Core, dev: DevOptions, keys: DevKeys) -> None:
-        """Start and join the other nodes of ``-dev-three-node``, and then enable the ``-dev-control`` endpoints."""
-        if dev.peers:
+    async def serve_dev_requests(self, core: Core, dev: DevOptions, keys: DevKeys | None) -> None:
+        """Complete a dev server's setup, and start serving. Clients that are already waiting find the server ready."""
+        if dev.control:
+            await self.enable_dev_control(core)
+        if dev.peers and keys is not None:
             from .dev_cluster import DevCluster, DevNode
 
+            await self.serve_requests(core)  # the other nodes join through the API; clients wait in ``hold_requests``
             nodes = [DevNode(self.url, core)]
             for config in dev.peers:
                 peer = _Process(config, None, None)
-                peer.control = self.control
+                peer.control, peer.dev_cluster_formed = self.control, self.dev_cluster_formed
                 peer_core = await peer.start_as_dev_peer(self.dev_peers)
                 nodes.append(DevNode(peer.url, peer_core))
             self.dev_cluster = DevCluster(nodes)
             await self.dev_cluster.form(keys.unseal_key, dev.ca_pem)
-        if self.control is not None:
+        if self.control is not None and keys is not None:
             self.control.ready(keys, self.url, dev.ca_pem, self.dev_cluster)
+        if self.dev_cluster_formed is not None:
+            self.dev_cluster_formed.set()
+        if not self.is_serving:
+            await self.serve_requests(core)
 
     async def start_as_dev_peer(self, cleanup: contextlib.AsyncExitStack) -> Core:
         """Start as an uninitialized node that shares a dev server's process. ``cleanup`` stops the node."""
-        self.prepare()
+        self.prepare({})
         assert self.ha is not None
         cleanup.push_async_callback(self.ha.close)
         await self.physical.open()
@@ -427,8 +441,7 @@ class _Process:
         self.start_background_tasks(core)
         cleanup.push_async_callback(self.stop, core)
         await core.start()
-        if not self.is_serving:
-            await self.serve_requests(core)
+        await self.serve_requests(core)
         return core
 
     async def start(self, core: Core) -> None:
@@ -451,10 +464,10 @@ class _Process:
             _log.warning('storage "inmem" loses all data when the server stops; use it only for development')
         if not self.dev and (warning := unauthenticated_access_warning(self.config)):
             _log.warning("%s", warning)
-        if not self.is_serving:
+        if self.dev:
+            await self.serve_dev_requests(core, self.dev, keys)
+        elif not self.is_serving:
             await self.serve_requests(core)
-        if self.dev and keys is not None:
-            await self.complete_dev_setup(core, self.dev, keys)
         asyncio.get_running_loop().call_later(_GC_TUNING_DELAY_SECONDS, lambda: memory.tune_gc(core.namespaces))
         notify_systemd("READY=1")
         if not sys.stdout.isatty() and "JOURNAL_STREAM" not in os.environ:  # set by systemd
