@@ -12,7 +12,6 @@ import inspect
 import re
 import sys
 import typing
-from collections import ChainMap
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import field
@@ -293,7 +292,7 @@ class Engine:
         raise InvalidRequest("lease is not renewable")
 
     def __init_subclass__(cls) -> None:
-        members = ChainMap(*(dict(base.__dict__) for base in cls.__mro__))
+        members = {name: member for base in reversed(cls.__mro__) for name, member in base.__dict__.items()}
         cls.lease_kinds = kinds(members, cls.__name__)
         cls.help = inspect.cleandoc(cls.__dict__.get("help") or cls.__doc__ or "")
         routes = [

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from ...framework import jsontext
 
-_SPECIAL: Final = re.compile("[<>&\"'\t\n\r]|[^\x20-\ud7ff\ue000-\ufffd\U00010000-\U0010ffff]")
+_SPECIAL: Final = re.compile("[<>&\"'\x00-\x1f\ud800-\udfff\ufffe\uffff]")
 _REFERENCES: Final = {"<": "&lt;", ">": "&gt;", "&": "&amp;", **{char: f"&#{ord(char)};" for char in "\"'\t\n\r"}}
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import html
 import posixpath
 from collections.abc import Collection
 
@@ -35,6 +34,8 @@ def redirect(method: str, raw_path: str, query: str, *, proxied: bool) -> HttpRe
     location = f"{clean}?{query}" if query else clean
     if method not in ("GET", "HEAD"):
         return HttpResponse(307, headers={"Location": location})
+    import html  # its table of entities is large, and few requests are redirected
+
     note = f'<a href="{html.escape(location)}">Temporary Redirect</a>.\n\n'
     headers = {"Location": location, "Content-Type": "text/html; charset=utf-8"}
     return HttpResponse(307, note.encode("utf-8", "surrogateescape"), headers)

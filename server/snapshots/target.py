@@ -11,7 +11,7 @@ import tempfile
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, StoreError
@@ -19,7 +19,9 @@ from ...framework.files import describe_os_error, sync_path
 from ...framework.records import dataclass
 from ...storage.large_files import IncrementalSyncFile, remove_gradually
 from ...storage.snapshots.scratch import create_private_file
-from .s3 import Bucket, bucket_from_options
+
+if TYPE_CHECKING:
+    from .s3 import Bucket
 
 T = TypeVar("T")
 
@@ -30,6 +32,8 @@ INCOMPLETE_SUFFIX = ".incomplete.snap"
 def target_from_options(options: Mapping[str, Any]) -> Target:
     """Create the target from the fields of a schedule. Raises InvalidRequest."""
     if options["storage_type"] == "aws-s3":
+        from .s3 import bucket_from_options  # few servers need the AWS client
+
         return bucket_from_options(options)
     path = Path(options["path_prefix"])
     if not path.is_absolute():
@@ -115,7 +119,7 @@ class LocalDirectory:
             raise StoreError(f"{self.path}: an old snapshot cannot be removed: {error.strerror}") from error
 
 
-Target = LocalDirectory | Bucket
+Target: TypeAlias = "LocalDirectory | Bucket"
 """A snapshot destination. ``put`` stores a durable copy of a file, ``delete`` removes one, and ``names`` lists them.
 All raise StoreError.
 """
