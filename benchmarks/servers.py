@@ -225,6 +225,11 @@ def process_tree_cpu_seconds(root_pid: int) -> float:
     return seconds
 
 
+def anonymous_memory(pid: int) -> int:
+    """Return the bytes of a process's memory that no file backs. This excludes the pages of its executable."""
+    return int(Path(f"/proc/{pid}/smaps_rollup").read_text().partition("Anonymous:")[2].split()[0]) * 1024
+
+
 def _is_responding(port: int) -> bool:
     """Return whether an HTTP server responds on the port."""
     try:

@@ -21,7 +21,8 @@ BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
-    "program", ["beside", "bodies", "clusters", "compare", "databases", "large_secrets", "logins", "pki", "transit"]
+    "program",
+    ["beside", "bodies", "clusters", "compare", "databases", "large_secrets", "logins", "pki", "startup", "transit"],
 )
 def test_quick_run_succeeds(program: str, tmp_path: Path) -> None:
     command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--dir", str(tmp_path)]
