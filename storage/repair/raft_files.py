@@ -6,6 +6,7 @@ import logging
 import sqlite3
 from collections.abc import Iterable, Sequence
 from contextlib import closing, suppress
+from mmap import mmap
 from pathlib import Path
 from typing import NamedTuple
 
@@ -66,7 +67,20 @@ def read_position(database: Path, *, with_wal: bool = True) -> StatePosition | N
 
 def read_log(location: Location) -> SalvagedLog:
     directory = location.directory
-    return salvage_log([file.name for file in directory.iterdir()], lambda name: (directory / name).read_bytes())
+    return salvage_log([file.name for file in directory.iterdir()], lambda name: _read_segment(directory / name))
+
+
+def _read_segment(path: Path) -> bytes | mmap:
+    """Read a segment of the log into anonymous memory, which the system gets back afterwards. Raises OSError.
+
+    A starting node reads its log twice. After ``read_bytes`` here, glibc would serve the second read from its heap and
+    keep that memory: 8 of an idle server's 49 MiB. Mapping the file itself would turn a read error into SIGBUS.
+    """
+    with path.open("rb") as file:
+        if not (size := path.stat().st_size):
+            return b""
+        data = mmap(-1, size)
+        return data if (length := file.readinto(data)) == size else data[:length]
 
 
 def latest_configuration(position: StatePosition | None, log: SalvagedLog) -> Configuration | None:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from dataclasses import field
+from mmap import mmap
 from zlib import crc32
 
 from ....framework.records import dataclass
@@ -70,7 +71,7 @@ def segment_numbers(names: Iterable[str]) -> list[int]:
     return sorted(int(name.removesuffix(SEGMENT_SUFFIX), 16) for name in names if name.endswith(SEGMENT_SUFFIX))
 
 
-def salvage_log(names: Iterable[str], read: Callable[[str], bytes]) -> SalvagedLog:
+def salvage_log(names: Iterable[str], read: Callable[[str], bytes | mmap]) -> SalvagedLog:
     """Read the segments among the files ``names``. A torn write at the end is ignored, and does not count as damage."""
     log = SalvagedLog()
     numbers = segment_numbers(names)
@@ -96,7 +97,7 @@ def salvage_log(names: Iterable[str], read: Callable[[str], bytes]) -> SalvagedL
     return log
 
 
-def _has_records(read: Callable[[str], bytes], number: int, numbers: list[int]) -> bool:
+def _has_records(read: Callable[[str], bytes | mmap], number: int, numbers: list[int]) -> bool:
     """Return whether the log continues in segment ``number``. A crash during a rollover leaves an empty last one."""
     if number != numbers[-1]:
         return True
@@ -115,7 +116,7 @@ def _record_loss(log: SalvagedLog, number: int, description: str, *, missing: bo
 class _SegmentSalvage:
     """Adds the records of one segment to a ``SalvagedLog``."""
 
-    def __init__(self, log: SalvagedLog, data: bytes, number: int) -> None:
+    def __init__(self, log: SalvagedLog, data: bytes | mmap, number: int) -> None:
         self._log, self._data, self._number = log, data, number
         self._chain: int | None = None  # None if the previous record is unreadable
 

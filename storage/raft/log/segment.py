@@ -13,6 +13,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterator
 from enum import IntEnum
+from mmap import mmap
 from typing import NamedTuple
 from zlib import crc32
 
@@ -63,7 +64,7 @@ def encode_header(number: int, chain: int) -> bytes:
     return start + struct.pack("<I", crc32(start))
 
 
-def parse_header(data: bytes, number: int) -> int:
+def parse_header(data: bytes | mmap, number: int) -> int:
     """Validate the header of segment ``number``, and return the checksum chain before its first record. Raises
     ValueError."""
     if len(data) < SEGMENT_HEADER_BYTES:
@@ -85,7 +86,7 @@ def encode_record(record: Record, number: int, chain: int, durable_offset: int) 
     return struct.pack("<I", crc32(fields, number & 0xFFFFFFFF)) + fields + payload, chain
 
 
-def parse_record_header(data: bytes, number: int, offset: int) -> RecordHeader | None:
+def parse_record_header(data: bytes | mmap, number: int, offset: int) -> RecordHeader | None:
     """Return the record header at ``offset``, or None if there is no valid one of segment ``number``."""
     if offset + RECORD_HEADER_BYTES > len(data):
         return None
@@ -99,10 +100,11 @@ def chain_after(chain: int, header: RecordHeader, payload: bytes) -> int:
     return crc32(payload, crc32(_CHAINED_FIELDS.pack(*header[2:]), chain))
 
 
-def find_record_headers(data: bytes, number: int, start: int) -> Iterator[tuple[int, RecordHeader]]:
+def find_record_headers(data: bytes | mmap, number: int, start: int) -> Iterator[tuple[int, RecordHeader]]:
     """Search segment ``number`` from ``start`` on, and yield each valid record header with its offset, in any order."""
     end = len(data)
-    while end > start and data.endswith(_ZEROS, start, end):  # searching the zeros would dominate the startup time
+    # Skip the trailing zeros, because searching them would dominate the startup time.
+    while end - len(_ZEROS) >= start and data[end - len(_ZEROS) : end] == _ZEROS:
         end -= len(_ZEROS)
     end += 3  # a kind is four bytes, and the last three of them are zero
     for kind in _KIND_BYTES.values():
