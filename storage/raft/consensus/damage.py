@@ -75,9 +75,13 @@ class Damage:
             self._repaired_at, self._backoff_seconds = now, min(backoff_seconds, _MAX_BACKOFF_SECONDS)
         self.found_in_state = False
 
-    def send_reports(self, connected: Collection[str]) -> None:
-        """Send this node's report to the peers if it has changed, and repeat it for as long as the node is damaged."""
-        report = DamageReport(self.state_damaged, self.log_incomplete, self.wants_snapshot)
+    def send_reports(self, connected: Collection[str], *, is_querying: bool) -> None:
+        """Send this node's report to the peers if it has changed, and repeat it for as long as the node is damaged.
+
+        ``is_querying`` is true during the first phase of a log recovery. The node then ignores InstallSnapshot, so it
+        does not request a snapshot yet. The leader would resend an ignored chunk only after several seconds.
+        """
+        report = DamageReport(self.state_damaged, self.log_incomplete, self.wants_snapshot and not is_querying)
         previous, self._own_report = self._own_report, report
         if report == _HEALTHY:
             for peer in self._sent_at:

@@ -295,7 +295,7 @@ class Raft:
         self.reads.complete_confirmed()
         self.replication.schedule_commit_broadcast()
         self._compaction.start_if_due()
-        self.damage.send_reports(self.replication.connected)
+        self.damage.send_reports(self.replication.connected, is_querying=self.recovery.is_querying)
 
     @property
     def has_work(self) -> bool:

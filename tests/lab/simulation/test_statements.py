@@ -98,6 +98,11 @@ def test_a_leader_with_a_damaged_disk_gets_its_data_back(fault, steps):
     assert final_states(run)["n1"].commit >= run.writes[-2].entry
 
 
+def test_a_damaged_node_does_not_wait_for_its_snapshot_to_be_resent():
+    run = simulate("writers = 1 every 200ms", "at 500ms: corrupt-disk n3", "at 3s: end")
+    assert "n3 has recovered its log" in report(run)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("lines", "violations"),
