@@ -17,7 +17,8 @@ _REPEATABLE_HEADER = re.compile(
 a repetition of those three differently from this server, so the parser must still reject it."""
 _INCOMPLETE_NAME = re.compile(rb"\n([A-Za-z-]{0,16})\Z")  # may turn out to be one of the names above
 _PLACEHOLDER_NAME = "X-Repeated"
-_NON_ASCII_BYTES = re.compile(rb"[\x80-\xff]+")
+_PERCENT_ENCODING = [chr(byte) if byte < 0x80 else f"%{byte:02X}" for byte in range(256)]
+"""A table for ``str.translate``. Anyone can send a long request line, so no Python code must run for each byte."""
 
 
 class HeadNormalizer:
@@ -39,7 +40,7 @@ class HeadNormalizer:
             line, line_feed, rest = data.partition(b"\n")
             self._in_request_line = not line_feed
             if not line.isascii():
-                data = _NON_ASCII_BYTES.sub(_percent_encode, line) + line_feed + rest
+                data = line.decode("latin-1").translate(_PERCENT_ENCODING).encode() + line_feed + rest
         # The line feed of ``_line_start`` only lets the patterns match. The parser has already received it.
         start = 1 if self._line_start else 0
         text = _REPEATABLE_HEADER.sub(self._rename_if_repeated, self._line_start + data)
@@ -66,7 +67,3 @@ class HeadNormalizer:
         remaining = CIMultiDict(headers)
         del remaining[_PLACEHOLDER_NAME]
         return CIMultiDictProxy(remaining)
-
-
-def _percent_encode(match: re.Match[bytes]) -> bytes:
-    return b"%" + match[0].hex("%").upper().encode()
