@@ -6,6 +6,8 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Mapping
+from heapq import nlargest
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from ...framework.cooperative_yield import CooperativeYield
@@ -26,6 +28,9 @@ if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
 
 _PAGE_SIZE = 1000
+_MAX_POLICY_LABEL_LENGTH = 256  # a token can list any text as a policy, even if no such policy exists
+_USER_LABELLED_GAUGES = ("token.count.by_policy", "identity.entity.alias.count", "secret.kv.count")
+"""The gauges that have a series for each policy or mount. The owner of a namespace can create any number of those."""
 
 
 async def count_objects(namespaces: Namespaces, namespace: Namespace, labels: Mapping[str, str]) -> list[Value]:
@@ -37,7 +42,7 @@ async def count_objects(namespaces: Namespaces, namespace: Namespace, labels: Ma
     async for token in _stored_tokens(namespaces, f"{prefix}sys/token/id/"):
         by_ttl[ttl_bucket(token)] += 1
         by_auth[_auth_method(token, auth_types)] += 1
-        by_policy.update(token.policies)
+        by_policy.update({policy[:_MAX_POLICY_LABEL_LENGTH] for policy in token.policies})
     values = [value("token.count", by_ttl.total(), **labels)]
     limit = namespaces.current.config.telemetry.maximum_gauge_cardinality
     for name, label, counts in (
@@ -64,6 +69,14 @@ async def count_secrets(tenant: Tenant, labels: Mapping[str, str]) -> list[Value
             await yielder.maybe_yield()
         values.append(value("secret.kv.count", count, mount_point=mount.point, **labels))
     return values
+
+
+def limit_cardinality(values: list[Value], limit: int) -> list[Value]:
+    """Keep the ``limit`` largest series of each gauge that counts by policy or by mount, and all other values."""
+    kept = [series for series in values if series.key.name not in _USER_LABELLED_GAUGES]
+    for name in _USER_LABELLED_GAUGES:
+        kept += nlargest(limit, (series for series in values if series.key.name == name), key=attrgetter("value"))
+    return kept
 
 
 async def _stored_tokens(namespaces: Namespaces, folder: str) -> AsyncIterator[TokenEntry]:

@@ -39,10 +39,12 @@ async def measure(namespaces: Namespaces | None) -> list[Value]:
     """
     if namespaces is None:
         return []
-    from .object_counts import count_objects, count_secrets
+    from .object_counts import count_objects, count_secrets, limit_cardinality
 
-    values, entities = [], 0
-    covered = [ROOT, *namespaces.live.values()][: namespaces.current.config.telemetry.maximum_gauge_cardinality]
+    values: list[Value] = []
+    entities = 0
+    limit = namespaces.current.config.telemetry.maximum_gauge_cardinality
+    covered = [ROOT, *namespaces.live.values()][:limit]
     cluster = namespaces.current.cluster["cluster_name"]
     for namespace in covered:
         labels = {"cluster": cluster, "namespace": namespace.path or "root"}
@@ -51,11 +53,12 @@ async def measure(namespaces: Namespaces | None) -> list[Value]:
         values.append(value("identity.entity.count", entity_count, **labels))
         entities += entity_count
     for tenant in namespaces.tenants()[: len(covered)]:
-        values += await count_secrets(tenant, {"cluster": cluster, "namespace": tenant.namespace.path or "root"})
+        labels = {"cluster": cluster, "namespace": tenant.namespace.path or "root"}
+        values += await count_secrets(tenant, labels)
         for mount in tenant.router:
             values += await mount.engine.usage(PrefixView(tenant.store, mount.prefix))
     values += await _expiration_gauges(namespaces)
-    return [*values, value("identity.num_entities", entities)]
+    return [*limit_cardinality(values, limit), value("identity.num_entities", entities)]
 
 
 async def _expiration_gauges(namespaces: Namespaces) -> list[Value]:

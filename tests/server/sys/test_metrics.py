@@ -289,3 +289,16 @@ async def test_the_gauges_of_common_alert_rules_have_the_labels_of_vault(server)
     assert await counts("token.count.by_policy", "policy") == {"default": 4, "shop": 3}
     assert await counts("identity.entity.alias.count", "mount_point") == {"auth/staff/berlin/": 1}
     assert await counts("secret.kv.count", "mount_point") == {"v1/": 3, "v2/": 3}
+
+
+async def test_namespaces_do_not_multiply_the_series_of_a_gauge(server):
+    limit = server.core.namespaces.current.config.telemetry.maximum_gauge_cardinality
+    for namespace in ("a", "b"):
+        await server.call("update", f"sys/namespaces/{namespace}")
+        await server.token([f"p{number}" for number in range(limit)], at=f"{namespace}/auth/token/create")
+    for _ in range(2):
+        await server.token(["x" * 5000], at="b/auth/token/create")
+    metrics = await usage.measure(server.core.namespaces)
+    policies = [dict(metric.key.labels)["policy"] for metric in metrics if metric.key.name == "token.count.by_policy"]
+    assert len(policies) == limit
+    assert max(policies, key=len) == "x" * 256
