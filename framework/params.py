@@ -118,6 +118,7 @@ class Params:
     unsafe, so they are accepted only with an empty value, as Terraform sends them.
     """
     null_resets: ClassVar[bool] = False  # whether null as a duration means zero, and not that the client sent none
+    may_repeat_name: ClassVar[bool] = True  # whether a field that repeats the name in the path is ignored silently
     specs: ClassVar[dict[str, Spec]] = {}
     _specs_by_key: ClassVar[dict[str, Spec]] = {}  # by every name that clients can use in a body
     _path_keys: ClassVar[frozenset[str]] = frozenset()
@@ -210,7 +211,7 @@ class Params:
                         if raw not in _EMPTY_VALUES:
                             raise InvalidRequest(f"{key} is not supported: {cls.refused[key]}")
                     elif key not in cls._path_keys:
-                        if not _repeats_name(key, raw, captures):
+                        if not (cls.may_repeat_name and _repeats_name(key, raw, captures)):
                             ignored.append(key)
                     elif raw != captures.get(key):
                         replaced.append(key)

@@ -38,6 +38,8 @@ class ReadSubkeys(ReadVersion):
 
 
 class WriteData(ReadVersion):
+    may_repeat_name = False  # a ``name`` next to ``data`` is a misplaced field of the secret, and is not stored
+
     data: Annotated[dict[str, Any] | None, Field("The fields of the secret.", NULLABLE_MAP, sensitive=True)] = None
     options: Annotated[dict[str, Any] | None, Field(
         "With cas, write only if this is the current version; 0 means that the secret must not exist.",

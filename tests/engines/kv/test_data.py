@@ -373,3 +373,8 @@ async def test_subkeys_of_a_missing_secret(kv2, path):
     await kv2("update", "data/a", data={})
     with pytest.raises(NotFound):
         await kv2("read", f"subkeys/{path}")
+
+
+async def test_a_name_outside_data_is_reported_even_if_it_equals_the_path(kv2):
+    response = await kv2("update", "data/shop", {"data": {"password": "x"}, "name": "shop"})
+    assert response.warnings == ["Endpoint ignored these unrecognized parameters: [name]"]
