@@ -46,7 +46,9 @@ class Case:
     """The seed determines the fault, the node, the file and the place in it.
 
     The files themselves differ between runs, because keys and IDs are random. ``file`` therefore selects a kind of file
-    and aims the damage at the value of a secret, so that a short test behaves the same in every run.
+    and aims the damage at the value of a secret, so that a short test behaves the same in every run. It damages the
+    newest log of a crashed node, or another file of a stopped node, because the contents of a crashed node's other
+    files depend on the timing of its checkpoints.
     """
 
     def __init__(self, deployment, seed, *, fault="", file="", seconds=120.0):
@@ -73,10 +75,11 @@ class Case:
 
     def _damage(self):
         deployment, data, rng, fault = self._deployment, self._victim.data, self._rng, self.result.fault
-        image = "crashed" if self._file or rng.random() < 0.7 else "stopped"
+        has_crashed = self._file.endswith("wal") if self._file else rng.random() < 0.7
+        image = "crashed" if has_crashed else "stopped"
         deployment.restore(image)
         sizes = {str(path.relative_to(data)): path.stat().st_size for path in sorted(data.rglob("*")) if path.is_file()}
-        names = [name for name in sizes if faults.file_kind(name) == self._file or not self._file]
+        names = [max(name for name in sizes if faults.file_kind(name) == self._file)] if self._file else list(sizes)
         if fault == faults.DROPPED_FLUSHES:
             place = self._drop_flushes(names, sizes, image)
         else:

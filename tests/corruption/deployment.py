@@ -7,6 +7,7 @@ import json
 import random
 import shutil
 import sqlite3
+import sys
 import time
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
@@ -20,6 +21,14 @@ TOKEN = "the revoked token"
 LAST_WRITES = 3  # for which flushes can be dropped
 _SECRETS = 60
 _FILLER_WRITES = 52  # of 250 KB, which fill one segment of the Raft log and more than half of the next
+
+_WITHOUT_IDLE_CHECKPOINTS = """
+import runpy
+from caveau.storage import checkpoint_scheduler
+assert checkpoint_scheduler.IDLE_SECONDS
+checkpoint_scheduler.IDLE_SECONDS = 86400
+runpy.run_module("caveau", run_name="__main__")
+"""
 
 _CONFIG = """
 storage "{storage}" {{
@@ -66,8 +75,8 @@ class Node:
     def is_running(self):
         return self._process is not None and self._process.poll() is None
 
-    def start(self):
-        arguments = [*self.argv, "server", f"-config={self.config}"]
+    def start(self, argv=None):
+        arguments = [*(argv or self.argv), "server", f"-config={self.config}"]
         self._process = _start_process(arguments, self.home / "server.log", self.home)
 
     def stop(self, *, crash=True):
@@ -103,12 +112,17 @@ class Node:
 @dataclass
 class Deployment:
     """One or three nodes with secrets. ``history`` has the values of all secrets after each write, with None for a
-    deleted one. ``ciphertexts`` has the final stored value of each secret, for Caveau only."""
+    deleted one. ``ciphertexts`` has the final stored value of each secret, for Caveau only.
+
+    With ``has_fixed_wal``, the WAL of a crashed ``sqlite`` store has exactly the recent writes. Otherwise, its contents
+    depend on when the checkpoints happen to run.
+    """
 
     product: str
     storage: str
     size: int
     directory: Path
+    has_fixed_wal: bool = False
     nodes: list[Node] = field(default_factory=list)
     history: list[dict[str, str | None]] = field(default_factory=lambda: [{}])
     ciphertexts: dict[str, bytes] = field(default_factory=dict)
@@ -193,6 +207,8 @@ class Deployment:
         for _ in range(_FILLER_WRITES if self.storage == "raft" else 0):
             self._call("PUT", "kv/filler", {"value": "x" * 250_000})
         self._call("DELETE", "kv/filler")
+        if self.has_fixed_wal:
+            self._restart_with_empty_wal()
         for name in names[::3]:
             self._write(name, 0 if name.endswith("5") else 200)
         self._save_image("crashed-3")
@@ -203,6 +219,13 @@ class Deployment:
         self._save_image("crashed-1")
         self._write(names[-2], 50)
         self._save_image("crashed")
+
+    def _restart_with_empty_wal(self):
+        """Restart the node without idle checkpoints. The recent writes are too few to start any other checkpoint."""
+        (node,) = self.nodes
+        node.stop(crash=False)
+        node.start([sys.executable, "-c", _WITHOUT_IDLE_CHECKPOINTS])
+        self._call("PUT", "sys/unseal", {"key": self.key})
 
     def _take_snapshot(self):
         """Schedule daily snapshots, as ``caveau setup`` does, and wait for the first one."""

@@ -24,12 +24,12 @@ def deployments(tmp_path_factory):
     """Return a function that prepares each setup on first use."""
     prepared = {}
 
-    def deployment_of(setup):
-        if setup not in prepared:
-            deployment = Deployment("caveau", *SETUPS[setup], tmp_path_factory.mktemp("corruption"))
+    def deployment_of(setup, has_fixed_wal=False):
+        if (setup, has_fixed_wal) not in prepared:
+            deployment = Deployment("caveau", *SETUPS[setup], tmp_path_factory.mktemp("corruption"), has_fixed_wal)
             deployment.prepare()
-            prepared[setup] = deployment
-        return prepared[setup]
+            prepared[setup, has_fixed_wal] = deployment
+        return prepared[setup, has_fixed_wal]
 
     return deployment_of
 
@@ -55,7 +55,8 @@ def run(case):
     ],
 )
 def test_a_server_survives_damage(deployments, setup, fault, file, outcome):
-    assert run(Case(deployments(setup), 1, fault=fault, file=file)).outcome == outcome
+    deployment = deployments(setup, has_fixed_wal=setup == SQLITE)
+    assert run(Case(deployment, 1, fault=fault, file=file)).outcome == outcome
 
 
 @pytest.mark.long
