@@ -75,7 +75,7 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path) ->
     location = request.location
     outcome = Outcome([str(finding) for finding in check_location(source)] or salvage.corrections)
     servers = _plan_membership(request, salvage, outcome) if location.is_raft else []
-    if not (salvage.gaps or salvage.unreadable or any(salvage.entries())):
+    if not (salvage.gaps or salvage.vanished or salvage.unreadable or any(salvage.entries())):
         raise InvalidRequest(f"the server in {location.directory} is not initialized, so it has no data to repair")
     with closing(FallbackSnapshot(location, request.snapshot, salvage, work, outcome)) as snapshot:
         barrier = KeyRecovery(salvage, snapshot, outcome).run(request.credentials)

@@ -6,9 +6,13 @@ counts as current only if it is reachable from the root of its table, or if SQLi
 
 from __future__ import annotations
 
+import sqlite3
 from collections.abc import Iterable, Iterator
+from contextlib import closing, suppress
+from pathlib import Path
 from typing import NamedTuple
 
+from ..sqlite_wal import read_only, read_wal
 from .pages import INDEX_INTERIOR, INDEX_LEAF, TABLE_INTERIOR, TABLE_LEAF, Cell, Column, Page, PageFile
 
 DEFAULT_KV_ROOT, _DEFAULT_LARGE_ROOT = 2, 3
@@ -65,11 +69,21 @@ class TreeReader:
         if self.gaps:
             yield from self._orphans(self._without_intact_leaves(self.gaps))
             self.gaps = self._without_intact_leaves(self.gaps)
+        elif self.has_outdated_root():
+            self.is_out_of_order, self.possible_gaps = True, [KeyRange()]
         if self.is_out_of_order:  # an old parent page can skip a whole page without leaving a gap
             for row in self._orphans([KeyRange()]):
                 self.unreachable_rows.append(row)
                 yield row._replace(current=False)
             self.possible_gaps = self._without_intact_leaves(self.possible_gaps)
+
+    def has_outdated_root(self) -> bool:
+        """Return whether the root is a leaf, as in a new store, although other pages that are in use have entries."""
+        root = self._file.page(self._kv_root)
+        if root is None or root.type != INDEX_LEAF or (root.cells and self._free is None):
+            return False
+        self._visited.add(self._kv_root)
+        return any(self._orphans([KeyRange()]))
 
     def _walk(self, number: int, exact: KeyRange, plausible: KeyRange, depth: int) -> Iterator[Row]:
         """Yield the rows of the subtree at page ``number``, for which its parent has the range ``exact``.
@@ -99,7 +113,7 @@ class TreeReader:
         bounds = [exact.after, *keys, exact.before]
         if bounds != sorted(bounds):
             self.is_out_of_order = True
-            self.possible_gaps.append(exact)
+            self.possible_gaps.append(plausible)  # rows may have moved to or from its neighbors
         yield from (row._replace(current=not is_free) for _, row in cells)
         if page.type == INDEX_INTERIOR:
             outer = [plausible.after, *bounds, plausible.before]
@@ -188,6 +202,18 @@ class TreeReader:
                 yield number, page
             elif page.type == TABLE_INTERIOR:
                 pending += [*(cell.child for cell in page.cells), page.last_child]
+
+
+def only_looks_empty(database: Path) -> bool:
+    """Return whether a store has entries although SQLite finds none, because the write of its root page was dropped.
+
+    A server would offer to initialize such a store, which would overwrite the entries. Raises OSError.
+    """
+    with suppress(sqlite3.Error, UnicodeDecodeError), read_only(database) as connection:
+        if connection.execute("SELECT 1 FROM kv LIMIT 1").fetchone() is None:
+            with closing(PageFile(database, read_wal(database).accepted().frames)) as file:
+                return TreeReader(file).has_outdated_root()
+    return False
 
 
 def _as_bytes(value: Column) -> bytes | None:

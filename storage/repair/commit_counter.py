@@ -17,6 +17,7 @@ from zlib import crc32
 from ..schema import SQLITE_APPLICATION_ID
 from ..sqlite_wal import has_wal, read_only, read_wal, wal_path
 from ..table import is_corruption
+from .btree import only_looks_empty
 from .header import has_damaged_header
 from .location import Location
 
@@ -79,6 +80,8 @@ def find_loss(location: Location) -> Loss | None:
     if (dropped := read_wal(database).dropped_commits) > 1:
         description = f"{wal_path(database)}: the file is damaged, and SQLite would drop its last {dropped} commits"
         return Loss(description, is_damage=True)
+    if only_looks_empty(database):
+        return Loss(f"{database}: the file is damaged, and its entries cannot be reached", is_damage=True)
     try:
         with read_only(database) as connection:
             if recorded and has_damaged_header(database, connection, SQLITE_APPLICATION_ID):

@@ -22,6 +22,7 @@ from ..raft.state_machine.state_file import APPLICATION_ID, POSITION
 from ..raft.state_machine.unseal_copy import UnsealCopy
 from ..sqlite_wal import has_wal, read_only, wal_path
 from ..table import is_corruption, sqlite_store_error
+from .btree import only_looks_empty
 from .header import has_damaged_header
 from .location import Location, RepairNeeded
 from .replacement import finish_replacement, replace_files, work_directory
@@ -189,6 +190,8 @@ def _prepare(location: Location, node_id: str, is_configured_id: bool) -> None:
         position, obsolete = checkpointed, [wal_path(database), Path(f"{database}-shm")]
     if loss := find_loss(location, position, log):
         raise RepairNeeded(location, loss)
+    if position and not obsolete and only_looks_empty(database):
+        raise RepairNeeded(location, f"{database} is damaged, and its entries cannot be reached")
     if position is None or not (log.damage or obsolete):
         return
     problems = [f"{damage.name}: {damage.description}" for damage in log.damage] or [f"{obsolete[0].name} has changed"]

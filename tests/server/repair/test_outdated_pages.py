@@ -6,12 +6,15 @@ from dataclasses import replace
 import pytest
 from caveau.server.repair.entries import PLACEHOLDER
 from caveau.server.repair.outcome import Fate
-from caveau.storage.repair.location import Location
+from caveau.storage.repair.location import Location, RepairNeeded
 from caveau.storage.repair.pages import INDEX_LEAF, PageFile
+from caveau.storage.repair.raft_files import prepare_single_node
+from caveau.storage.repair.sqlite_files import prepare_sqlite
 from caveau.storage.sqlite_wal import PAGE_BYTES
 from caveau.tests.storage.repair.stores import overwrite, write_raft
 
 from .conftest import write_snapshot
+from .test_run import read_secret
 
 # No key of the history, whose IDs are random, sorts between these keys and their neighbors in the tests.
 SECRET, POLICY, TOKEN = (f"namespaces/root/{path}" for path in ("logical/x/v1/a", "sys/policy/a", "sys/token/id/~a"))
@@ -79,6 +82,26 @@ def test_entries_that_a_page_from_another_time_hides_come_from_the_snapshot(hist
     outcome = history.repair(location, snapshot=snapshot_of(tmp_path, secrets))
     assert outcome.fates == dict.fromkeys(keys[-2:], Fate.FROM_SNAPSHOT)
     assert history.stored(location) == history.entries | secrets
+
+
+@pytest.mark.parametrize("kind", ["raft", "sqlite"])
+def test_a_store_whose_first_checkpoint_was_partly_dropped_does_not_look_new(history, tmp_path, kind):
+    location = history.write(kind, tmp_path / "damaged")
+    empty_leaf = bytes([INDEX_LEAF, 0, 0, 0, 0]) + PAGE_BYTES.to_bytes(2)
+    overwrite(location.database, PAGE_BYTES, empty_leaf.ljust(PAGE_BYTES, b"\0"))
+    with pytest.raises(RepairNeeded, match="cannot be reached"):
+        prepare_single_node(location, "one", is_configured_id=False) if kind == "raft" else prepare_sqlite(location)
+    assert history.repair(location, snapshot=history.snapshot).has_loss
+    stored = history.stored(location)
+    assert all(stored[key] == history.entries[key] for key in map(history.key, ("/001", "/060", "/119")))
+    assert stored[history.key("sys/policy/kept")] == PLACEHOLDER
+    assert not [key for key in stored if "sys/token/id/" in key]
+
+    async def read(server):
+        server.root = await server.tenant.create_root_token()
+        return await read_secret(server, "kv/001")
+
+    assert history.run(location, read) == {"value": "x" * 10}
 
 
 def write_node_whose_log_ends_early(history, path, state, log):
