@@ -1,4 +1,4 @@
-"""Reports the alarm that acknowledged writes may have been lost, until an operator acknowledges it."""
+"""Raises an alarm if committed writes may have been lost. The alarm stays on until an operator acknowledges it."""
 
 from __future__ import annotations
 

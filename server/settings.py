@@ -1,4 +1,4 @@
-"""Stored settings that the server keeps in memory, because requests need them before they read anything.
+"""Stored settings that are cached in memory, because a request needs them before its first read from storage.
 
     class Core:
         cors = Setting.of(Cors, "core/cors")

@@ -63,7 +63,10 @@ def _read(
     if secret is None:
         return None, {}
     if secret.get("wrap_info"):
-        raise CommandError(f"Cannot read {path}: reading it needs an approval, or -wrap-ttl is set")
+        raise CommandError(
+            f"Cannot read {path}: the response is wrapped, either because the request needs an approval "
+            "or because -wrap-ttl is set"
+        )
     return split_data_and_metadata(secret, path) if location.version == 2 else (secret.get("data"), {})
 
 

@@ -111,7 +111,10 @@ def _read_version(
     with run.on_error(f"Error doing pre-read at {path}"):
         secret = run.client.read(path, {"version": version} if version else None, preflight=preflight)
     if secret and secret.get("wrap_info"):
-        raise CommandError(f"Cannot read the current data at {path}: reading it needs an approval, or -wrap-ttl is set")
+        raise CommandError(
+            f"Cannot read the current data at {path}: the response is wrapped, either because the request "
+            "needs an approval or because -wrap-ttl is set"
+        )
     return split_data_and_metadata(secret, path)
 
 

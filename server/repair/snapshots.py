@@ -82,7 +82,7 @@ class FallbackSnapshot:
         matches = [is_same_write(own, other) for own, other in pairs if own and other and any(own[_TAG])]
         if matches and not any(matches):
             reader.close()
-            raise InvalidRequest("it is a snapshot of another server")
+            raise InvalidRequest("this snapshot was taken from a different server")
         self._outcome.snapshot = f"{file}, taken at {archive.meta.get('time')}"
         self._index = index if isinstance(index := archive.meta.get("index"), int) else 0
         return reader

@@ -81,7 +81,9 @@ class ExternalPluginServer(DatabaseServer):
         return True
 
     async def create(self, statements: Sequence[str], username: str, credential: Credential, expiration: float) -> None:
-        raise NotImplementedError("the plugin generates usernames itself")
+        raise NotImplementedError(
+            "an external plugin cannot create a user with a given name: call create_with_generated_name() instead"
+        )
 
     async def create_with_generated_name(
         self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float
