@@ -191,13 +191,20 @@ class StorageDamaged(StoreError):
 class CorruptEntry(StorageDamaged):
     """The entry at the storage key ``key`` does not decrypt. On a standby, its encryption key may not be loaded yet."""
 
+    _ADVICE = (
+        "it is damaged, or was changed outside the server; "
+        "run `caveau operator verify -repair` or, if the server does not unseal, stop it and run "
+        "`caveau operator repair`"
+    )
+
     def __init__(self, key: str) -> None:
-        super().__init__(
-            f"the entry at {key!r} failed authentication: it is damaged, or was changed outside the server; "
-            "run `caveau operator verify -repair` or, if the server does not unseal, stop it and run "
-            "`caveau operator repair`"
-        )
+        super().__init__(f"the entry at {key!r} failed authentication: {self._ADVICE}")
         self.key = key
+
+    @property
+    def messages(self) -> list[str]:
+        """Return the message without the key, which can name a secret or a user that the caller may not know about."""
+        return [f"a storage entry failed authentication: {self._ADVICE}"]
 
 
 class DamagedEntry(CorruptEntry):

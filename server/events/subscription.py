@@ -149,7 +149,7 @@ class Subscription:
                 yield event.text if event is not None and recipient.may_receive(event, names) else b""
                 await yielder.maybe_yield()
         except CaveauError as error:
-            self.abort(str(error))
+            self.abort("; ".join(error.messages))
         finally:
             subscriptions.discard(self)
             _log.info("event subscription closed: %s", self._close_reason or "the client has disconnected")

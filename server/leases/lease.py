@@ -8,6 +8,7 @@ from typing import Any
 
 from ...framework import Lease
 from ...framework.clock import rfc3339
+from ...framework.errors import CorruptEntry
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
 from ..expiry.ttl import Lifetime, calculate_ttl
@@ -102,4 +103,6 @@ def failure_message(error: Exception) -> str:
     """Return the error message for a failed engine call."""
     if isinstance(error, TimeoutError):
         return f"no response within {EXTERNAL_TIMEOUT_SECONDS:.0f} seconds"
+    if isinstance(error, CorruptEntry):  # the caller must not see its storage key
+        return error.messages[0]
     return str(error) or type(error).__name__

@@ -9,6 +9,8 @@ from contextlib import suppress
 import orjson
 import pytest
 from caveau.framework.errors import CaveauError, DamagedEntry, InvalidRequest, NotFound, PermissionDenied
+from caveau.server.edge.rendering import render_error
+from caveau.server.leases.lease import failure_message
 from caveau.storage.inmem import InmemStore
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.damaging import damage, key_ending
@@ -301,3 +303,12 @@ async def test_only_essential_entries_prevent_unsealing(server):
             await copy.call("read", "home/kids/sys/mounts/kv")
         await copy.seal()
     assert fatal == {"core/keyring", "core/seal-config", "core/stored-root", "namespaces/root/sys/token/salt", *builtin}
+
+
+async def test_a_response_names_the_repair_command_but_not_the_storage_key(server):
+    await damage(server, "versions/wifi/2")
+    with pytest.raises(DamagedEntry, match="versions/wifi/2") as raised:  # the log has this text
+        await server.call("read", "kv-v2/data/wifi")
+    for text in (render_error(raised.value, "id").body.decode(), failure_message(raised.value)):
+        assert "caveau operator verify -repair" in text
+        assert "wifi" not in text
