@@ -152,12 +152,15 @@ async def _decrypt_all(state: State, root_key: bytes, skip_keys: Collection[str]
 
 
 def _run_step(work: Callable[[], dict[str, Any]]) -> dict[str, Any]:
-    """Run a step and write its result or error to standard output. Exit if it fails."""
+    """Run a step and write its result or error to standard output. Exit if it fails, or if the server has exited."""
     try:
         reply = work()
     except CaveauError as error:
         reply = {"kind": type(error).__name__, "error": str(error)}
-    os.write(1, orjson.dumps(reply) + b"\n")
+    try:
+        os.write(1, orjson.dumps(reply) + b"\n")
+    except BrokenPipeError:
+        os._exit(1)
     if "error" in reply:
         os._exit(1)
     return reply
@@ -175,7 +178,9 @@ def main() -> None:
     """
     os.nice(_LOWEST_PRIORITY)
     with open(0, "rb", buffering=0, closefd=False) as server:
-        task = orjson.loads(server.readline())
+        if not (line := server.readline()).endswith(b"\n"):  # the server exited before it sent the task
+            os._exit(1)
+        task = orjson.loads(line)
         unpacked = _run_step(lambda: _unpack(task))
         server.readline()
     threading.Thread(target=_exit_with_server, daemon=True).start()

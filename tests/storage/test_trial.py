@@ -8,6 +8,8 @@ import threading
 from pathlib import Path
 from unittest.mock import MagicMock
 
+import orjson
+import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.snapshots import verification
 
@@ -52,3 +54,13 @@ async def test_no_pipe_stays_open_when_a_trial_is_cancelled_while_its_process_st
     assert process.stdin.closed
     assert process.stdout.closed
     assert process.returncode is not None
+
+
+@pytest.mark.parametrize("sends_task", [False, True])
+def test_the_process_exits_silently_if_the_server_has_exited(capfd, tmp_path: Path, sends_task) -> None:
+    with verification._start_subprocess() as process:
+        process.stdout.close()
+        if sends_task:
+            (tmp_path / "file").write_bytes(b"not a snapshot")
+            process.stdin.write(orjson.dumps({"file": str(tmp_path / "file"), "folder": str(tmp_path)}) + b"\n")
+    assert (process.returncode, capfd.readouterr().err) == (1, "")
