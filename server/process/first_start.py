@@ -44,7 +44,9 @@ async def first_start(core: Core) -> None:
         except AlreadyInitialized:
             return  # by another server that shares the store, which also runs the requests
         except StoreError as error:
-            raise StoreError(f"failed to initialize the server: {error}") from error
+            failure = StoreError(f"failed to initialize the server: {error}")
+            failure.status = error.status  # 503 shows that another attempt can succeed
+            raise failure from error
         _log.info("initialized automatically, as configured")
     if core.seal.sealed or (not to_repeat and await core.physical.get(_PROGRESS_KEY) is None):
         return

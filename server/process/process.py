@@ -15,6 +15,7 @@ import shlex
 import signal
 import socket
 import sys
+from collections.abc import Coroutine
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -22,7 +23,7 @@ from typing import TYPE_CHECKING
 
 from ...framework import tasks
 from ...framework.clock import SystemClock
-from ...framework.errors import CaveauError, StorageDamaged
+from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.metrics import INTERVAL
 from ...framework.storage import ExclusiveStore, Physical, SharedDatabase
 from ...storage.repair.location import RepairNeeded, location_of, repair_advice
@@ -59,6 +60,7 @@ DRAIN_SECONDS = 10.0
 """How long in-flight requests get to finish at shutdown."""
 _UNSEAL_RETRY_SECONDS = 2.0, 60.0  # initial and maximum backoff
 _DATABASE_WAIT_SECONDS = 3.0  # how long a starting server waits for a shared database before it serves without one
+_DATABASE_RETRY_SECONDS = 0.5
 _GC_TUNING_DELAY_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
 _COMPATIBILITY_BANNER = (  # Testcontainers and similar tools wait for these lines, and time out without them
     "For tools that wait for the startup message of Vault or OpenBao:\n"
@@ -206,14 +208,18 @@ class _Process:
         if self.shutdown_requested.is_set():
             return
         core = self.new_core() if isinstance(self.physical, SharedDatabase) else None
-        if not await self.open(core):
+        if not await self.wait_for_storage(self.physical.open(), core):
             if core is not None:
                 await self.stop(core)
             await self.close_seals()
             return
         try:
-            core = core or self.new_core()
-            await self.attach_storage(core)
+            if core is None:
+                core = self.new_core()
+                await self.attach_storage(core)
+            elif not await self.wait_for_storage(self.attach_storage(core), core):
+                await self.stop(core)
+                return
             self.start_background_tasks(core)
             try:
                 if not self.is_serving:
@@ -232,7 +238,6 @@ class _Process:
 
     async def attach_storage(self, core: Core) -> None:
         """Attach the core to the opened storage. Raises StoreError if the storage has an unfinished migration."""
-        from . import migration
         from .seal_entries import check_seal_entries
 
         if self.ha is not None:
@@ -241,11 +246,23 @@ class _Process:
 
             self.ha.handle_forwarded = Edge(core, FORWARDED_LISTENER, between_nodes=True).handle
         async with core.seal.lock:  # a server that is already serving must not be unsealed before this check
-            await migration.check(self.physical)  # after creating the core, which is needed to close a cluster
+            await self.check_migration()  # after creating the core, which is needed to close a cluster
         if location := location_of(self.physical):
             await check_seal_entries(self.physical, location)
         core.seal.repair_advice = _repair_advice(self.config)
         await core.lost_writes.load()
+
+    async def check_migration(self) -> None:
+        """Raise StoreError if the storage has an unfinished migration. Waits for an unreachable shared database."""
+        from . import migration
+
+        while True:
+            try:
+                return await migration.check(self.physical)
+            except StoreUnreachable:  # the store logs the outage
+                if not isinstance(self.physical, SharedDatabase):
+                    raise
+            await asyncio.sleep(_DATABASE_RETRY_SECONDS)
 
     def start_background_tasks(self, core: Core) -> None:
         """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
@@ -285,6 +302,9 @@ class _Process:
             tracing=self.tracing,
             on_role=(lambda namespaces: None) if self.workers is None else self.workers.change_role,
         )
+        # During an outage of a shared database, the server serves requests before it has initialized itself. When the
+        # database returns, any client could otherwise initialize the server first, and receive a root token.
+        core.seal.initializes_itself = bool(self.config.first_requests) and isinstance(self.physical, SharedDatabase)
         if self.workers is not None:
             self.workers.attach(core)
         return core
@@ -323,18 +343,15 @@ class _Process:
         if self.tracing is not None:
             await asyncio.to_thread(self.tracing.close)
 
-    async def open(self, core: Core | None) -> bool:
-        """Open storage, which may wait for a database. Returns False if shutdown was requested first.
+    async def wait_for_storage(self, step: Coroutine[object, None, None], core: Core | None) -> bool:
+        """Run a startup ``step``, which may wait for a database. Returns False if shutdown was requested first.
 
         If ``core`` is given and the wait is long, it serves requests meanwhile. Otherwise, clients would hang, and
         systemd or Kubernetes would stop the server because of the database outage.
         """
-        opening, shutdown = (
-            asyncio.create_task(self.physical.open()),
-            asyncio.create_task(self.shutdown_requested.wait()),
-        )
-        pending = {opening, shutdown}
-        if core is not None:
+        running, shutdown = asyncio.create_task(step), asyncio.create_task(self.shutdown_requested.wait())
+        pending = {running, shutdown}
+        if core is not None and not self.is_serving:
             done, _ = await asyncio.wait(pending, timeout=_DATABASE_WAIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 self.print_banner()
@@ -342,11 +359,11 @@ class _Process:
                 notify_systemd("READY=1")
         await asyncio.wait(pending, return_when=asyncio.FIRST_COMPLETED)
         shutdown.cancel()
-        opening.cancel()  # no effect if it is done
-        await asyncio.wait({opening})
-        if opening.cancelled():
+        running.cancel()  # no effect if it is done
+        await asyncio.wait({running})
+        if running.cancelled():
             return False
-        opening.result()
+        running.result()
         return True
 
     async def serve_requests(self, core: Core) -> None:
@@ -450,12 +467,7 @@ class _Process:
         if not self.is_serving and (self.dev or not core.seal.uses_shamir):
             # needed immediately, and importing it in a thread is slower
             from .. import unsealed  # noqa: F401
-        try:
-            await core.start()
-        except CaveauError as error:
-            _log.error("the server could not be unsealed; retrying: %s", error)
-            self.tasks.spawn(self.retry_unseal(core))
-        await self.initialize(core)
+        await self.unseal_and_initialize(core)
         if self.dev:
             keys = await open_dev(core, self.dev)
             if keys and self.dev.store_token:  # before clients can use an old token
@@ -475,8 +487,29 @@ class _Process:
         print_line("==> Caveau server started! Log data will stream in below:\n")
         if self.dev:
             await asyncio.to_thread(self.announce_dev_server, self.dev, keys, auto_unseal=not core.seal.uses_shamir)
-        elif not await core.seal.initialized():
-            _log.info("this server is not initialized%s", _storage_path_hint(self.config))
+            return
+        with contextlib.suppress(StoreUnreachable):
+            if not await core.seal.initialized():
+                _log.info("this server is not initialized%s", _storage_path_hint(self.config))
+
+    async def unseal_and_initialize(self, core: Core) -> None:
+        """Auto-unseal and self-initialize the server. If the seal or a shared database is unavailable, retry in the
+        background. Raises CaveauError if the initialization fails for another reason.
+        """
+        failure: CaveauError | None = None
+        try:
+            await core.start()
+        except CaveauError as error:
+            failure = error
+        try:
+            await self.initialize(core)
+        except CaveauError as error:
+            if error.status != Unavailable.status or not isinstance(self.physical, SharedDatabase):
+                raise
+            failure = failure or error
+        if failure is not None:
+            _log.error("the server could not be unsealed; retrying: %s", failure)
+            self.tasks.spawn(self.retry_unseal(core))
 
     def announce_dev_server(self, dev: DevOptions, keys: DevKeys | None, *, auto_unseal: bool) -> None:
         """Write the ``-dev-cluster-json`` file if it was requested, and print the dev mode banner."""
