@@ -23,6 +23,8 @@ from .state_machine.base import INITIAL_INDEX
 from .state_machine.unseal_copy import UnsealCopy
 
 _PREFIX = "set-aside-"
+_LEAVING, _RETURNING = f"{_PREFIX}leaving", f"{_PREFIX}returning"
+"""The names of a subdirectory while files are moved into or out of it, so that an interrupted move can be completed."""
 _DATA_PATTERNS = ("state-*.sqlite3", "state-*.sqlite3-*", "staged-*", f"*{SEGMENT_SUFFIX}", "spare*")
 """The state file comes first, so that the next start finds it missing if a crash interrupts the move. A spare contains
 records of old segments, whose numbers a new log would use again."""
@@ -45,9 +47,7 @@ def set_aside(directory: Path, disk: Disk, copy: UnsealCopy) -> Path:
     """Move the closed log and state machine into a new subdirectory, and create the placeholder. Returns that
     subdirectory. Raises OSError and sqlite3.Error."""
     mark_incomplete(disk)
-    target = directory / f"{_PREFIX}{max(_numbers(directory), default=0) + 1}"
-    target.mkdir(mode=0o700)
-    _move_data(directory, target)
+    target = _move_aside(directory)
     partial_path = directory / "state.part"
     state_file.create(partial_path, INITIAL_INDEX)
     with closing(sqlite3.connect(partial_path)) as state, state:
@@ -62,27 +62,44 @@ def set_aside(directory: Path, disk: Disk, copy: UnsealCopy) -> Path:
 def take_back(directory: Path) -> None:
     """Replace the placeholder of a stopped node with the files that were set aside first, for a repair without peers.
     Does nothing if the node has received a snapshot since. The directory must be locked. Raises OSError."""
-    numbers = _numbers(directory)
-    has_snapshot = any(path != state_file.generation_path(directory, 1) for path in directory.glob(_DATA_PATTERNS[0]))
-    if not numbers or has_snapshot or not (directory / INCOMPLETE_MARKER).exists():
-        return
-    obsolete = directory / f"{_PREFIX}{max(numbers) + 1}"
-    obsolete.mkdir(mode=0o700)
-    _move_data(directory, obsolete)
-    _move_data(directory / f"{_PREFIX}{min(numbers)}", directory)
+    returning = directory / _RETURNING
+    if not returning.exists():
+        if (directory / _LEAVING).exists():
+            _move_aside(directory)
+        numbers, placeholder = _numbers(directory), state_file.generation_path(directory, 1)
+        has_snapshot = any(path != placeholder for path in directory.glob(_DATA_PATTERNS[0]))
+        if not numbers or has_snapshot or not (directory / INCOMPLETE_MARKER).exists():
+            return
+        _move_aside(directory)
+        (directory / f"{_PREFIX}{min(numbers)}").rename(returning)
+        sync_path(directory)
+    _move_data(returning, directory)
     delete_set_aside(directory)
+    returning.rmdir()
 
 
 def delete_set_aside(directory: Path) -> None:
     """Delete the files that were set aside. Errors are ignored, because the next start tries again."""
-    for number in _numbers(directory):
-        shutil.rmtree(directory / f"{_PREFIX}{number}", ignore_errors=True)
+    for name in (_LEAVING, *(f"{_PREFIX}{number}" for number in _numbers(directory))):
+        shutil.rmtree(directory / name, ignore_errors=True)
 
 
 def _numbers(directory: Path) -> list[int]:
     """Return the numbers of the subdirectories with files that were set aside."""
     suffixes = (path.name.removeprefix(_PREFIX) for path in directory.glob(f"{_PREFIX}*"))
     return [int(suffix) for suffix in suffixes if suffix.isdecimal()]
+
+
+def _move_aside(directory: Path) -> Path:
+    """Move the log and the state machine into one new subdirectory, or complete such a move. Returns its path."""
+    leaving = directory / _LEAVING
+    leaving.mkdir(mode=0o700, exist_ok=True)
+    for moved in leaving.iterdir():  # a start after the interruption may have created empty files with these names
+        (directory / moved.name).unlink(missing_ok=True)
+    _move_data(directory, leaving)
+    target = leaving.rename(directory / f"{_PREFIX}{max(_numbers(directory), default=0) + 1}")
+    sync_path(directory)
+    return target
 
 
 def _move_data(source: Path, target: Path) -> None:
