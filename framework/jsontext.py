@@ -117,7 +117,7 @@ def _unwrap_fragment(value: Any) -> Any:
     """Convert a pre-serialized ``orjson.Fragment`` back to a Python value. Raises TypeError for any other object."""
     if isinstance(value, orjson.Fragment):
         return loads(orjson.dumps(value))
-    raise TypeError(f"{type(value).__name__} has no JSON form")
+    raise TypeError(f"a value of type {type(value).__name__} cannot be serialized as JSON")
 
 
 def _loads_exact(raw: bytes) -> Any:

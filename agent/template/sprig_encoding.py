@@ -66,7 +66,7 @@ def _random_string_generator(alphabet: str) -> Callable[[int], str]:
 
     def generate(length: int) -> str:
         if not 0 <= length <= MAX_GENERATED_LENGTH:
-            raise TemplateError("the text would be too long")
+            raise TemplateError(f"the length of a random string must be between 0 and {MAX_GENERATED_LENGTH}")
         return "".join(secrets.choice(alphabet) for _ in range(length))
 
     return generate

@@ -24,7 +24,7 @@ _WITHOUT_WHITESPACE = dict.fromkeys(map(ord, go_strings.WHITESPACE))
 def repeat(count: int, text: str) -> str:
     """Return ``text`` repeated ``count`` times. Raises TemplateError if the result would exceed the length limit."""
     if count * len(text) > MAX_GENERATED_LENGTH:
-        raise TemplateError("the text would be too long")
+        raise TemplateError(f"the repeated string would exceed the limit of {MAX_GENERATED_LENGTH} characters")
     return text * count
 
 

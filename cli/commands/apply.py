@@ -155,9 +155,9 @@ APPLY = Command(
     "Reconciles a server with the declarative configuration in a directory. The configuration can define "
     "mounts,\npolicies, users, roles, secrets, and anything else that 'caveau write' can write. The "
     "command is idempotent.\n\n"
-    "Objects that are not in the configuration are left unchanged, unless they are under a path that "
-    "the\nconfiguration declares as owned. On a terminal, the command prompts for confirmation before it "
-    "deletes\nanything that contains data.\n\n"
+    "Objects that are not in the configuration are normally left unchanged. If the configuration lists a path\n"
+    "in its 'owns' key, the command deletes the undeclared objects under that path. On a terminal, the command\n"
+    "prompts for confirmation before it deletes anything that contains data.\n\n"
     "    $ caveau plan home/\n"
     "    $ caveau apply home/\n\n"
     "For the file format, see docs/apply.md.",

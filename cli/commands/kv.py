@@ -360,7 +360,7 @@ KV = Group(
             restore,
             "Restores a secret that was deleted together with its metadata. The server's "
             "keep_deleted_for setting\n"
-            "determines how long a deleted secret can be restored.\n\n"
+            "determines how long a deleted secret is retained.\n\n"
             "    $ caveau kv restore -mount=secret db/prod",
             summary="Restore a deleted secret",
             usage="[options] KEY",

@@ -389,7 +389,7 @@ def _shared_commands(
             lambda run: restore(run, mount_kind),
             f"Restores a disabled {mount_kind.title} with its data. The server's keep_deleted_for "
             "setting determines how\n"
-            "long a disabled mount can be restored. To use a different mount path, pass that path as the "
+            "long the data of a disabled mount is retained. To use a different mount path, pass that path as the\n"
             "second argument.\n\n"
             f"    $ caveau {word} restore {example}/",
             summary=f"Restore a disabled {mount_kind.title}",

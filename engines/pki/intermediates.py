@@ -172,7 +172,8 @@ def subordinate_path_length(issuer: x509.Certificate, requested: int) -> int | N
         length = allowed - 1 if length is None else length
         if length >= allowed:
             raise InvalidRequest(
-                f"max_path_length {length} is not below that of the issuer, which is {allowed} (RFC 5280, section 6.1)"
+                f"max_path_length {length} must be less than the issuer's max_path_length, which is {allowed} "
+                "(RFC 5280, section 6.1)"
             )
     return length
 

@@ -49,7 +49,10 @@ def render(text: str, places: InterfaceAddresses | None = None) -> str:
             continue
         value = _evaluate(node, addresses)
         if not isinstance(value, str):
-            raise ValueError(f'{node.source} does not produce a string: end it with | attr "address"')
+            raise ValueError(
+                f"the go-sockaddr template {node.source} does not produce a string: "
+                'add `| attr "address"` to the end of its pipeline'
+            )
         if " " in value:
             raise ValueError(f"{node.source} produces several addresses ({value}): select one of them")
         if ":" in value and not rendered.endswith("["):

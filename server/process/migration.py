@@ -81,8 +81,8 @@ async def check(physical: Physical) -> None:
         )
     if marker is not None:
         raise StoreError(
-            "a migration from or to this store was not finished: "
-            "finish it with `caveau operator migrate`, or abandon it with -reset"
+            "this storage backend is part of an unfinished storage migration: "
+            "run `caveau operator migrate` to finish the migration, or `caveau operator migrate -reset` to abandon it"
         )
 
 

@@ -123,7 +123,7 @@ def _subtrees(template: Values, kind: str) -> list[x509.GeneralName]:
             *map(x509.UniformResourceIdentifier, template.get(f"{kind}URIDomains", ())),
         ]
     except ValueError as error:
-        raise InvalidRequest(f"a name constraint of the program cannot be encoded: {error}") from None
+        raise InvalidRequest(f"the CEL program returned a name constraint that cannot be encoded: {error}") from None
 
 
 def _address(value: Values) -> ipaddress.IPv4Address | ipaddress.IPv6Address:

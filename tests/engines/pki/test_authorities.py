@@ -228,7 +228,7 @@ async def test_max_path_length_is_enforced(pki):
         await create_intermediate(pki)
     await pki("delete", "root")
     await pki.root(max_path_length=1)
-    with raises(InvalidRequest, match="not below that of the issuer"):
+    with raises(InvalidRequest, match="must be less than the issuer's max_path_length"):
         await create_intermediate(pki, max_path_length=1)
     id_ = await create_intermediate(pki)
     cert = certificate(await pki.get(f"issuer/{id_}"))

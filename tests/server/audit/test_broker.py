@@ -330,7 +330,7 @@ async def test_a_request_is_recorded_even_if_its_response_cannot_be(audited):
     async def handler(incoming):
         return Response(data={"value": object()})
 
-    with pytest.raises(TypeError, match="no JSON form"):
+    with pytest.raises(TypeError, match="cannot be serialized as JSON"):
         await audited.server.core.audit.record(handler, audited.server.tenant, LogicalRequest("1", "read", "odd/value"))
     await audited.server.call("read", "sys/mounts")  # This request's entries are written after the earlier ones.
     assert [entry["type"] for entry in audited.entries() if entry["request"]["path"] == "odd/value"] == ["request"]

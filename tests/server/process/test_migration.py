@@ -96,7 +96,7 @@ async def test_entries_missing_from_the_destination_are_reported(
     with pytest.raises(StoreError, match=f"is missing 1 of 300 entries of secrets engines, such as {lost}"):
         await migration.run(migration_plan)
     async with opened(migration_plan.destination) as store:
-        with pytest.raises(StoreError, match="not finished"):
+        with pytest.raises(StoreError, match="unfinished storage migration"):
             await migration.check(store)
 
 
@@ -131,7 +131,7 @@ async def test_an_interrupted_migration_resumes(plan: Callable[..., Plan], count
         await migration.run(migration_plan, on_progress=stop_after(count))
     for storage in (migration_plan.source, migration_plan.destination):
         async with opened(storage) as store:
-            with pytest.raises(StoreError, match="not finished"):
+            with pytest.raises(StoreError, match="unfinished storage migration"):
                 await migration.check(store)
     copied: list[int] = []
     assert (await migration.run(migration_plan, on_progress=lambda number, _: copied.append(number))).total() == len(

@@ -568,7 +568,7 @@ def test_a_partially_migrated_store_is_rejected(fail, tmp_path, kind):
 
     asyncio.run(half())
     (tmp_path / "server.hcl").write_text(f'{TCP}storage "{kind}" {{ path = "{tmp_path}/data" }}')
-    assert "Error: a migration from or to this store was not finished: finish it" in fail("-config=server.hcl")
+    assert "Error: this storage backend is part of an unfinished storage migration" in fail("-config=server.hcl")
 
 
 def test_an_address_in_use_is_reported(fail):
