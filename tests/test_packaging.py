@@ -214,7 +214,8 @@ def test_the_wheel_has_the_packages_and_nothing_else(release):
         names = set(archive.namelist())
     shipped = {name for name in names if not name.startswith("caveau-")}
     data = ["py.typed", "auth/aws/certificates.pem", "cli/setup/caveau.hcl", "lab/timeline/page.css",
-            "lab/timeline/page.html", "lab/timeline/page.js", "server/mounts/operation_answers.txt",
+            "lab/timeline/page.html", "lab/timeline/page.js", "lab/timeline/nodes.js", "lab/timeline/start.js",
+            "server/mounts/operation_answers.txt",
             "server/mounts/operation_names.txt", "systemd/caveau.service"]  # fmt: skip
     data += [str(file.relative_to(ROOT)) for file in ROOT.glob("server/ui/static/*")]
     modules = ["__init__.py", "__main__.py", "version.py"]
