@@ -1,4 +1,4 @@
-"""Verifies a snapshot in a subprocess with the lowest priority.
+"""Verifies a snapshot in a subprocess with a lower priority.
 
 Verification is slow and CPU-bound. In a thread of the server, it would hold the GIL while requests wait.
 
@@ -31,7 +31,7 @@ from .archive import Archive, unpack
 from .state import State
 
 _ERRORS = {kind.__name__: kind for kind in (InvalidRequest, RequestTooLarge, StoreError)}
-_LOWEST_PRIORITY = 19
+_NICENESS = 5  # at 19, a busy machine starves the process, and a restore times out
 
 
 async def verify_snapshot(
@@ -176,7 +176,7 @@ def main() -> None:
     """Run the verification subprocess: read the task from standard input, unpack the snapshot, wait for another line
     from the server, and then verify the unpacked state.
     """
-    os.nice(_LOWEST_PRIORITY)
+    os.nice(_NICENESS)
     with open(0, "rb", buffering=0, closefd=False) as server:
         if not (line := server.readline()).endswith(b"\n"):  # the server exited before it sent the task
             os._exit(1)
