@@ -35,7 +35,15 @@ SHARED = {
     "process_resident_memory_bytes", "process_start_time_seconds", "process_virtual_memory_bytes",
 }  # fmt: skip
 WITHOUT_AUDIT = {name for name in SHARED if not name.startswith("vault_audit_log_re")}
-OURS_ONLY = {"vault_sqlite_", "python_", "vault_token_count", "vault_identity_", "vault_quota_", "vault_audit_anomaly"}
+OURS_ONLY = {
+    "vault_sqlite_",
+    "python_",
+    "vault_token_count",
+    "vault_identity_",
+    "vault_quota_",
+    "vault_audit_anomaly",
+    "vault_storage_",
+}
 
 
 VAULT_METRICS = {
