@@ -339,7 +339,7 @@ def test_failed_request_can_be_retried(chromium, server, client):
     client.secrets.kv.v1.create_or_update_secret("app", {"pin": "1234"}, mount_point="reached")
     open_secrets(chromium, server)
     chromium.click("reached")
-    chromium.wait_for_text("app")
+    until(lambda: "app" in chromium.text.split())  # The whole word, because the menu contains "applications".
     chromium.run("window.fetch = async () => { throw new TypeError('Failed to fetch'); }")
     chromium.click("app")
     chromium.wait_for_text("Cannot connect to the server.")
