@@ -133,7 +133,7 @@ encrypted. Stores of another kind have it too if they were migrated from such a 
 
 
 @runtime_checkable
-class ExclusiveStore(Protocol):
+class LockedStore(Protocol):
     """A physical store that several servers can reach, but that only one of them can use at a time."""
 
     async def deposed(self) -> Exception:
@@ -141,3 +141,19 @@ class ExclusiveStore(Protocol):
 
         From then on, this server can neither read nor write, and its cached data may be stale.
         """
+
+
+@runtime_checkable
+class ExclusiveStore(LockedStore, Protocol):
+    """A ``LockedStore`` as version 0.1.0 defined it, for third-party stores. The server uses only ``deposed``, and does
+    not respond to requests until ``open`` has returned."""
+
+    @property
+    def waits(self) -> bool:
+        """Whether ``open`` waits while another server is using the store."""
+
+    async def announce(self, address: str) -> None:
+        """Announce the address at which clients can reach this server, which is using the store. Raises StoreError."""
+
+    async def leader_address(self) -> str:
+        """Return the address announced by the store's current or last user, or an empty string. Raises StoreError."""

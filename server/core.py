@@ -30,7 +30,7 @@ from ..framework.errors import (
     UnsupportedPath,
 )
 from ..framework.metrics import Metrics
-from ..framework.storage import ExclusiveStore, Physical, ReadView
+from ..framework.storage import LockedStore, Physical, ReadView
 from ..storage.barrier import Barrier
 from ..storage.repair.location import location_of
 from ..storage.seals.group import SealGroup, ServerSeal
@@ -210,7 +210,7 @@ class Core:
                 self.role.healer, raft.healer.transfer_leadership = raft.healer, self.role.step_down
         else:
             self.role = role(self)
-        holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, ExclusiveStore) else "")
+        holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, LockedStore) else "")
         self._intent_holder = IntentHolder(holder_id, set())
         gauges.register(self.metrics, self, self.seal, self.audit)
 

@@ -25,7 +25,7 @@ from ...framework import tasks
 from ...framework.clock import SystemClock
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.metrics import INTERVAL
-from ...framework.storage import ExclusiveStore, Physical, SharedDatabase
+from ...framework.storage import LockedStore, Physical, SharedDatabase
 from ...storage.repair.location import RepairNeeded, location_of, repair_advice
 from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
@@ -270,7 +270,7 @@ class _Process:
         self.tasks.spawn(core.lost_writes.remind())
         if self.usage_period:
             self.tasks.spawn(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
-        if isinstance(self.physical, ExclusiveStore):
+        if isinstance(self.physical, LockedStore):
             self.tasks.spawn(self.watch_storage_lock(self.physical, core))
         for applied_config in self.config.applied:
             from ..apply.watcher import Watcher
@@ -539,7 +539,7 @@ class _Process:
         await asyncio.sleep(_UNSEAL_RETRY_SECONDS[0])
         await tasks.retry_until_success(unseal, "the server could not be unsealed", *_UNSEAL_RETRY_SECONDS)
 
-    async def watch_storage_lock(self, store: ExclusiveStore, core: Core) -> None:
+    async def watch_storage_lock(self, store: LockedStore, core: Core) -> None:
         """Wait until the storage lock is lost, then seal and shut down, because cached data may be stale."""
         self.deposed = await store.deposed()
         _log.error("sealing the server and shutting down: %s", self.deposed)
