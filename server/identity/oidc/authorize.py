@@ -71,25 +71,34 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     @update("oidc/provider/{name}/authorize")
     async def authorize_oidc(self, req: CoreRequest, p: AuthorizeParams) -> Response:
         """Issue an authorization code, which the application can exchange for the caller's ID token."""
+        issuer = await self._issuer_parameter(req, p)
         try:
             provider, client = await self._validate_request(req, p)
             code = await self._authorize(req, p, provider, client)
         except OAuthError as error:
-            return error.response(state=p.state)
+            return error.response(fields={"state": p.state, **issuer})
         raw_code = random_id(_CODE_LENGTH)
         self.store_code(req, raw_code, code)
-        issuer = {"iss": provider_issuer(req, p.name, provider)} if client.uses_extensions else {}  # RFC 9207
         return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True)
 
     # The active node creates the login's token, so its clock must also date the challenge.
     @update("oidc/provider/{name}/authorize/check", auth=False, writes=False, node="active")
     async def check_oidc_authorization(self, req: CoreRequest, p: AuthorizeParams) -> Response:
         """Validate an authorization request before the user logs in, and return a login challenge for it."""
+        issuer = await self._issuer_parameter(req, p)
         try:
             await self._validate_request(req, p)
         except OAuthError as error:
-            return error.response(state=p.state)
-        return Response(data={"login_challenge": new_login_challenge(req, _request_identity(p))}, bare=True)
+            return error.response(fields={"state": p.state, **issuer})
+        return Response(data={"login_challenge": new_login_challenge(req, _request_identity(p)), **issuer}, bare=True)
+
+    async def _issuer_parameter(self, req: CoreRequest, p: AuthorizeParams) -> dict[str, str]:
+        """Return ``iss`` if the client gets it. RFC 9207 requires it in error responses too."""
+        client = await self.client_by_id(req.storage, p.client_id) if p.client_id else None
+        if client is None or not client.uses_extensions:
+            return {}
+        provider = await self.oidc.providers.get(req.storage, p.name)
+        return {"iss": provider_issuer(req, p.name, provider)} if provider else {}
 
     async def _validate_request(self, req: CoreRequest, p: AuthorizeParams) -> tuple[Provider, Client]:
         """Check what does not depend on the user, and return the provider and the client. Raises OAuthError."""

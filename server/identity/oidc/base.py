@@ -38,9 +38,11 @@ class OAuthError(Exception):
         super().__init__(description)
         self.error = error
 
-    def response(self, status: int = 400, headers: dict[str, str] | None = None, **extra: str) -> Response:
-        """Build the OAuth error response, with ``extra`` as additional fields."""
-        data = {"error": self.error, "error_description": str(self), **extra}
+    def response(
+        self, status: int = 400, headers: dict[str, str] | None = None, fields: dict[str, str] | None = None
+    ) -> Response:
+        """Build the OAuth error response, with additional ``fields`` in its body."""
+        data = {"error": self.error, "error_description": str(self), **(fields or {})}
         return Response(data=data, bare=True, status=status, headers=headers or {})
 
 

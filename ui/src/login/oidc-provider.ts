@@ -60,6 +60,7 @@ const LOGIN_CHALLENGE_KEY = `caveau-login-challenge${BASE_PATH}`;
 interface AuthorizationResponse {
   code?: string;
   state?: string;
+  iss?: string;
   login_challenge?: string;
   error?: string;
   error_description?: string;
@@ -103,7 +104,7 @@ const check = ({ path, parameters, namespace }: ProviderRequest): Promise<Author
 /** Return the step that reports `error` to the application, unless the request itself is invalid. */
 export async function decline(request: ProviderRequest, error: string): Promise<NextStep> {
   const response = await check(request);
-  return redirect(request, response.error ? response : { error, state: request.parameters.state });
+  return redirect(request, response.error ? response : { error, state: request.parameters.state, iss: response.iss });
 }
 
 /** Prepare a login that counts as a new one for this request, and return the step that asks for it. */

@@ -69,3 +69,13 @@ async def test_consent_and_account_selection_must_be_confirmed(provider):
 async def test_the_redirect_uri_is_verified_without_a_token(provider):
     assert (await check(provider, redirect_uri="https://other/cb"))["error"] == "invalid_redirect_uri"
     assert (await check(provider, client_id="nobody"))["error"] == "invalid_client_id"
+
+
+async def test_an_error_response_names_the_issuer(provider):
+    await provider.register("wiki", standard_scopes=True)
+    issuer = (await provider.authorize()).data["iss"]
+    denied = (await provider.authorize(prompt="consent")).data
+    assert (denied["error"], denied["iss"]) == ("consent_required", issuer)
+    invalid = await check(provider, scope="profile")
+    assert (invalid["error"], invalid["iss"]) == ("invalid_request", issuer)
+    assert (await check(provider))["iss"] == issuer  # The UI needs it if the user cancels.
