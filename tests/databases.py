@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import shutil
 import socket
 import subprocess
@@ -145,7 +146,9 @@ def influxdb() -> Iterator[Database]:
         (home / "influxdb.conf").write_text(_INFLUXDB_CONFIG.format(home=home, port=port, admin=port + 1))
         with run_process([program, "-config", f"{home}/influxdb.conf"], home, port):
             create_admin = f"CREATE USER caveau WITH PASSWORD '{_PASSWORD}' WITH ALL PRIVILEGES"
-            urlopen(f"http://127.0.0.1:{port}/query", urlencode({"q": create_admin}).encode()).close()
+            # InfluxDB sends the status before it runs the query, and aborts the query if the client disconnects.
+            with urlopen(f"http://127.0.0.1:{port}/query", urlencode({"q": create_admin}).encode()) as response:
+                assert json.load(response) == {"results": [{"statement_id": 0}]}
             yield Database(
                 home, {"host": "127.0.0.1", "port": port, "username": "caveau", "password": _PASSWORD, "tls": False}
             )
