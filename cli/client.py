@@ -26,6 +26,9 @@ if TYPE_CHECKING:
 
 DEFAULT_TIMEOUT_SECONDS = 60.0  # seconds
 
+_KV_UPGRADE_ERROR = b"from non-versioned to versioned data. This backend will be unavailable"
+_FIRST_KV_UPGRADE_DELAY_SECONDS = 0.05
+_MAX_KV_UPGRADE_DELAY_SECONDS = 2.0
 
 _LOGIN_PATH = re.compile(r"/v1/(.+/)?auth/(?!token/)")
 _PATH_WITH_SPECIAL_CHARACTERS = re.compile(r"/v1/[\w./-]*[^\w./?-]", re.ASCII)
@@ -136,7 +139,7 @@ class Client:
         server returns a status of 400 or higher.
         """
         url, request_headers, content = self._prepare_request(method, path, body, query, headers or {}, preflight)
-        response = self._send_with_retries(method, url, request_headers, content)
+        response = self._send_after_kv_upgrade(method, url, request_headers, content)
         if response.status >= 400:
             raise self._build_error(method, url, response)
         return response
@@ -221,6 +224,22 @@ class Client:
         if settings.namespace:
             headers["X-Vault-Namespace"] = settings.namespace
         return headers
+
+    def _send_after_kv_upgrade(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
+        """Send a request, and repeat it while its KV v2 mount is being set up, for at most the request timeout.
+
+        Vault and OpenBao set up every new or upgraded KV v2 mount in the background. Until they have finished, they
+        reject its requests with status 400 before executing them, so even a write is safe to repeat.
+        """
+        remaining_seconds = self.settings.timeout or DEFAULT_TIMEOUT_SECONDS
+        delay_seconds = _FIRST_KV_UPGRADE_DELAY_SECONDS
+        while True:
+            response = self._send_with_retries(method, url, headers, content)
+            if response.status != 400 or _KV_UPGRADE_ERROR not in response.body or delay_seconds > remaining_seconds:
+                return response
+            self._sleep(delay_seconds)
+            remaining_seconds -= delay_seconds
+            delay_seconds = min(2 * delay_seconds, _MAX_KV_UPGRADE_DELAY_SECONDS)
 
     def _send_with_retries(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
         """Send a request, retrying with backoff after transport errors and after 412, 429 and 5xx (except 501).

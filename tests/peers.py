@@ -23,6 +23,7 @@ from pathlib import Path
 
 from caveau.tests.forked import Forked
 from caveau.tests.tools import require
+from caveau.tests.waiting import until
 
 START_TIMEOUT_SECONDS = 240  # Only a hanging server takes this long. An exit is noticed immediately.
 
@@ -89,17 +90,33 @@ def clean_environment(home: Path) -> dict[str, str]:
     return environment | {"HOME": str(home)}
 
 
+def _is_readable(address: str, token: str, path: str) -> bool:
+    """Return whether a GET request for the API path ``path`` returns status 200."""
+    connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=5)
+    with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
+        connection.request("GET", f"/v1/{path}", headers={"X-Vault-Token": token} if token else {})
+        with connection.getresponse() as response:
+            response.read()
+            return response.status == 200
+    return False
+
+
+def wait_for_kv_v2(server: Server, mount: str) -> None:
+    """Wait until the KV v2 engine at ``mount`` accepts requests.
+
+    OpenBao and Vault set up a new or upgraded mount in the background, and return 400 in the meantime. Caveau's own
+    client and commands wait for that, so only tests with other clients need this function.
+    """
+    until(lambda: _is_readable(server.address, server.token, f"{mount}/config"), problem=server.log.read_text)
+
+
 def _wait_until_ready(address: str, token: str, process: subprocess.Popen[bytes] | Forked, log: Path) -> None:
     """Wait until the server responds or, if ``token`` is given, until it accepts that token."""
-    path = "/v1/auth/token/lookup-self" if token else "/v1/sys/seal-status"
+    path = "auth/token/lookup-self" if token else "sys/seal-status"
     deadline = time.monotonic() + START_TIMEOUT_SECONDS
     while time.monotonic() < deadline and process.poll() is None:
-        connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=5)
-        with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
-            connection.request("GET", path, headers={"X-Vault-Token": token} if token else {})
-            with connection.getresponse() as response:
-                if response.status == 200:
-                    return
+        if _is_readable(address, token, path):
+            return
         time.sleep(0.05)
     raise RuntimeError(f"{process.args!r} did not come up (exit {process.poll()}):\n{log.read_text()}")
 
@@ -216,9 +233,12 @@ disable_mlock = true
 """
 
 
-def bao_server(*extra_args: str, binary: str = "") -> contextlib.AbstractContextManager[Server]:
+@contextlib.contextmanager
+def bao_server(*extra_args: str, binary: str = "") -> Iterator[Server]:
     """Run ``bao server -dev`` with the root token ``root``. ``binary`` selects another version of OpenBao."""
-    return _run_dev_server([binary or bao_binary()], *extra_args)
+    with _run_dev_server([binary or bao_binary()], *extra_args) as server:
+        wait_for_kv_v2(server, "secret")
+        yield server
 
 
 @contextlib.contextmanager
@@ -248,6 +268,7 @@ def vault_server(*extra_args: str) -> Iterator[Server]:
         path = home / "open.hcl"
         path.write_text(_UNAUTHENTICATED_ACCESS_CONFIG)
         with _run_dev_server([VAULT], f"-config={path}", *extra_args) as server:
+            wait_for_kv_v2(server, "secret")
             yield server
 
 

@@ -40,6 +40,31 @@ def test_headers_of_a_request(monkeypatch: pytest.MonkeyPatch) -> None:
     }  # fmt: skip
 
 
+KV_UPGRADE = StubResponse(400, {"errors": [
+    "Upgrading from non-versioned to versioned data. This backend will be unavailable for a brief period and will "
+    "resume service shortly."
+]})  # fmt: skip
+
+
+def test_a_request_waits_until_a_new_kv_v2_mount_is_ready() -> None:
+    with serving(KV_UPGRADE, KV_UPGRADE, StubResponse(200, {"data": {"version": 1}})) as stub:
+        assert client(stub).write("kv/data/a", {"data": {}}) == {"data": {"version": 1}}
+    assert len(stub.requests) == 3
+
+
+def test_the_wait_for_a_kv_v2_mount_is_limited_by_the_timeout() -> None:
+    slept: list[float] = []
+    with serving(KV_UPGRADE) as stub, pytest.raises(APIError, match="Upgrading from non-versioned"):
+        client(stub, slept=slept).read("kv/data/a")
+    assert 55 < sum(slept) <= 60
+
+
+def test_other_bad_requests_are_not_repeated() -> None:
+    with serving(StubResponse(400, {"errors": ["no data provided"]})) as stub, pytest.raises(APIError):
+        client(stub).write("kv/data/a", {})
+    assert len(stub.requests) == 1
+
+
 def test_mfa_credentials_from_the_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("VAULT_MFA", "m:1, n:2")
     assert Settings.from_flags(flags()).headers["X-Vault-MFA"] == ["m:1", "n:2"]

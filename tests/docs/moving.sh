@@ -50,6 +50,7 @@ old_server_with_everything() {
     bao server -dev -dev-no-store-token -dev-listen-address=127.0.0.1:8200 >old.log 2>&1 &
     until grep -q "Development mode should NOT" old.log; do sleep 0.2; done
     export BAO_ADDR=http://127.0.0.1:8200 BAO_TOKEN=$(sed -n 's/^Root Token: //p' old.log)
+    until bao read secret/config; do sleep 0.2; done # OpenBao sets up a KV v2 mount in the background.
     bao secrets enable -version=1 -path=legacy kv
     bao secrets enable transit
     bao secrets enable pki

@@ -5,14 +5,12 @@ from __future__ import annotations
 import json
 
 import pytest
-from caveau.tests.waiting import until
 
 
 @pytest.fixture(params=["1", "2"])
 def path(request, caveau, at_server):
     """The path of a secret in a new KV mount of each version."""
     assert caveau("secrets", "enable", "-path=dotenv", f"-version={request.param}", "kv").code == 0
-    until(lambda: caveau("kv", "put", "dotenv/ready", "a=b").code == 0)  # OpenBao upgrades a new v2 mount first.
     yield "dotenv/app"
     caveau("secrets", "disable", "dotenv")
 

@@ -85,10 +85,10 @@ def unseal(server: Client, key: str) -> None:
     until(lambda: not request_fails(server, "auth/token/lookup-self"))
 
 
-def request_fails(server: Client, path: str, data: dict[str, Any] | None = None) -> bool:
-    """Return whether a request fails with an API error. It is a write if ``data`` is given, otherwise a read."""
+def request_fails(server: Client, path: str) -> bool:
+    """Return whether reading ``path`` fails with an API error."""
     try:
-        server.write(path, data) if data else server.read(path)
+        server.read(path)
     except APIError:
         return True
     return False
@@ -133,7 +133,7 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
         unseal(old, key)
         for path, data in SEED_DATA.items():
             old.write(path, data)
-        until(lambda: not request_fails(old, SECRET, {"data": {"password": "first"}}))  # the engine needs a moment
+        old.write(SECRET, {"data": {"password": "first"}})
         old.write(SECRET, {"data": {"password": "second"}})
         old.write("pki/root/generate/internal", {"common_name": "Own", "key_type": "ec"})
         token = old.request_data("PUT", "auth/token/create", body={"policies": ["app"]})["auth"]["client_token"]

@@ -7,6 +7,7 @@ import re
 import time
 from collections.abc import Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -20,7 +21,7 @@ from caveau.storage.vault_data import OldBarrier
 from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
 from caveau.storage.vault_data.sources import read_old_entries
 from caveau.tests.adopting import InMemoryCopy
-from caveau.tests.peers import bao_server_sealed, free_port
+from caveau.tests.peers import bao_server_sealed, free_port, wait_for_kv_v2
 from caveau.tests.server.harness import Server
 
 from .conftest import restart
@@ -200,6 +201,7 @@ def old(tmp_path: Path) -> SourceSnapshot:
         bao.start()
         for path, body in SETUP_WRITES.items():
             bao("POST", path, body)
+        wait_for_kv_v2(replace(peer, token=bao.token), "secret")
         for method, path in readable_paths(bao):
             with suppress(AssertionError, ValueError, KeyError, TypeError):  # an error, or not JSON
                 responses[path, method.replace("GET", "read").lower()] = bao(method, path)["data"]
