@@ -204,6 +204,14 @@ def test_clients_are_not_redirected_to_an_address_that_was_changed_in_the_databa
     assert redirect() is None
 
 
+def test_a_sealed_server_does_not_redirect_to_an_address_that_it_cannot_verify(servers):
+    active, sealed = servers.add(), servers.launch().started()
+    until(lambda: servers.call(sealed, "GET", "sys/leader")["leader_address"] == api_address(active))
+    for path in ("kv/a", "sys/health", "sys/health?standbyok=true"):
+        status, headers, _ = servers.send(sealed, "GET", path)
+        assert (status, headers.get("Location")) == (SEALED, None), path
+
+
 def test_servers_that_start_together_initialize_once_and_all_auto_unseal(servers):
     config = f"""
         seal "static" {{
