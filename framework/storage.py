@@ -145,8 +145,8 @@ class LockedStore(Protocol):
 
 @runtime_checkable
 class ExclusiveStore(LockedStore, Protocol):
-    """A ``LockedStore`` as version 0.1.0 defined it, for third-party stores. The server uses only ``deposed``, and does
-    not respond to requests until ``open`` has returned."""
+    """A third-party ``LockedStore`` with standbys. A server that waits for the lock in ``open`` already calls ``get``
+    and ``leader_address``, to report its status and to redirect clients to the active server."""
 
     @property
     def waits(self) -> bool:
@@ -156,4 +156,8 @@ class ExclusiveStore(LockedStore, Protocol):
         """Announce the address at which clients can reach this server, which is using the store. Raises StoreError."""
 
     async def leader_address(self) -> str:
-        """Return the address announced by the store's current or last user, or an empty string. Raises StoreError."""
+        """Return the address announced by the store's current or last user, or an empty string. Raises StoreError.
+
+        Redirected clients send their tokens to this address, and a waiting server has no key with which to verify it.
+        The store must therefore ensure that only the servers can set it, or else return an empty string.
+        """

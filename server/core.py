@@ -30,7 +30,7 @@ from ..framework.errors import (
     UnsupportedPath,
 )
 from ..framework.metrics import Metrics
-from ..framework.storage import LockedStore, Physical, ReadView
+from ..framework.storage import ExclusiveStore, LockedStore, Physical, ReadView
 from ..storage.barrier import Barrier
 from ..storage.repair.location import location_of
 from ..storage.seals.group import SealGroup, ServerSeal
@@ -39,6 +39,7 @@ from .anomalies.detector import Finding
 from .anomalies.watcher import AnomalyWatcher
 from .audit import Broker
 from .clients.config import CONFIG_KEY, ClientCounting
+from .cluster.ha_lock import HaLock
 from .cluster.role import Role
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
@@ -208,6 +209,8 @@ class Core:
                 self.role.start_forwarding(ha)
             if raft is not None:
                 self.role.healer, raft.healer.transfer_leadership = raft.healer, self.role.step_down
+        elif role is Role and isinstance(physical, ExclusiveStore) and physical.waits:
+            self.role = HaLock(self, physical)
         else:
             self.role = role(self)
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, LockedStore) else "")
@@ -271,7 +274,8 @@ class Core:
         ops = self.sealed_api.operations.get(path.rstrip("/") if op in ("list", "scan") else path)
         if ops is not None and op not in ops and op != "help":
             raise UnsupportedOperation("", ops)
-        if self.tenant is None and (ops is None or op == "help"):
+        # A server that waits for an HA lock is a sealed standby. Its role redirects the request.
+        if self.tenant is None and (ops is None or op == "help") and not self.role.is_standby:
             raise Unavailable(self.role.failure) if self.role.failure else Sealed
 
     async def handle(self, incoming: LogicalRequest) -> Response:

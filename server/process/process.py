@@ -25,8 +25,9 @@ from ...framework import tasks
 from ...framework.clock import SystemClock
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.metrics import INTERVAL
-from ...framework.storage import LockedStore, Physical, SharedDatabase
+from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
 from ...storage.repair.location import RepairNeeded, location_of, repair_advice
+from ..cluster.ha_lock import HaLock
 from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
 from ..runtime import memory
@@ -59,7 +60,7 @@ _log = logging.getLogger("caveau.server.process")
 DRAIN_SECONDS = 10.0
 """How long in-flight requests get to finish at shutdown."""
 _UNSEAL_RETRY_SECONDS = 2.0, 60.0  # initial and maximum backoff
-_DATABASE_WAIT_SECONDS = 3.0  # how long a starting server waits for a shared database before it serves without one
+_STORAGE_WAIT_SECONDS = 3.0  # how long a starting server waits for a database or an HA lock before it serves requests
 _DATABASE_RETRY_SECONDS = 0.5
 _GC_TUNING_DELAY_SECONDS = 1.0  # delays ``memory.tune_gc``, so that the first requests do not wait for it
 _COMPATIBILITY_BANNER = (  # Testcontainers and similar tools wait for these lines, and time out without them
@@ -202,12 +203,18 @@ class _Process:
         )
         return listener.url.replace("://[::]:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
 
+    @property
+    def serves_while_waiting(self) -> bool:
+        """Whether the server responds to requests while it waits for a shared database or for a store's HA lock."""
+        store = self.physical
+        return isinstance(store, SharedDatabase) or (isinstance(store, ExclusiveStore) and store.waits)
+
     async def serve(self, signals: Signals) -> None:
         """Open storage and serve requests until a signal arrives or the storage lock is lost, then shut down."""
         self.install_signal_handlers(signals)
         if self.shutdown_requested.is_set():
             return
-        core = self.new_core() if isinstance(self.physical, SharedDatabase) else None
+        core = self.new_core() if self.serves_while_waiting else None
         if not await self.wait_for_storage(self.physical.open(), core):
             if core is not None:
                 await self.stop(core)
@@ -251,6 +258,8 @@ class _Process:
             await check_seal_entries(self.physical, location)
         core.seal.repair_advice = _repair_advice(self.config)
         await core.lost_writes.load()
+        if isinstance(core.role, HaLock):
+            await core.role.become_active()
 
     async def check_migration(self) -> None:
         """Raise StoreError if the storage has an unfinished migration. Waits for an unreachable shared database."""
@@ -302,9 +311,9 @@ class _Process:
             tracing=self.tracing,
             on_role=(lambda namespaces: None) if self.workers is None else self.workers.change_role,
         )
-        # During an outage of a shared database, the server serves requests before it has initialized itself. When the
-        # database returns, any client could otherwise initialize the server first, and receive a root token.
-        core.seal.initializes_itself = bool(self.config.first_requests) and isinstance(self.physical, SharedDatabase)
+        # A server that waits for its storage serves requests before it has initialized itself. When the wait ends, any
+        # client could otherwise initialize the server first, and receive a root token.
+        core.seal.initializes_itself = bool(self.config.first_requests) and self.serves_while_waiting
         if self.workers is not None:
             self.workers.attach(core)
         return core
@@ -344,15 +353,15 @@ class _Process:
             await asyncio.to_thread(self.tracing.close)
 
     async def wait_for_storage(self, step: Coroutine[object, None, None], core: Core | None) -> bool:
-        """Run a startup ``step``, which may wait for a database. Returns False if shutdown was requested first.
+        """Run a startup ``step``, which may wait for storage. Returns False if shutdown was requested first.
 
         If ``core`` is given and the wait is long, it serves requests meanwhile. Otherwise, clients would hang, and
-        systemd or Kubernetes would stop the server because of the database outage.
+        systemd or Kubernetes would stop the server during a database outage or while another server has the HA lock.
         """
         running, shutdown = asyncio.create_task(step), asyncio.create_task(self.shutdown_requested.wait())
         pending = {running, shutdown}
         if core is not None and not self.is_serving:
-            done, _ = await asyncio.wait(pending, timeout=_DATABASE_WAIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait(pending, timeout=_STORAGE_WAIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 self.print_banner()
                 await self.serve_requests(core)

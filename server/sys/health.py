@@ -12,6 +12,7 @@ from ...framework import Field, NoParams, Params, Response, read
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed, StoreError
 from ...framework.wire import parse_bool
+from ..cluster.ha_lock import HaLock
 from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
@@ -127,7 +128,7 @@ class HealthRoutes(SystemRoutes):
             return "removedcode"
         if not initialized:
             return "uninitcode"
-        if server.sealed:
+        if server.sealed and not role.is_standby:  # a server that waits for an HA lock is both
             return "sealedcode"
         if role.failure:
             return "haunhealthycode"
@@ -140,7 +141,7 @@ class HealthRoutes(SystemRoutes):
         """Show which node is active."""
         ha = self.server.ha
         if ha is None:
-            return Response(data=dict(_NO_CLUSTER), bare=True)
+            return Response(data=await self._leader_without_cluster(), bare=True)
         is_raft = self.server.seal.storage_type != "postgresql"
         if self.server.sealed and is_raft:  # a sealed server can still read the lease in a shared database
             raise Sealed
@@ -159,6 +160,17 @@ class HealthRoutes(SystemRoutes):
         if is_self:
             body["active_time"] = rfc3339(ha.active_since)
         return Response(data=body, bare=True)
+
+    async def _leader_without_cluster(self) -> dict[str, Any]:
+        """Return the ``sys/leader`` response of a server that is standalone, or uses a third-party store's HA lock."""
+        body, role = dict(_NO_CLUSTER), self.server.role
+        if isinstance(role, HaLock):
+            body |= {"ha_enabled": True, "is_self": not role.is_standby, "leader_address": await role.leader_address()}
+            if role.is_standby:
+                del body["active_time"]
+            else:
+                body["active_time"] = rfc3339(role.active_since)
+        return body
 
     @read("ha-status", in_namespaces=True)
     async def ha_status(self, req: CoreRequest, p: NoParams) -> Response:

@@ -1,0 +1,82 @@
+"""High availability with an ``ExclusiveStore``: a third-party store that only the server holding its lock can use.
+
+The built-in stores form clusters with unsealed standbys instead (see ``leadership``).
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Protocol
+
+from ...framework import Response
+from ...framework.errors import Unavailable
+from ...framework.storage import ExclusiveStore
+from .role import LocalServer, Role
+
+if TYPE_CHECKING:
+    from ...framework.clock import Clock
+    from ..config import ServerConfig
+    from ..http.http_request import HttpRequest
+    from ..requests.request import LogicalRequest
+
+
+class _Server(LocalServer, Protocol):
+    config: ServerConfig
+    clock: Clock
+
+    def is_node_local(self, incoming: LogicalRequest) -> bool: ...
+
+    def is_public_status(self, incoming: LogicalRequest) -> bool: ...
+
+
+class HaLock(Role):
+    """The role of a server that waits for the store's lock. As a standby, it only reports its status and redirects to
+    the active server.
+    """
+
+    standby_reads = False
+    _server: _Server
+
+    def __init__(self, server: _Server, store: ExclusiveStore) -> None:
+        super().__init__(server)
+        self._store = store
+        self.active_since = 0.0  # Unix time at which it became active; 0 while it waits
+
+    @property
+    def is_standby(self) -> bool:
+        return not self.active_since
+
+    async def become_active(self) -> None:
+        """Become active once the store is open, and publish this server's API address. Raises StoreError."""
+        await self._store.announce(self._server.config.api_addr)
+        self.active_since = self._server.clock.time()
+
+    async def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Response:
+        """Handle the request if this server holds the lock or it is a public status request. Otherwise, redirect to the
+        active server with a 307.
+
+        Raises Unavailable on a standby if the request is specific to this node, or the active server's address is
+        unknown.
+        """
+        server = self._server
+        if self.active_since:
+            return await server.handle(incoming)
+        if server.is_node_local(incoming):
+            if server.is_public_status(incoming):
+                return await server.handle(incoming)
+            raise Unavailable(
+                "this server is waiting for the HA lock, which another server holds: "
+                "unseal this server after it has acquired the lock"
+            )
+        if not (address := await self.leader_address()):
+            raise Unavailable(
+                "this server is waiting for the HA lock and does not know the address of the active server"
+            )
+        return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
+
+    async def leader_address(self) -> str:
+        """Return the active server's API address, or "" if it is unknown or is the stale address of this standby."""
+        own_address = self._server.config.api_addr
+        if self.active_since:
+            return own_address
+        address = await self._store.leader_address()
+        return "" if address == own_address else address
