@@ -7,6 +7,7 @@ import json
 import shutil
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from caveau.cli.main import main
@@ -17,6 +18,24 @@ from caveau.lab.perform import perform
 from caveau.lab.programs.program import SERVICES, RequestFailed
 from caveau.lab.programs.servers import Servers
 from caveau.lab.shape import Link
+from caveau.lab.simulation.loop import simulate
+
+
+class FakeProcess:
+    """Replaces a child process, which cannot run in simulated time."""
+
+    pid = 0
+
+    def __init__(self, log: Path) -> None:
+        self.running = False
+
+    async def start(self, command: list[str]) -> None:
+        self.running = True
+
+    async def stop(self) -> None:
+        self.running = False
+
+    def send_line(self, line: str) -> None: ...
 
 
 class FakeProgram:
@@ -59,7 +78,10 @@ class FakeProgram:
 
 
 def run_fake_experiment(folder: Path, text: str, **changes: Any) -> tuple[Run, Servers]:
-    """Run an experiment on the fake cluster. ``changes`` are set as attributes of the fake once the cluster is up."""
+    """Run an experiment on the fake cluster. ``changes`` are set as attributes of the fake once the cluster is up.
+
+    The time is simulated, because a busy machine could stall for a whole experiment or for a whole fault.
+    """
 
     async def work() -> tuple[Run, Servers]:
         experiment, program = parse_experiment(f"rtt = 0ms\n{text}", "", {}), FakeProgram()
@@ -72,7 +94,8 @@ def run_fake_experiment(folder: Path, text: str, **changes: Any) -> tuple[Run, S
         finally:
             await system.stop()
 
-    return asyncio.run(work())
+    with patch("caveau.lab.programs.servers.Process", FakeProcess):
+        return simulate(work())
 
 
 def test_clients_fail_over_to_another_node(tmp_path):
@@ -91,6 +114,7 @@ def test_clients_fail_over_to_another_node(tmp_path):
 def test_an_open_loop_writer_follows_its_schedule(tmp_path, forgets):
     run, _ = run_fake_experiment(tmp_path, "writers = 100/s\nat 500ms: end\n", forgets=forgets)
     due = sorted(write.began - run.writing[0].since for write in run.writes if write.entry)
+    assert len(due) >= 50
     assert due == pytest.approx([number / 100 for number in range(len(due))], abs=1e-6)
     assert [wrong.description for wrong in run.violations] == ["an acknowledged write was lost"] * forgets
 
@@ -109,8 +133,18 @@ def test_a_server_that_does_not_recover_is_restarted(capsys, monkeypatch, tmp_pa
 
 def test_a_server_that_cannot_start(monkeypatch, tmp_path):
     monkeypatch.setattr(FakeProgram, "command", lambda self, node: ["sh", "-c", "echo no such flag >&2"])
+    monkeypatch.setattr(FakeProgram, "form_cluster", lambda self: asyncio.Event().wait())
+    network = RelayNetwork(3, Link(), SERVICES, plain=True)
+
+    async def start() -> None:
+        system = Servers(parse_experiment("at 50ms: end\n", "", {}), FakeProgram(), network, tmp_path)
+        try:
+            await system.start()
+        finally:
+            await system.stop()
+
     with pytest.raises(RuntimeError, match="exited: no such flag"):
-        run_fake_experiment(tmp_path, "at 50ms: end\n")
+        asyncio.run(start())
 
 
 @pytest.mark.slow
