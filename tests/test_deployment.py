@@ -66,7 +66,7 @@ def test_a_server_is_healthy_if_it_responds(dockerfile, monkeypatch):
     spec = spec_from_file_location("healthy", ROOT / "docker" / Path(script).name)
     check = module_from_spec(spec)
     spec.loader.exec_module(check)
-    monkeypatch.setattr(check, "TIMEOUT_SECONDS", 0.2)
+    monkeypatch.setattr(check, "TIMEOUT_SECONDS", 120)
     with Server("-dev-tls") as server:
         process = Path("/proc", str(server._process.pid))
         assert process in check.server_processes()
@@ -76,6 +76,8 @@ def test_a_server_is_healthy_if_it_responds(dockerfile, monkeypatch):
         server.seal()
         assert check.is_responding(*addresses[0])
         os.kill(server._process.pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, server._process.pid, os.WSTOPPED)
+        monkeypatch.setattr(check, "TIMEOUT_SECONDS", 0.2)
         assert not check.is_responding(*addresses[0])
         os.kill(server._process.pid, signal.SIGCONT)
     assert not check.is_responding(*addresses[0])

@@ -39,9 +39,9 @@ def test_retry_after_is_honoured(response, pauses):
     assert FakeClockRetries(15).all(*response) == pauses
 
 
-def test_retry_after_as_a_date():
-    (pause,) = FakeClockRetries(8).all(429, formatdate(time.time() + 6, usegmt=True))
-    assert 4 < pause <= 6
+def test_retry_after_as_a_date(monkeypatch):
+    monkeypatch.setattr(time, "time", lambda: 1_800_000_000.0)
+    assert FakeClockRetries(8).all(429, formatdate(time.time() + 6, usegmt=True)) == [6]
 
 
 @pytest.mark.parametrize("retry_after", ["", "soon", "-1", "²"])

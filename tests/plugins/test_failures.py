@@ -161,9 +161,10 @@ async def test_a_key_whose_response_is_unusable_is_rolled_back(server):
 
 
 async def test_a_call_that_hangs_times_out_and_does_not_affect_others(server, monkeypatch):
-    monkeypatch.setattr(instance, "CALL_TIMEOUT_SECONDS", 0.2)
-    with pytest.raises(CaveauError, match="is not responding: no response within") as raised:
-        await server.call("read", "rooms/fail/hang")
+    with monkeypatch.context() as patch:  # The other call has the usual time, because the machine may be busy.
+        patch.setattr(instance, "CALL_TIMEOUT_SECONDS", 0.2)
+        with pytest.raises(CaveauError, match="is not responding: no response within") as raised:
+            await server.call("read", "rooms/fail/hang")
     assert raised.value.status == 503
     assert (await server.call("read", "rooms/open/door")).data == {"open": True}
 

@@ -88,8 +88,7 @@ async def test_accept_resumes_after_file_descriptor_exhaustion(
     await asyncio.sleep(0)  # Let the client create its socket first.
     resource.setrlimit(resource.RLIMIT_NOFILE, (3, limits[1]))
     try:
-        await asyncio.sleep(0.05)
+        await until(lambda: "Too many open files" in caplog.text)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-    assert "Too many open files" in caplog.text
     assert await request == DESCRIPTION

@@ -100,7 +100,7 @@ def stays_alive(pid: int) -> bool:
     """Return whether a process is still running after waiting up to a minute for it to exit."""
     deadline = time.monotonic() + 60
     while time.monotonic() < deadline:
-        with contextlib.suppress(FileNotFoundError):
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):  # it can exit between open and read
             state = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0]
             if state != "Z":
                 time.sleep(0.01)

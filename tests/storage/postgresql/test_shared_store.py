@@ -34,7 +34,13 @@ def database(postgresql):
 
 @pytest.fixture
 def url(postgresql, database):
-    postgresql.psql("SET client_min_messages = error; DROP TABLE IF EXISTS caveau_store, caveau_leader", database)
+    postgresql.psql(
+        # A backend of the previous test may not have exited yet, and still hold the store lock.
+        "SET client_min_messages = error; SELECT pg_terminate_backend(pid, 120000) FROM pg_stat_activity"
+        " WHERE datname = current_database() AND pid <> pg_backend_pid();"
+        " DROP TABLE IF EXISTS caveau_store, caveau_leader",
+        database,
+    )
     return postgresql.url(database)
 
 
