@@ -1,4 +1,4 @@
-"""Filter expressions, which select audit entries and events, and fields to remove from entries.
+"""Filter expressions that select audit entries and events. Also has the rules that remove fields from audit entries.
 
 The language is that of Vault's audit filters:
 

@@ -270,8 +270,8 @@ class ServerConfig:
     """UID that owns the plugin directory and binaries, if it is not the server's user. Checked only if
     `VAULT_ENABLE_FILE_PERMISSIONS_CHECK=true`."""
     plugin_file_permissions: int = directive(OCTAL, 0, example='"0775"')
-    """Exact permissions that the plugin directory and binaries must have. By default, any permissions are accepted
-    that let only the owner write. Checked only if `VAULT_ENABLE_FILE_PERMISSIONS_CHECK=true`."""
+    """Exact permissions that the plugin directory and binaries must have. If unset, the directory and binaries must
+    be writable only by their owner. Checked only if `VAULT_ENABLE_FILE_PERMISSIONS_CHECK=true`."""
     namespace_files_directory: str = directive(TEXT, "", example='"/etc/caveau/shared"')
     """Directory of server files, such as CA certificates, that mounts in any
     [namespace](namespaces.md#files-on-the-server) may use."""
