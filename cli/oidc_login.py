@@ -42,7 +42,7 @@ def log_in(client: Client, mount: str, config: dict[str, Any]) -> Secret:
             client, mount, config, _direct_redirect_uri(client, mount, config) if mode == "direct" else "", nonce
         )
         if "state" not in flow:
-            raise ClientError(f"the role does not have the callback_mode {mode}")
+            raise ClientError(f"callbackmode={mode} requires a role with the same callback_mode")
         return _poll(client, mount, flow, nonce)
     if mode != "client":
         raise ClientError("callbackmode must be client, direct or device")

@@ -129,7 +129,7 @@ class _Evaluator:
         the next function, and return the final value.
         """
         if pipeline.variables:
-            raise InvalidRequest(f"cannot read {pipeline.variables[0][:32]!r}")
+            raise InvalidRequest(f"template variables such as {pipeline.variables[0][:32]!r} are not supported")
         piped: list[_Value] = []
         for command in pipeline.commands:
             first, *rest = _separate_fields(command)
@@ -138,7 +138,7 @@ class _Evaluator:
                 continue
             values = [self._evaluate_operand(operand) for operand in (first, *rest)]
             if rest or piped:
-                raise InvalidRequest("a function is missing")
+                raise InvalidRequest("cannot pass an argument to a value that is not a function")
             piped = values
         return piped[0]
 
@@ -159,9 +159,9 @@ class _Evaluator:
             case nodes.Pipeline():
                 return self._evaluate_pipeline(operand)
             case nodes.Literal(source=source) | nodes.Variable(name=source):
-                raise InvalidRequest(f"cannot read {source[:32]!r}")
+                raise InvalidRequest(f"unsupported literal or variable {source[:32]!r}")
             case _:
-                raise InvalidRequest("cannot read '.'")
+                raise InvalidRequest("unsupported expression: use a single field, such as .RoleName")
 
     def _call(self, name: str, arguments: list[_Value]) -> _Value:
         """Call a template function.
@@ -176,7 +176,7 @@ class _Evaluator:
             raise InvalidRequest(f"{name} takes {expected}")
         result = call(*arguments)
         if isinstance(result, str) and len(result) > _MAX_FUNCTION_RESULT_LENGTH:
-            raise InvalidRequest("the result is too long")
+            raise InvalidRequest(f"the result of {name} is longer than {_MAX_FUNCTION_RESULT_LENGTH} characters")
         return result
 
 

@@ -149,7 +149,7 @@ def _parse_finite_float(text: str) -> float:
 
 
 def _reject_constant(name: str) -> Any:
-    raise ValueError(f"{name} is not JSON")
+    raise ValueError(f"{name} is not a valid JSON value")
 
 
 def _check_depth(value: Any) -> None:

@@ -19,7 +19,7 @@ class _Empty(dict[str, Any]):
     __hash__ = object.__hash__  # type: ignore[assignment]  # dataclasses take no default without one
 
     def __setitem__(self, key: str, value: Any) -> None:
-        raise TypeError("this mapping is shared; set the field to a new one")
+        raise TypeError("this default mapping is shared and read-only: assign a new dict to the field instead")
 
 
 NOTHING: Mapping[str, Any] = _Empty()

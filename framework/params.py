@@ -227,7 +227,8 @@ class Params:
                     provided.add(field_spec.name)
                 elif field_spec.wire is LIMITS and raw and field_spec.key in body and not body[field_spec.key]:
                     raise InvalidRequest(
-                        f"{key} is an older name of {field_spec.key}, which is empty: send only one of them"
+                        f"{key} is an older name of {field_spec.key}, which was sent with an empty value: send only "
+                        "one of them"
                     )
             if cls.open:
                 values["extra"] = body

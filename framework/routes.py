@@ -194,7 +194,7 @@ def marker(attribute: str, marks: Sequence[object], what: str) -> Callable[[Hand
     def mark(handler: Handler) -> Handler:
         is_async = inspect.iscoroutinefunction(handler)
         if not is_async:
-            raise TypeError(f"{getattr(handler, '__qualname__', handler)}: {what} is an async function")
+            raise TypeError(f"{getattr(handler, '__qualname__', handler)}: {what} must be an async function")
         handler.__dict__.setdefault(attribute, []).extend(marks)
         return handler
 

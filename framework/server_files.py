@@ -79,7 +79,7 @@ class ServerFiles:
                 self.path(path)
             for name, path in certificates.items():
                 if "-----BEGIN" not in self.text(self.path(path)):
-                    raise ValueError(f"{name} has no PEM")
+                    raise ValueError(f"{name} contains no PEM data")
         except (OSError, ValueError) as error:
             raise unusable_file_error(f"connection_url: {', '.join(certificates) or 'host'}", error) from None
 

@@ -80,7 +80,9 @@ class WebToken:
         except (ValueError, TypeError):
             raise ValueError(_MALFORMED) from None
         if not isinstance(claims, dict) or jws.header.keys() & {"crit", "b64"}:
-            raise ValueError("it has a form that is not supported")  # RFC 7515 section 4.1.11
+            raise ValueError(
+                "its claims are not a JSON object, or it has an unsupported crit or b64 header"
+            )  # RFC 7515 section 4.1.11
         return cls(jws, claims)
 
 

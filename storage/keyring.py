@@ -120,7 +120,9 @@ class Keyring:
         """Read the output of ``dump``. Raises StoreError if it is from a newer version."""
         stored = orjson.loads(data)
         if stored["version"] != _VERSION:
-            raise StoreError(f"the keyring has format {stored['version']}, written by a newer Caveau; upgrade")
+            raise StoreError(
+                f"the keyring has format {stored['version']}, which was written by a newer Caveau: upgrade this server"
+            )
         terms = {
             int(number): Term(base64.b64decode(term["key"]), parse_rfc3339(term["installed"]), term["encryptions"])
             for number, term in stored["terms"].items()

@@ -29,7 +29,8 @@ class PgpKey:
         """
         if text.startswith("keybase:"):
             raise InvalidRequest(
-                "keybase: names are resolved by the client; give the key itself, in base64 or armoured"
+                "keybase: names must be resolved by the client; send the PGP key itself, base64-encoded or "
+                "ASCII-armored"
             )
         with extra("pgp", "a PGP key"):
             from pysequoia import Cert

@@ -192,7 +192,8 @@ class Store(Commits):
         for key in keys:
             if len(key) * 4 > self._key_limit and len(key.encode()) > self._key_limit:
                 raise InvalidRequest(
-                    f"the path is too long: the store allows {self._key_limit} bytes, including what the server adds"
+                    "the path is too long: a storage key, including the server's internal prefix, must not exceed "
+                    f"{self._key_limit} bytes"
                 )
 
     def _reads_are_current(self, txn: Transaction) -> bool:

@@ -43,7 +43,7 @@ def explode_map(flat_map: dict[str, Any]) -> dict[str, Any]:
         for parent_key in parent_keys:
             parent = parent.setdefault(parent_key, {})
             if not isinstance(parent, dict):
-                raise TemplateError("a key is both a value and a map")
+                raise TemplateError("cannot build nested maps: a key has a value and is also the parent of another key")
         if key:
             parent[key] = flat_map[path]
     return root

@@ -75,7 +75,7 @@ def _random_string_generator(alphabet: str) -> Callable[[int], str]:
 def random_integer(start: int, stop: int) -> int:
     """Return a random integer from ``start`` up to, but not including, ``stop``."""
     if stop <= start:
-        raise TemplateError("the second number must be larger than the first")
+        raise TemplateError("the maximum (second argument) must be greater than the minimum (first argument)")
     return start + secrets.randbelow(stop - start)
 
 

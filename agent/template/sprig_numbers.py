@@ -82,7 +82,9 @@ def until(stop: int) -> list[int]:
 def until_step(start: int, stop: int, step: int) -> list[int]:
     """Return the integers from ``start`` up to, but not including, ``stop``."""
     if not step or abs(stop - start) > MAX_GENERATED_LENGTH * abs(step):
-        raise TemplateError("the list would be too long")
+        raise TemplateError(
+            f"the step must not be 0, and the list must not have more than {MAX_GENERATED_LENGTH} items"
+        )
     return list(range(start, stop, step))
 
 

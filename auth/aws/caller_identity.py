@@ -77,7 +77,7 @@ def parse(method: str, url: str, body: str, headers: Any, config: Client) -> Sig
         raise InvalidRequest("iam_request_body must be Action=GetCallerIdentity&Version=2011-06-15")
     client_headers = _parse_headers(headers)
     if client_headers.get("host", host).lower() != host:
-        raise InvalidRequest("the header Host is not the host of iam_request_url")
+        raise InvalidRequest("the Host header in iam_request_headers does not match the host of iam_request_url")
     authorization = _AUTHORIZATION.fullmatch(client_headers.get("authorization", ""))
     if authorization is None:
         raise InvalidRequest("missing Authorization header with a Signature Version 4 signature for STS")

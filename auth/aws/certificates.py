@@ -103,7 +103,7 @@ class Certificates(Engine):
         if kind not in _TYPES:
             raise InvalidRequest(f'invalid certificate type "{p.type[:64]}"')
         if not isinstance(_parse_public_key(pem), RSAPublicKey) and kind == "identity":
-            raise InvalidRequest("a certificate of the type identity must have an RSA key")
+            raise InvalidRequest('a certificate of type "identity" must have an RSA key')
         req.storage.put(f"certificate/{p.cert_name}", orjson.dumps({"aws_public_cert": pem, "type": kind}))
 
     @delete("config/certificate/{cert_name}")

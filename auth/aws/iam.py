@@ -110,7 +110,7 @@ class IamLogins(Instances):
         id, region = principal.session, role.inferred_aws_region
         try:
             if not id:
-                raise InvalidRequest("it is not the session of a role")
+                raise InvalidRequest("the caller's ARN is not an assumed-role ARN")
             instance = await self.describe_instance(storage, id, region, principal.account)
         except InvalidRequest as error:
             raise error.during(f'failed to verify "{id}" as a valid EC2 instance in region {region}') from None

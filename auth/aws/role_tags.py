@@ -134,7 +134,7 @@ class RoleTags(Roles, AccessLists):
         name = next((part[2:] for part in text.split(":") if part.startswith("r=")), "")
         role = await self.get_role(req.storage, name) if name else None
         if role is None or not hmac.compare_digest(signature.encode(), _sign_tag(role, text).encode()):
-            raise InvalidRequest("this is not the value of a role tag")
+            raise InvalidRequest("invalid role tag: its role does not exist, or its signature does not match")
         now, system = self.clock.time(), self.context.system
         max_ttl = max(role.settings.token_max_ttl, system.max_ttl() if system else 0)
         req.storage.put(*deny_list_entry(tag, now, now + max_ttl))

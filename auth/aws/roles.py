@@ -180,5 +180,9 @@ class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
         resolved = Principal.parse(arn, id)
         # IAM returned a principal with the same name in the account of the configured credentials.
         if resolved.account != principal.account:
-            raise AwsError(f"the credentials are for another account: set config/sts/{principal.account}", status=403)
+            raise AwsError(
+                "the configured AWS credentials belong to a different account than the principal: set "
+                f"config/sts/{principal.account}",
+                status=403,
+            )
         return resolved

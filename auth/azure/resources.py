@@ -42,7 +42,10 @@ class Resources:
         if match is None:
             raise InvalidRequest("resource_id is not a valid Azure resource ID")
         if (match[1].lower(), match[2].lower()) != (subscription.lower(), group.lower()):
-            raise InvalidRequest("resource_id is not in subscription_id and resource_group_name")
+            raise InvalidRequest(
+                "the subscription or resource group in resource_id does not match subscription_id and "
+                "resource_group_name"
+            )
         return await self._fetch_resource(id, await self._api_version(subscription, match[3], match[4]))
 
     async def has_identity(self, subscription: str, group: str, principal: str, application: str) -> bool:
@@ -66,7 +69,7 @@ class Resources:
         resource = await self._azure.request("GET", self._api, path, {"api-version": version})
         identity = resource.get("identity")
         if not isinstance(identity, dict):
-            raise InvalidRequest("the resource has no identity")
+            raise InvalidRequest("the Azure resource has no managed identity")
         principals = {identity.get("principalId")}
         for id, user in (identity.get("userAssignedIdentities") or {}).items():
             principal = user.get("principalId")

@@ -41,7 +41,7 @@ async def identify(config: Config, keys: KeySet, clock: Clock, token: str) -> Id
         if payload["iss"] != v2_issuer:
             raise
         raise InvalidRequest(
-            f"{error}: set resource to the client id of the application, {payload.get('aud')}"
+            f"{error}: set resource in the configuration to the application's client ID, {payload.get('aud')}"
         ) from None
     claims.check_times(payload, clock.time(), 0, 0, 0)
     return Identity(

@@ -49,7 +49,7 @@ def check_login_time(claims: Claims, now: float, max_age: int) -> None:
     """
     auth_time = claims.get("auth_time")
     if max_age and not (isinstance(auth_time, int | float) and now - max_age - _DEFAULT_SKEW_SECONDS <= auth_time):
-        raise invalid_token("the user logged in too long ago")
+        raise invalid_token("the auth_time claim is missing, or is older than the role's max_age allows")
 
 
 def check_audience(claims: Claims, expected: Sequence[str]) -> None:

@@ -126,4 +126,4 @@ def check_certificates(pem: str) -> None:
     try:
         client_context(pem)
     except ssl.SSLError:
-        raise InvalidRequest("the CA certificates are not PEM") from None
+        raise InvalidRequest("the CA certificates are not in PEM format") from None

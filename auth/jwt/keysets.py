@@ -146,7 +146,9 @@ class KeySet:
             issuer, url = document.get("issuer"), document.get("jwks_uri") or ""
             issuer_mismatch = self._match_issuer and str(issuer).rstrip("/") != base
             if not isinstance(url, str) or not isinstance(issuer, str) or issuer_mismatch:
-                raise KeyFetchError("the discovery document belongs to another issuer, or has no jwks_uri")
+                raise KeyFetchError(
+                    "the issuer in the discovery document does not match oidc_discovery_url, or its jwks_uri is invalid"
+                )
             self.document, self.issuer = document, config.bound_issuer or issuer
         return url
 
@@ -173,5 +175,5 @@ class KeySet:
             raise KeyFetchError(str(error)) from None
         body = parse_object(response.body) if response.status == 200 else None
         if body is None:
-            raise KeyFetchError(f"status {response.status}, and no JSON object")
+            raise KeyFetchError(f"expected status 200 with a JSON object, got status {response.status}")
         return body

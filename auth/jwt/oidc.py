@@ -242,7 +242,7 @@ class OidcLogins(LoginBase):
         stored = await self._load_result(req, state)
         if p.confirmation:
             if not _constant_time_equal(str(stored.get("confirmation", "")), p.confirmation):
-                raise InvalidRequest("Vault login failed. This login cannot be confirmed.")
+                raise InvalidRequest("Vault login failed. The confirmation does not match this login attempt.")
             if p.error:
                 return await self._store_failure(req, state, "Vault login failed. The user did not confirm it.")
             req.storage.put(_result_key(state), orjson.dumps({**stored, "confirmed": True}))

@@ -47,7 +47,7 @@ class Provider:
         """Return the URL of an endpoint. Raises InvalidRequest if the provider does not have it."""
         url = (await self._keys.discovery_document()).get(name)
         if not isinstance(url, str):
-            raise InvalidRequest(f"the provider has no {name}")
+            raise InvalidRequest(f"the provider's discovery document has no {name}")
         return url
 
     async def authorization_url(self, state: State, sealed_state: str, scopes: tuple[str, ...], max_age: int) -> str:

@@ -82,5 +82,7 @@ def _account_from_claims(claims: Mapping[str, Any], audiences: Sequence[str]) ->
     if not (isinstance(namespace, str) and isinstance(name, str) and isinstance(uid, str) and namespace and name):
         raise LoginRefused("the token does not name a service account")
     if max(len(namespace), len(name)) > _MAX_NAME_LENGTH:  # The names are logged when a login is denied.
-        raise LoginRefused("the token names a service account that cannot exist")
+        raise LoginRefused(
+            f"the service account name or namespace in the token is longer than {_MAX_NAME_LENGTH} characters"
+        )
     return ServiceAccount(namespace, name, uid, audiences, secret)

@@ -93,7 +93,7 @@ class Directory(DirectoryConnection):
                 raise CredentialsRejected(known=True)
             if self._uses_user_search and not alias and not self._config.username_as_alias:
                 raise DirectoryError(
-                    f"{dn!r} has several values of {self._config.userattr}: none can be the entity alias"
+                    f"cannot choose an entity alias for {dn!r}: the entry has several values of {self._config.userattr}"
                 )
             if not self._uses_user_search:
                 dn, alias = self._resolve_bound_user(username, name)

@@ -93,7 +93,7 @@ class Okta:
                 break
             url = links["next"]
             if not url.startswith(self._base):  # The API token must not be sent to another host.
-                raise ApiError("the next page of groups has another address")
+                raise ApiError("Okta's link to the next page of groups points outside the configured Okta URL")
         return names
 
     async def _post_transaction(

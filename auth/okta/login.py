@@ -149,7 +149,7 @@ class OktaLogins(Members, ConfigRoutes):
         """Send a push notification and poll until the user responds. Raises InvalidCredentials on denial or timeout."""
         # Limits MFA fatigue attacks: users who get one push after another eventually approve one.
         if transaction.user in self._pending_pushes:
-            raise InvalidRequest("another login of the same user is waiting for a confirmation")
+            raise InvalidRequest("an Okta Verify push for this user is already pending: approve or deny it first")
         self._pending_pushes.add(transaction.user)
         try:
             async with asyncio.timeout(_PUSH_TIMEOUT_SECONDS):

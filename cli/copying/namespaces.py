@@ -67,7 +67,8 @@ async def copy_namespace(servers: ServerPair, only: Collection[str] = ()) -> Non
                     )
                 if path.startswith("auth/") and servers.missing_denials:
                     raise NotCopied(
-                        f"its logins could gain access, because {servers.missing_denials[0]} was not copied"
+                        "its users could gain access that is denied on the old server, because "
+                        f"{servers.missing_denials[0]} was not copied"
                     )
                 await copy_mount(servers, _to_mount(path, mounts[path]))
     with servers.step("other settings"):

@@ -36,8 +36,9 @@ def check() -> None:
     python = Path(sys.base_prefix).resolve()
     if _is_hidden(python):
         raise CommandError(
-            f"The service cannot use the Python in {python}, because that folder is hidden from it. "
-            "Install Caveau again with the Python of the system, in a new folder: /usr/bin/python3 -m venv FOLDER"
+            f"The service cannot read the Python installation in {python}, because of its sandbox or the directory's "
+            "permissions. Install Caveau again in a new virtual environment that uses the system's Python: "
+            "/usr/bin/python3 -m venv DIRECTORY"
         )
 
 

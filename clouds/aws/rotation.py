@@ -60,7 +60,10 @@ class AwsRoot(RotatedSecret[C]):
             api = self._create_client(config)
             user = (await api.iam("GetUser")).findtext("User/UserName", "")
             if list(await list_access_keys(api, user)) != [config.access_key]:
-                raise InvalidRequest(f"access_key must be the only access key of the user {user}: delete the other one")
+                raise InvalidRequest(
+                    f"cannot rotate: access_key must be the only access key of the IAM user {user}; delete the other "
+                    "key"
+                )
             async with self.system.intend("rotation", {"user": user}) as intent:
                 new_key = await create_access_key(api, user)
                 pending = {"user": user, "old": config.access_key, "new": new_key.key_id, "secret": new_key.secret}

@@ -58,7 +58,7 @@ class GoogleConfig(AutomatedRotation):
             check_url(f"custom_endpoint {service}", self.url(service))
         AutomatedRotation.check(self)
         if (self.rotation_period or self.rotation_schedule) and not self.credentials:
-            raise InvalidRequest("there is no key to rotate on schedule: set credentials first")
+            raise InvalidRequest("automatic rotation requires a service account key: set credentials first")
 
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
         """Apply a request as ``Settings.changed`` does, but merge ``custom_endpoint`` instead of replacing it."""

@@ -173,7 +173,9 @@ class AccessRoutes(StoredConfig[A]):
                     await req.intend("bootstrap", orjson.loads(access.dump()))
                     return replace(access, token=await server.bootstrap(access.token))
             except RequestRejected as error:
-                raise InvalidRequest(f"without a token, the ACL system must be bootstrapped: {error}") from None
+                raise InvalidRequest(
+                    f"no token was provided, and bootstrapping the ACL system failed: {error}"
+                ) from None
 
     @recover("bootstrap")
     async def recover_bootstrap_token(self, req: Request, intent: Intent) -> None:

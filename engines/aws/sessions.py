@@ -87,7 +87,9 @@ async def _session_policy_params(api: AwsApi[RootConfig], role: Role) -> dict[st
             result = await api.iam("GetGroupPolicy", GroupName=group, PolicyName=policy.text or "")
             documents.append(minify_policy(unquote(result.findtext("PolicyDocument", ""))))
     if role.iam_groups and not (arns or documents):  # without any policy, there would be no limit
-        raise InvalidRequest("the groups in iam_groups have no policies, so nothing is allowed")
+        raise InvalidRequest(
+            "the groups in iam_groups have no policies: attach a policy to one of them, or add one to the role"
+        )
     limits = {f"PolicyArns.member.{number}.arn": arn for number, arn in enumerate(dict.fromkeys(arns), 1)}
     if documents:
         limits["Policy"] = documents[0] if len(documents) == 1 else _merge_policies(documents)
@@ -101,6 +103,6 @@ def _merge_policies(documents: Iterable[str]) -> str:
         try:
             statement = loads(document.encode())["Statement"]
         except (ValueError, TypeError, LookupError):
-            raise AwsError("a policy has no Statement", status=400) from None
+            raise AwsError("an IAM policy document is not a JSON object with a Statement element", status=400) from None
         statements += statement if isinstance(statement, list) else [statement]
     return dumps({"Version": _POLICY_LANGUAGE_VERSION, "Statement": statements}).decode()

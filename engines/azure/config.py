@@ -89,7 +89,10 @@ class ConfigRoutes(RotatedApplication[Config]):
         A secret for that application would give clients all of the server's permissions in Azure.
         """
         if client_id and client_id.lower() == (await self.azure()).access.client_id.lower():
-            raise InvalidRequest("roles cannot use the application in config, with which Caveau manages Azure")
+            raise InvalidRequest(
+                "a role cannot use the application whose client_id is in the mount's configuration, because Caveau "
+                "uses that application to manage Azure"
+            )
 
     @read("config")
     async def read_config(self, req: Request, p: NoParams) -> dict[str, Any]:

@@ -269,7 +269,7 @@ class ConnectionRoutes(AccountEngine):
                     render(str(template), {"DisplayName": "token", "RoleName": "role"}, self.clock.time())
                 if connection.self_managed:
                     if "self_managed" not in server.settings.specs:
-                        raise InvalidRequest("self_managed: users of this database cannot change their own passwords")
+                        raise InvalidRequest("self_managed is not supported for this type of database")
                 elif connection.verify_connection:
                     await server.verify()
                 else:

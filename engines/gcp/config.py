@@ -77,8 +77,8 @@ class Config(GoogleConfig):
         id = render(self.username_template, {"DisplayName": display_name, "RoleName": roleset}, now)
         if not _ACCOUNT_ID.fullmatch(id):
             raise InvalidRequest(
-                f"username_template gives {id[:64]!r}, but ids of service accounts have 6 to 30 lower-case letters,"
-                " digits and hyphens: use lowercase, replace and truncate"
+                f"username_template produces {id[:64]!r}, but a service account ID must have 6 to 30 lower-case "
+                "letters, digits and hyphens: use the template functions lowercase, replace and truncate"
             )
         return id
 

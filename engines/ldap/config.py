@@ -99,7 +99,9 @@ class Config(AutomatedRotation, DirectorySettings):
             if self.binddn or self.bindpass:
                 raise InvalidRequest("self_managed and binddn or bindpass are mutually exclusive")
         elif not self.binddn:
-            raise InvalidRequest("binddn is required: the account that manages the others")
+            raise InvalidRequest(
+                "binddn is required: set it to the DN of the account that changes the other accounts' passwords"
+            )
         if not _ATTRIBUTE_NAME.fullmatch(self.user_attribute):
             raise InvalidRequest(f"userattr {self.userattr[:64]!r} is not the name of an attribute")
         if self.password_policy and self.length:

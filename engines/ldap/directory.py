@@ -42,7 +42,9 @@ class Directory(DirectoryConnection):
             with contextlib.suppress(InvalidRequest):
                 bind_dn = self._find_dn(bind_dn, bind_dn)
             if account_dn.lower() == bind_dn.lower():
-                raise InvalidRequest("this is the account of binddn: rotate its password with rotate-root")
+                raise InvalidRequest(
+                    "this account is the mount's bind account (binddn): rotate its password with rotate-root"
+                )
             return account_dn
 
     def can_bind(self, username: str, dn: str, password: str) -> bool:

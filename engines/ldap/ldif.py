@@ -110,7 +110,7 @@ def _parse_record(record: Sequence[_Line]) -> Change:
     """Parse the lines of one LDIF record. Raises InvalidRequest if they are malformed."""
     name, dn = record[0].parse()
     if name.lower() != "dn":
-        raise record[0].make_error("a change begins with dn:")
+        raise record[0].make_error("a record must begin with a dn: line")
     kind, rest = "add", list(record[1:])
     if rest and rest[0].text.lower().startswith("changetype:"):
         kind = rest.pop(0).text.partition(":")[2].strip().lower()
@@ -120,7 +120,9 @@ def _parse_record(record: Sequence[_Line]) -> Change:
         return Change(kind, dn, tuple(_parse_modifications(rest)))
     if kind == "delete" and not rest:
         return Change(kind, dn)
-    raise record[0].make_error("changetype must be add, modify or delete, and nothing follows delete")
+    raise record[0].make_error(
+        "changetype must be add, modify or delete, and a delete record cannot have further lines"
+    )
 
 
 def _parse_attributes(lines: Sequence[_Line], first: _Line) -> _Parts:
@@ -146,7 +148,7 @@ def _parse_modifications(lines: Sequence[_Line]) -> Iterator[tuple[str, str, tup
         name, value = line.parse()
         if not operation:
             if name.lower() not in _MODIFY_OPERATIONS:
-                raise line.make_error("a modification begins with add:, delete: or replace:")
+                raise line.make_error("a modification must begin with add:, delete: or replace:")
             operation, attribute, values = name.lower(), value.template.strip(), []
         elif name.lower() != attribute.lower():
             raise line.make_error(f"expected a value of {attribute[:64]}, or a line with only -")

@@ -273,7 +273,9 @@ class IssuanceBase(Store):
         if previous and previous.authority == authority:
             return previous.time
         if previous and previous.authority != claimed_authority:
-            raise InvalidRequest("a certificate of another issuer with the same serial number was revoked before")
+            raise InvalidRequest(
+                "cannot revoke the certificate: a revoked certificate from another issuer has the same serial number"
+            )
         if await storage.get(CERTIFICATES + name) is None:
             self.store_certificate(storage, name, der_)  # tidy needs to know when it expires
         if previous:  # It was revoked under a CA ID that no issuer has, so no CRL lists it yet.

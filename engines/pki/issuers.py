@@ -185,7 +185,7 @@ def apply_issuer_changes(authorities: Authorities, issuer: Issuer, p: IssuerFiel
             )
         if CRL_SIGNING in p.usage and "usage" in p.given and not issuer.may_sign_crls:
             raise InvalidRequest(
-                "the usage crl-signing is not possible: the certificate of this issuer lacks the key usage cRLSign"
+                "cannot enable the usage crl-signing: the certificate of this issuer lacks the key usage cRLSign"
             )
         usage = tuple(name for name in USAGES if name in p.usage)
         changes["usage"] = usage if issuer.may_sign_crls else without_crl_signing(usage)

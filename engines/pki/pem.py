@@ -77,7 +77,9 @@ def _parse_bundle(text: str) -> tuple[list[x509.Certificate], dict[str, PrivateK
             description = f"private key in PEM block {number}"
             keys[description] = _parse_private_key(label, der, description)
         elif label != "EC PARAMETERS":
-            raise InvalidRequest(f"PEM block {number} is a {label.lower()}: import takes certificates and private keys")
+            raise InvalidRequest(
+                f"PEM block {number} is a {label.lower()}: only certificates and private keys can be imported"
+            )
     return certificates, keys
 
 
@@ -144,7 +146,7 @@ def _iter_blocks(text: str, description: str, *, shortest: int = _MIN_PEM_LENGTH
         raise InvalidRequest(f"{description} is too long: at most {MAX_PEM_LENGTH} characters")
     blocks = list(_BLOCK.finditer(text.replace("\\n", "\n") if "\n" not in text else text))
     if len(blocks) < text.count("-----BEGIN "):
-        raise InvalidRequest(f"{description} has a PEM block without its end: a '-----END ...-----' line is missing")
+        raise InvalidRequest(f"{description} has an incomplete PEM block: a '-----END ...-----' line is missing")
     if not blocks:
         raise InvalidRequest(f"{description} contains no data in PEM: a '-----BEGIN ...-----' line is missing")
     for number, block in enumerate(blocks, 1):

@@ -102,7 +102,9 @@ def validate_role(p: RoleFields) -> dict[str, Any]:
     """Validate a role, and return the fields that apply to its key type, for storage. Raises InvalidRequest."""
     for limit in ("allowed_critical_options", "exclude_cidr_list"):
         if "," in (text := getattr(p, limit)) and not split_names(text):
-            raise InvalidRequest(f"{limit} has only empty items, and would limit nothing")
+            raise InvalidRequest(
+                f"{limit} has only empty items: list at least one, or set it to an empty string for no restriction"
+            )
     p.key_type = p.key_type.lower()
     if p.key_type == OTP:
         if not p.default_user:

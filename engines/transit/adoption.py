@@ -54,7 +54,9 @@ async def _convert_key(old: OldMount, new: NewMount, name: str, policy: dict[str
     """Convert a stored Vault key (``policy``) and its archive. Raises InvalidRequest if it cannot be migrated."""
     kind = policy.get("type") or 0
     if kind == _EXTERNAL or (old.is_vault and kind == _VAULT_MANAGED):
-        raise InvalidRequest("its key material is outside the server: create it again, with the same external key")
+        raise InvalidRequest(
+            "it is an external key, whose key material cannot be migrated: create it again with the same external key"
+        )
     if old.is_vault and kind == _VAULT_HMAC:
         policy["key_size"] = policy.get("key_size") or _HMAC_SIZE
     if policy.get("key"):  # Legacy format from before keys had versions.

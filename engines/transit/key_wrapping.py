@@ -50,7 +50,9 @@ def unwrap(wrapped: bytes, wrapping_key: RSAPrivateKey, padding: OAEP) -> bytes:
     try:
         transport = wrapping_key.decrypt(wrapped[:length], padding)
     except ValueError:
-        raise InvalidRequest("the key cannot be unwrapped: it was not wrapped for this wrapping key and hash") from None
+        raise InvalidRequest(
+            "the key cannot be unwrapped: it was wrapped with a different wrapping key or hash function"
+        ) from None
     if len(transport) != _TRANSPORT_BYTES:
         raise InvalidRequest("expected ephemeral AES key to be 256-bit")
     try:

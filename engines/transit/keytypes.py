@@ -93,7 +93,7 @@ KEY_TYPES = {type_.name: type_ for type_ in _ALL}
 
 
 def _reject_generation(_: int) -> bytes:
-    raise InvalidRequest("an external key is generated outside the server")
+    raise InvalidRequest("this server cannot generate key material for an external key")
 
 
 EXTERNAL = KeyType("external-key", _reject_generation, encrypts=True, signs=True, slow=True)

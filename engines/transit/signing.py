@@ -129,7 +129,9 @@ class Scheme:
         if self.hash is None:
             raise InvalidRequest("signing with an external key requires a hash algorithm")
         if self.prehashed and len(data) != self.hash.digest_size:
-            raise InvalidRequest(f"external keys sign only digests that have the length of {self.hash.name}")
+            raise InvalidRequest(
+                f"with an external key, prehashed input must have the length of a {self.hash.name} digest"
+            )
         hashed = data if self.prehashed else digest(data, self.hash)
         if isinstance(key, EllipticCurvePrivateKey):
             signature = key.sign_digest(hashed, self.hash, "")

@@ -109,7 +109,7 @@ class DirectoryConnection:
             return True
         if (code := self.connection.result["result"]) in INCONCLUSIVE_BIND_CODES:
             kind = Busy if code in _BUSY_CODES else DirectoryError
-            raise kind(f"the directory did not check a password: {self.result}")
+            raise kind(f"the LDAP server could not verify the password: {self.result}")
         return False
 
     def bind_with_any(self, name: str, passwords: Sequence[str]) -> str:

@@ -37,7 +37,7 @@ class Value(Message):
             return cls(struct_value=Struct.from_json(value).encode())
         if isinstance(value, list | tuple):
             return cls(list_value=ListValue(values=[cls.from_json(item) for item in value]).encode())
-        raise ValueError(f"a setting cannot be a {type(value).__name__}")
+        raise ValueError(f"a value of type {type(value).__name__} cannot be sent to a plugin")
 
     def to_json(self) -> Any:
         """Convert to a JSON value, with whole numbers as ``int``. Raises ValueError if a nested value is malformed."""

@@ -223,7 +223,7 @@ class _Reader:
             else:
                 raw = self._tree.read(path, _MAX_FILE_BYTES)
             if len(raw) > _MAX_FILE_BYTES:
-                raise ConfigFilesError(f"{name} has more than {_MAX_FILE_BYTES >> 20} MiB")
+                raise ConfigFilesError(f"{name} is larger than {_MAX_FILE_BYTES >> 20} MiB")
             return decode_file_text(raw)
         except OSError as error:
             raise ConfigFilesError(f"{name} cannot be read: {error.strerror}") from None

@@ -141,7 +141,9 @@ class PostgresqlNode(ClusterNode):
                         return
                     await asyncio.sleep(_POLL_INTERVAL_SECONDS)
         except TimeoutError:
-            raise NoActiveNode("another server is using the uninitialized store") from None
+            raise NoActiveNode(
+                "timed out waiting for another server to release its lock on the uninitialized storage"
+            ) from None
 
     async def post_unseal(self, barrier: Barrier) -> None:
         """Become a member. If there is no leader, wait briefly for the election, so that a lone server is active when

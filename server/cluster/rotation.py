@@ -80,7 +80,7 @@ class CaRotation:
         """Rotate the CA. Call this on the leader. Raises InvalidRequest while the previous CA is still trusted."""
         self._cluster.require_leader()
         if self.ca.has_previous:
-            raise InvalidRequest("the previous CA is still trusted: try again when the last rotation is complete")
+            raise InvalidRequest("the previous CA rotation is still in progress: try again when it is complete")
         await self._replace_ca()
 
     async def _replace_ca(self) -> None:

@@ -131,7 +131,7 @@ def _evaluate(action: nodes.Action, places: InterfaceAddresses, interface_name: 
         if len(arguments) != parameter_count:
             raise ValueError(f"{name} takes {parameter_count} arguments")
         if isinstance(value, str):
-            raise ValueError(f"{name} takes addresses, not text")
+            raise ValueError(f"{name} must be applied to a list of addresses, but its input is a string")
         value = function(value, *(argument.replace("NAME", interface_name) for argument in arguments))
     return value
 

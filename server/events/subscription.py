@@ -43,7 +43,10 @@ class EventSelector:
         are glob patterns, and the latter are relative to ``base_namespace``.
         """
         if len(namespaces) > _MAX_NAMESPACE_PATTERNS:
-            raise InvalidRequest(f"namespaces has more than {_MAX_NAMESPACE_PATTERNS} patterns; use *")
+            raise InvalidRequest(
+                f"namespaces has more than {_MAX_NAMESPACE_PATTERNS} patterns: use the wildcard * to match several "
+                "namespaces"
+            )
         self._types = types
         self._namespaces = [f"{base_namespace}{pattern}".strip("/") for pattern in ("", *namespaces)]
         self._predicate = compile_filter(filter, _SELECTORS, untrusted=True) if filter else None

@@ -122,4 +122,4 @@ class Pkcs11Key:
             return session.get_key(object_class=object_class, label=self._label or None, id=self._id or None)
         except NoSuchKey:
             class_name = object_class.name.lower().replace("_", " ")
-            raise NoSuchKey(f"the token has no {class_name} {self._label or self._id.hex()!r}") from None
+            raise NoSuchKey(f"the PKCS #11 token has no {class_name} {self._label or self._id.hex()!r}") from None

@@ -113,7 +113,8 @@ def check_address_change(old: Settings, changes: Settings) -> None:
     for address, secret in _SECRET_DESTINATIONS.values():
         if old.get(secret) and changes.get(address, old.get(address)) != old.get(address) and not changes.get(secret):
             raise InvalidRequest(
-                f"{address} has changed: the same request must also contain {secret}, which is sent there"
+                f"to change {address}, provide {secret} again in the same request, because it will be sent to the new "
+                "address"
             )
 
 

@@ -72,7 +72,8 @@ class InvitationRoutes(Engine):
             await mount.engine.handle(Request("update", path, storage, data, remote_address=req.remote_address))
         except InvalidCredentials:
             raise InvalidRequest(
-                "this invitation cannot be used: the account has changed since, or may not log in from your address"
+                "this invitation cannot be used: the account has changed since the invitation was created, or does "
+                "not allow logins from your address"
             ) from None
         if p.credential:
             await _add_passkey(req, entity_id, invitation, mount, p)

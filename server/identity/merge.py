@@ -60,7 +60,9 @@ class MergeRoutes(Engine):
         if conflicts and not p.conflicting_alias_ids_to_keep:
             return _conflict_response(req, target, conflicts)
         if conflicts and len(sources) > 1:
-            raise InvalidRequest("to choose between aliases, merge one entity at a time")
+            raise InvalidRequest(
+                "conflicting_alias_ids_to_keep works with only one source entity: merge one entity at a time"
+            )
         keep_ids = frozenset(p.conflicting_alias_ids_to_keep)
         drop_ids = {
             _alias_to_drop(target_alias, source_alias, keep_ids).id for target_alias, _, source_alias in conflicts

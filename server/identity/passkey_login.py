@@ -108,7 +108,7 @@ async def _authenticate(req: CoreRequest, credential: Mapping[str, Any]) -> Acco
         raise PasskeyRejected("the authenticator did not verify the user")
     account = await bound_account(req.tenant, req.root, profile, verified.passkey)
     if account is None:
-        raise PasskeyRejected("the passkey is only a second factor, or its account was deleted or reset")
+        raise PasskeyRejected("the passkey is registered only as a second factor, or its account was deleted or reset")
     return account
 
 

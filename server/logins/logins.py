@@ -36,7 +36,8 @@ async def log_in(req: CoreRequest, response: Response) -> None:
     """
     if not req.incoming.outcome.login:
         raise CaveauError(
-            f"the engine at {req.mount.point} returned auth, which only the login path of an auth method may do"
+            f"the engine at {req.mount.point} returned an auth block in its response, which is allowed only on the "
+            "login path of an auth method"
         )
     if response.status >= 400:  # the engine reports a failure in a response of its own
         response.auth = None

@@ -37,6 +37,6 @@ def complete_path(incoming: LogicalRequest, resolved: ResolvedPath) -> LogicalRe
         or path_problem("update", value)
         or "//" in value
     ):
-        raise InvalidRequest(f"invalid {spec.key}: it must be valid as the end of the request path")
+        raise InvalidRequest(f"invalid {spec.key}: its value must be usable as the last part of the request path")
     data = {key: item for key, item in incoming.data.items() if key != spec.key}
     return replace(incoming, path=f"{resolved.path}/{value}", data=data)

@@ -230,7 +230,9 @@ class _InitRequestRunner:
                 earlier = self._resolved_requests if source == "request" else self._progress["answers"]
                 name = f"{value.get('initialize_name')}/{value.get(f'{source}_name')}"
                 if name not in earlier:
-                    raise InvalidRequest(f"no {source} of {name} is available since the server started")
+                    raise InvalidRequest(
+                        f"cannot refer to the {source} of {name}: that request has not run since the server started"
+                    )
                 selected: Any = earlier[name]
                 selector = value.get("field_selector", [])
                 for key in selector if isinstance(selector, list) else [selector]:

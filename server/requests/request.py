@@ -163,7 +163,10 @@ class CoreRequest(Request):
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
         """Record an intent for work in an external system, which is deleted when this request commits."""
         if self.intents is None:
-            raise TypeError(f"the route of {self.op} {self.path!r} is not marked as external and writing")
+            raise TypeError(
+                f"the route of {self.op} {self.path!r} cannot record an intent: it must be declared as an external "
+                "route that writes to storage"
+            )
         intents = self.tenant.intents
         intent = await intents.record(self.mount, self.mount.point + self.path, kind, details, self.intents)
         intents.settle(self.root, intent)

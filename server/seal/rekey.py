@@ -116,8 +116,8 @@ class Rekey:
         if self._without_shares:
             if pgp_keys or require_verification:
                 raise InvalidRequest(
-                    f"seal type {self._core.mechanism.type} manages its own key: there are no shares to "
-                    "encrypt or verify"
+                    f"pgp_keys and require_verification cannot be used: seal type {self._core.mechanism.type} manages "
+                    "its own key, so there are no shares to encrypt or verify"
                 )
             config = ShareConfig(1, 1)
         if pgp_keys and len(pgp_keys) != secret_shares:

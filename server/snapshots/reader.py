@@ -280,7 +280,7 @@ async def _noop(*_: object) -> None:
 
 
 async def _reject_root_token() -> str:
-    raise InvalidRequest("tokens cannot be created in a snapshot")
+    raise InvalidRequest("cannot create a token: a snapshot is read-only")
 
 
 _HOOKS = Hooks(

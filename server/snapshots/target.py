@@ -92,7 +92,10 @@ class LocalDirectory:
                 if existing.name.startswith(f"{prefix}-")
             )
             if used_bytes + size > self.max_bytes:
-                raise StoreError(f"{self.path}: {size} more bytes would exceed local_max_space, {self.max_bytes}")
+                raise StoreError(
+                    f"{self.path}: the new snapshot ({size} bytes) would bring the total size above local_max_space "
+                    f"({self.max_bytes} bytes)"
+                )
         partial = self.path / f".{name}.part"
         partial.unlink(missing_ok=True)
         try:

@@ -54,7 +54,7 @@ class PluginRuntimeRoutes(SystemRoutes):
         containers.
         """
         _check_runtime(p)
-        raise InvalidRequest("a runtime would have no effect: containerized plugins are not supported")
+        raise InvalidRequest("cannot register a plugin runtime: containerized plugins are not supported")
 
     @delete("plugins/runtimes/catalog/{type}/{name}", sudo=True, writes=False, loses="nothing")
     async def deregister_runtime(self, req: CoreRequest, p: RuntimeName) -> None:

@@ -102,7 +102,8 @@ class SnapshotAutoRoutes(SystemRoutes):
             and _SECRET_FIELD not in p.given
         ):
             raise InvalidRequest(
-                f"aws_s3_endpoint has changed: the same request must also contain {_SECRET_FIELD}, which is used there"
+                f"to change aws_s3_endpoint, provide {_SECRET_FIELD} again in the same request, because it will be "
+                "used with the new endpoint"
             )
         fields = {key: values.pop(key) for key in _SCHEDULE_FIELDS}
         schedule = Schedule(**fields, options=values)

@@ -209,7 +209,9 @@ class Coordinator(Follower):
         await self._release_lease()
         while self._state.epoch == epoch:
             if boot_time() > deadline:
-                raise MembershipRefused("no other server has taken over, so this one becomes active again")
+                raise MembershipRefused(
+                    "leadership transfer timed out: no other server became active, so this one becomes active again"
+                )
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
             await self.refresh()
 

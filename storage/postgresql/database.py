@@ -202,7 +202,10 @@ class Database:
             if not columns:
                 raise StoreError(f"postgresql: the table {name} is missing: create it, or remove skip_create_table")
             if columns != expected:
-                raise StoreError(f"postgresql: {name} belongs to another application: choose another name")
+                raise StoreError(
+                    f"postgresql: the table {name} has unexpected columns and probably belongs to another application: "
+                    "choose another table name"
+                )
         ((schema,),) = await self.fetch(f"SELECT schema FROM {self.leader_name}") or ((0,),)  # noqa: S608
         if schema > SCHEMA_VERSION:
             raise StoreError(f"postgresql: written by a newer Caveau (schema {schema}): upgrade this server")

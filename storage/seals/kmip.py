@@ -49,7 +49,7 @@ class KmipSeal(KmsSeal):
         algorithm = settings.text("encrypt_alg", "VAULT_KMIP_ENCRYPT_ALG", environment_first=True)
         settings.finish()
         if algorithm not in ("", "AES_GCM"):
-            raise InvalidRequest("encrypt_alg is AES_GCM")
+            raise InvalidRequest("encrypt_alg must be AES_GCM")
         with extra("kmip", 'seal "kmip"'):
             from . import kmip_request  # noqa: F401
         try:

@@ -35,7 +35,10 @@ def _encrypt(key: Any, plaintext: bytes, associated_data: bytes, proposed: bytes
     )
     ciphertext = bytes(key.encrypt(plaintext, mechanism=Mechanism.AES_GCM, mechanism_param=parameters))
     if not any(nonce.raw) or len(ciphertext) != len(plaintext) + _TAG_SIZE:  # nonce reuse reveals plaintexts
-        raise StoreError("the token does not return the nonce of AES_GCM: use another mechanism")
+        raise StoreError(
+            "the PKCS #11 token did not return a nonce or a ciphertext of the expected length for AES_GCM: use "
+            "another mechanism"
+        )
     return nonce.raw + ciphertext
 
 

@@ -133,7 +133,7 @@ class KeySpec:
                 parameter = (*HASHES[self.hash][1:], None)
             return bytes(key.decrypt(ciphertext, mechanism=Mechanism[self.mechanism], mechanism_param=parameter))
         except PKCS11Error as error:  # the error differs between modules
-            raise WrongSealKey(f"the token failed to decrypt the value: {type(error).__name__}") from None
+            raise WrongSealKey(f"the PKCS #11 token failed to decrypt the value: {type(error).__name__}") from None
 
     def _hmac_key(self, session: Session) -> Any:
         return _find_key(session, ObjectClass.SECRET_KEY, self.hmac_label, self.hmac_id)
@@ -154,7 +154,9 @@ def _find_key(session: Session, object_class: ObjectClass, label: str, id_: str)
     try:
         return session.get_key(object_class=object_class, label=label or None, id=_decode_id(id_))
     except NoSuchKey:
-        raise NoSuchKey(f"the token has no {object_class.name.lower().replace('_', ' ')} {label or id_!r}") from None
+        raise NoSuchKey(
+            f"the PKCS #11 token has no {object_class.name.lower().replace('_', ' ')} {label or id_!r}"
+        ) from None
 
 
 def _decode_id(text: str) -> bytes | None:

@@ -87,7 +87,10 @@ class StaticSeal:
         try:
             return self._key(key_id).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None)
         except (InvalidTag, ValueError):
-            raise WrongSealKey(f"the old server used a different key {key_id!r}") from None
+            raise WrongSealKey(
+                f"the configured key {key_id!r} cannot decrypt the old server's data: the old server used a different "
+                "key with that ID"
+            ) from None
 
     async def is_current(self, wrapped: bytes) -> bool:
         return self._parse_key_name(wrapped)[0] == self._current

@@ -84,7 +84,7 @@ def archive_chunks(
         if compressed := compressor.compress(chunk):
             yield compressed
     if remaining:
-        raise OSError("the state has changed while it was read")
+        raise OSError("the stored data changed while the snapshot was being taken")
     sums = f"{hashlib.sha256(meta_json).hexdigest()}  {META}\n{digest.hexdigest()}  {STATE}\n".encode()
     end = _padding(size) + tar_member(SUMS, sums) + tar_member(SEALED, seal(sums)) + bytes(2 * _TAR_BLOCK_BYTES)
     yield compressor.compress(end) + compressor.flush()

@@ -169,6 +169,6 @@ def _validate(reader: sqlite3.Connection) -> None:
     if verdict != "ok":
         raise InvalidRequest(f"the state in the snapshot is damaged: {verdict}")
     if reader.execute("SELECT 1 FROM entries WHERE typeof(k) != 'text' OR typeof(v) != 'blob' LIMIT 1").fetchone():
-        raise InvalidRequest("the state in the snapshot has entries that Caveau cannot have written")
+        raise InvalidRequest("the state in the snapshot is damaged: an entry has a key or value of the wrong type")
     if reader.execute("SELECT 1 FROM kv WHERE k = ?", (KEYRING,)).fetchone() is None:
         raise InvalidRequest("the state in the snapshot has no keyring: it is from a server that was not initialized")

@@ -34,7 +34,8 @@ def read_old_entries(path: Path) -> Iterator[tuple[str, bytes]]:
             yield from _read_file_storage(path)
         else:
             raise Unreadable(
-                f"{path} has neither vault.db nor core: specify the path from the old server's storage block"
+                f"{path} contains neither a vault.db file nor a core directory: specify the path from the old server's "
+                "storage block"
             )
     except PermissionError as error:
         raise Unreadable(

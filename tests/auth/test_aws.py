@@ -120,7 +120,7 @@ async def test_which_principals_a_role_allows(server, amazon, settings, allowed)
     ({"url": "https://sts.amazonaws.com.example.com/"}, "iam_request_url is not an AWS STS endpoint"),
     ({"url": "https://example.com/"}, "iam_request_url is not an AWS STS endpoint"),
     ({"headers": {"X-Amz-Target": "x"}}, "invalid request header: x-amz-target"),
-    ({"headers": {"Host": "example.com"}}, "the header Host is not the host of iam_request_url"),
+    ({"headers": {"Host": "example.com"}}, "the Host header in iam_request_headers does not match"),
 ])  # fmt: skip
 async def test_only_requests_for_the_callers_identity_are_sent(server, amazon, changes, problem):
     await write_role(server, "r", bound_iam_principal_arn="arn:aws:iam::*")

@@ -87,7 +87,7 @@ ID = "0a1b2c3d-1111-2222-3333-444455556666"
     (ID, {"aud": ID, "iss": ISSUER_2}, ""),
     (ID.upper(), {"aud": f"api://{ID}"}, ""),
     (RESOURCE, {"aud": f"{RESOURCE}/"}, ""),
-    (RESOURCE, {"aud": ID, "iss": ISSUER_2}, f"set resource to the client id of the application, {ID}"),
+    (RESOURCE, {"aud": ID, "iss": ISSUER_2}, f"set resource in the configuration to the application's client ID, {ID}"),
     (f"api://{ID}", {"aud": ID.replace("a", "b"), "iss": ISSUER_2}, "audience claim does not match"),
     (ID, {"aud": ID, "iss": ISSUER_2.replace("1", "9")}, r"invalid issuer \(iss\) claim"),
 ])  # fmt: skip
@@ -157,7 +157,8 @@ async def test_groups(server, microsoft):
     ({"bound_scale_sets": "web"}, "oid-1", {"vm_name": "web-1"}, "scale set not authorized"),
     ({"bound_locations": "westeurope"}, "oid-4", {"resource_id": f"{GROUP}/Microsoft.Web/sites/api"}, ""),
     ({"bound_locations": "westeurope"}, "oid-4",
-     {"resource_id": "/subscriptions/sub-2/resourceGroups/shop/providers/Microsoft.Web/sites/api"}, "is not in"),
+     {"resource_id": "/subscriptions/sub-2/resourceGroups/shop/providers/Microsoft.Web/sites/api"},
+         "does not match subscription_id"),
 ])  # fmt: skip
 async def test_the_machine_of_an_identity(server, microsoft, settings, principal, machine, problem):
     await write_role(server, **settings)

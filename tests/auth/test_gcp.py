@@ -248,7 +248,7 @@ async def test_the_key_is_replaced_on_schedule(server, cloud, keys):
     server.clock.advance(10 * 86_400)
     await server.reap()
     assert [*keys] == [last]
-    with pytest.raises(InvalidRequest, match="no key to rotate on schedule"):
+    with pytest.raises(InvalidRequest, match="automatic rotation requires a service account key"):
         await server.call("update", MOUNT + "config", {"credentials": ""})
 
 

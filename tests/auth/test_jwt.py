@@ -125,7 +125,7 @@ async def test_max_age_also_applies_to_tokens_that_clients_bring(server):
     await server.call("update", MOUNT + "role/r", {"max_age": "1h"})
     await login(server, token(auth_time=time.time() - 3000))
     for at in (time.time() - 4000, None):
-        with pytest.raises(InvalidRequest, match="logged in too long ago"):
+        with pytest.raises(InvalidRequest, match="older than the role's max_age"):
             await login(server, token(auth_time=at))
 
 
@@ -365,7 +365,7 @@ async def test_an_issuer_that_has_moved(server, issuer, redirects):
     await login(server, token(kid="1"))
     fetches = issuer.fetches
     for config, problem in (
-        ({"oidc_discovery_url": plain_url}, "belongs to another issuer"),
+        ({"oidc_discovery_url": plain_url}, "does not match oidc_discovery_url"),
         ({"jwks_url": tls_url, "jwks_ca_pem": ca}, "redirects to an address without TLS"),
         ({"jwks_url": tls_url, "oidc_discovery_ca_pem": ca}, "self-signed certificate"),
     ):
@@ -398,9 +398,9 @@ async def test_an_unreachable_issuer(server):
     ({"jwks_url": "x", "oidc_discovery_url": "x"}, "exactly one of"),
     ({"jwt_validation_pubkeys": "x"}, "does not contain any valid public keys"),
     ({"jwt_validation_pubkeys": pem(), "jwt_supported_algs": "HS256"}, "unsupported signing algorithm"),
-    ({"jwks_url": "https://x", "jwks_ca_pem": "x"}, "are not PEM"),
+    ({"jwks_url": "https://x", "jwks_ca_pem": "x"}, "not in PEM format"),
     ({"jwks_url": "https://x", "jwks_pairs": [{"jwks_url": "https://x"}]}, "exactly one of"),
-    ({"jwks_pairs": [{"jwks_url": "https://x", "jwks_ca_pem": "x"}]}, "are not PEM"),
+    ({"jwks_pairs": [{"jwks_url": "https://x", "jwks_ca_pem": "x"}]}, "not in PEM format"),
     ({"jwks_pairs": [{"jwks_ca_pem": ""}]}, "a list of objects with jwks_url"),
     ({"jwks_pairs": "https://x"}, "a list of objects with jwks_url"),
     ({"jwks_url": "https://x", "oidc_client_id": "x", "oidc_client_secret": "x"}, "'oidc_discovery_url' must be set"),

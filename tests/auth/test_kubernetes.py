@@ -100,7 +100,7 @@ async def test_malformed_tokens_are_denied(server, caplog):
 async def test_a_long_name_does_not_fill_the_log(server, api, caplog):
     with pytest.raises(PermissionDenied):
         await login(server, api.token("shop", "x" * 10_000))
-    assert "service account that cannot exist" in caplog.text
+    assert "service account name or namespace in the token is longer than" in caplog.text
     assert "x" * 300 not in caplog.text
 
 

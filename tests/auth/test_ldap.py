@@ -240,7 +240,7 @@ async def test_the_next_url_if_one_is_busy(server, ldap, busy, caplog):
     await configure(server, url=busy)
     for _ in range(6):  # these failures must not count toward a lockout
         await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
-    assert "did not check a password: busy" in caplog.text
+    assert "could not verify the password: busy" in caplog.text
 
 
 async def test_a_hanging_directory_delays_only_its_own_logins(server):

@@ -175,7 +175,7 @@ async def test_direct_callback_mode_requires_confirmation(server, provider):
     with pytest.raises(InvalidRequest, match="authorization_pending"):
         await server.call("update", MOUNT + "oidc/poll", poll, token="")
     for wrong in ("x", "é"):
-        with pytest.raises(InvalidRequest, match="cannot be confirmed"):
+        with pytest.raises(InvalidRequest, match="confirmation does not match this login attempt"):
             await server.call(
                 "read", MOUNT + "oidc/callback", {"state": started["state"], "confirmation": wrong}, token=""
             )

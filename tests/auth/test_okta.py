@@ -243,7 +243,7 @@ async def test_a_push_with_a_number_to_choose(server, okta):
         while (challenge := await read_number_challenge(server)) is None:  # noqa: ASYNC110
             await asyncio.sleep(0.001)
     assert challenge == {"correct_answer": 42}
-    await assert_rejected(server, "another login of the same user", InvalidRequest, nonce="n2")
+    await assert_rejected(server, "push for this user is already pending", InvalidRequest, nonce="n2")
     okta.pushes = ["SUCCESS"]
     assert (await waiting).auth["client_token"]
     assert await read_number_challenge(server) is None
@@ -281,7 +281,7 @@ async def test_problems_with_okta_lock_out_nobody(server, okta, caplog):
     assert "Okta returned 401: Invalid token provided" in caplog.text
     await configure(server, api_token=API_TOKEN)
     await assert_rejected(server, "Okta cannot be reached", InvalidRequest)
-    assert "the next page of groups has another address" in caplog.text
+    assert "the next page of groups points outside the configured Okta URL" in caplog.text
     okta.groups = []
     await login(server)
 

@@ -97,7 +97,7 @@ async def test_users_of_azure_with_too_many_groups_for_a_token(server, azure, ha
     auth = await login(server, implicit, distributed_claim_access_token="of ann")
     assert set(auth["identity_policies"]) == {"ops", "all"}
     assert (await login(server, token(iss=address, teams=["ops"])))["identity_policies"] == ("ops",)
-    for wrong, problem in (("", "no access token for Graph"), ("of bob", "failed to fetch groups .* status 401")):
+    for wrong, problem in (("", "no access token is available"), ("of bob", "failed to fetch groups .* status 401")):
         with pytest.raises(InvalidRequest, match=problem):
             await login(server, text, distributed_claim_access_token=wrong)
 
@@ -269,7 +269,7 @@ async def test_keys_of_kubernetes(server, cluster, issuer, tmp_path, monkeypatch
         cluster.public_keys = True
         await configure(server, {}, oidc_discovery_ca_pem=cluster.ca, **config)
     await login(server, cluster.token("shop", "web", audience="vault", iss=cluster.address, teams=[]))
-    with pytest.raises(InvalidRequest, match="sent only over TLS"):
+    with pytest.raises(InvalidRequest, match="must use https://, because"):
         await configure(server, {"provider": "kubernetes"}, **config | {"oidc_discovery_url": issuer[0]})
 
 

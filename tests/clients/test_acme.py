@@ -149,7 +149,7 @@ def test_challenges_to_excluded_networks_fail(acme_setup: AcmeSetup) -> None:
     acme_setup.names.host("excluded.example", acme_setup.address)
     acme_setup.root.write_data("pki/config/acme", data={"challenge_excluded_ip_ranges": acme_setup.address})
     try:
-        with pytest.raises(AssertionError, match="validation may not connect to"):
+        with pytest.raises(AssertionError, match="not allowed for challenge validation"):
             acme_setup.certbot(
                 "certonly", "--server", acme_setup.directory, "--agree-tos", "--register-unsafely-without-email",
                 "--standalone", f"--http-01-address={acme_setup.address}", "--domain=excluded.example",

@@ -90,9 +90,9 @@ def test_a_public_key_is_not_used_as_an_hmac_secret():
 @pytest.mark.parametrize(
     ("header", "claims", "reason"),
     [
-        ('{"alg":"RS256","crit":["x"],"x":1}', "{}", "form that is not supported"),
-        ('{"alg":"RS256","crit":["b64"],"b64":true}', "{}", "form that is not supported"),
-        (RS256, "[]", "form that is not supported"),
+        ('{"alg":"RS256","crit":["x"],"x":1}', "{}", "unsupported crit or b64 header"),
+        ('{"alg":"RS256","crit":["b64"],"b64":true}', "{}", "unsupported crit or b64 header"),
+        (RS256, "[]", "claims are not a JSON object"),
         (RS256, '{"exp":NaN}', "not valid base64 and JSON"),
         (RS256, '{"exp":1e999}', "not valid base64 and JSON"),
         (RS256, '{"sub":"\\ud800"}', "not valid Unicode"),

@@ -62,7 +62,7 @@ async def test_additional_slashes_do_not_avoid_the_need_for_sudo(server, path):
 
 
 async def test_a_secrets_plugin_cannot_have_a_token_created(server):
-    with pytest.raises(CaveauError, match="only the login path of an auth method"):
+    with pytest.raises(CaveauError, match="only on the login path of an auth method"):
         await server.call("read", "rooms/fail/auth")
     assert await token_count(server) == 1
 

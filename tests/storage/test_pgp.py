@@ -77,7 +77,7 @@ def test_parse_keys_keeps_the_order() -> None:
         ("x", "error decoding given PGP key: illegal base64 data"),
         ("eHh4", "error parsing given PGP key: "),
         ("-----BEGIN PGP PUBLIC KEY BLOCK-----\nnonsense", "error parsing given PGP key: "),
-        ("keybase:someone", "keybase: names are resolved by the client"),
+        ("keybase:someone", "keybase: names must be resolved by the client"),
         ("A" * (1 << 20) + "AAAA", "larger than 1 MiB"),
     ],
 )

@@ -56,7 +56,10 @@ class Azure(ProviderHandler):
         if not name or name in claims or not omits_groups(claims, name):
             return claims
         if not access_token:
-            raise InvalidRequest("the user is in too many groups for the token, and there is no access token for Graph")
+            raise InvalidRequest(
+                "failed to fetch groups: the ID token omits them because there are too many, and no access token is "
+                "available to query Microsoft Graph"
+            )
         host = document.get("msgraph_host", _GRAPH_HOST)  # The national clouds use other hosts.
         if not isinstance(host, str) or not _HOST.fullmatch(host):
             raise InvalidRequest("the discovery document has an invalid msgraph_host")

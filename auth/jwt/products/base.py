@@ -120,5 +120,7 @@ def with_groups(claims: Claims, role: RoleClaims, groups: list[str]) -> Claims:
     """Return the claims with ``groups`` under the role's ``groups_claim``. Raises InvalidRequest if that is nested."""
     name = role.groups_claim.removeprefix("/")
     if "/" in name:
-        raise InvalidRequest(f"groups_claim must be the name of a claim, and not {role.groups_claim[:64]!r}")
+        raise InvalidRequest(
+            f"groups_claim must name a top-level claim, but {role.groups_claim[:64]!r} refers to a nested one"
+        )
     return {**claims, name: groups}

@@ -13,7 +13,9 @@ class Kubernetes(ProviderHandler):
         pod.
         """
         if not url.startswith("https://"):
-            raise TransportError("the token of this server's pod is sent only over TLS")
+            raise TransportError(
+                "the URL must use https://, because the request carries this server's service account token"
+            )
         if not may_send_pod_token(url, allowed=self.server_credentials):
             raise TransportError("outside the root namespace, use https://kubernetes.default.svc as oidc_discovery_url")
         ca_pem, token = await pod_file("ca.crt"), await pod_file("token")

@@ -123,8 +123,8 @@ def fill_placeholders(
             return placeholder[0]
         if not _SAFE_VALUE.fullmatch(value) or _COMMENT.match(value):
             raise InvalidRequest(
-                f"the {placeholder[1]} has special characters, so {placeholder[0]} must stand alone or "
-                "in quotes of its own, not inside a longer string"
+                f"the {placeholder[1]} contains special characters: in the statement, put {placeholder[0]} on its own "
+                "or in its own quotes, not inside a longer string"
             )
         return value
 

@@ -100,7 +100,10 @@ class AccountRoutes(AcmeBase):
         kid, url = message.protected.get("kid"), message.protected.get("url")
         key = await EabKey.find(call.storage, kid) if isinstance(kid, str) and "/" not in kid else None
         if key is None or key.directory != call.directory.name:
-            raise Unauthorized("kid of the external account binding is not an unused key of this directory")
+            raise Unauthorized(
+                "the external account binding key (kid) is unknown, was already used, or belongs to another ACME "
+                "directory"
+            )
         message.verify_mac(decode(key.secret))
         if url != call.message.protected["url"] or public_jwk(json_object(message.payload)) != call.jwk:
             raise Problem("the URL or key in the external account binding does not match the account")
@@ -133,7 +136,7 @@ class AccountRoutes(AcmeBase):
         if inner.protected.get("url") != call.message.protected["url"]:
             raise Problem("the inner and the outer request are for different URLs")
         if change.account != _account_url(call.directory, account) or public_jwk(change.oldKey) != call.jwk:
-            raise Problem("account and oldKey are not those of the account that signed the request")
+            raise Problem("account or oldKey does not match the account that signed the request")
         await self._replace_key(call.storage, call.directory, account, dict(jwk))
         return _account_response(call, account, 200)
 

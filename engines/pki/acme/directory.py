@@ -36,7 +36,9 @@ class DirectoryRoutes(AcmeBase):
     @public_route("{resource:path}", also_head=True, hidden=True)
     async def read_other(self, directory: Directory, req: Request, p: AnyResource) -> Response:
         """Reject GET on all other resources, which must be read with signed POST requests (section 6.3)."""
-        raise MethodNotAllowed(f"this needs a signed POST request; the directory is {directory.url('directory')}")
+        raise MethodNotAllowed(
+            f"this resource requires a signed POST request; the ACME directory is at {directory.url('directory')}"
+        )
 
     async def write_other(self, req: Request, p: AnyResource) -> Response:
         """Return 404 for ACME resources that do not exist."""

@@ -49,7 +49,9 @@ class ManagementRoutes(OrderRoutes):
         if p.status not in (VALID, REVOKED):
             raise InvalidRequest(f'invalid status "{p.status}": use {REVOKED} or {VALID}')
         if account.status not in (VALID, REVOKED):
-            raise InvalidRequest(f"the client itself has closed the account, which is permanently {account.status}")
+            raise InvalidRequest(
+                f"the account was {account.status} by its ACME client, so its status can no longer be changed"
+            )
         if p.status != account.status:
             if p.status == REVOKED:
                 account.revoke(self.clock.time())

@@ -59,8 +59,8 @@ class Network:
                 raise DnsFailed(f"{host} has no address in DNS") from None
         if not (permitted := self._filter_permitted(resolved)):
             raise ConnectionFailed(
-                f"{host} is at an address that validation may not connect to; see allowed_addresses, "
-                "challenge_permitted_ip_ranges and challenge_excluded_ip_ranges of config/acme"
+                f"{host} resolves only to addresses that are not allowed for challenge validation; see "
+                "allowed_addresses, challenge_permitted_ip_ranges and challenge_excluded_ip_ranges in config/acme"
             )
         return permitted
 

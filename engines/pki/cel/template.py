@@ -96,7 +96,9 @@ def _extended_key_usages(template: Values) -> list[x509.ObjectIdentifier]:
     standard = tuple(x509_extensions.EXTENDED_KEY_USAGES.values())
     numbers = template.get("ExtKeyUsage", ())
     if any(not 0 <= number < len(standard) for number in numbers):
-        raise InvalidRequest(f"the program returned an unknown ExtKeyUsage: the largest is {len(standard) - 1}")
+        raise InvalidRequest(
+            f"the CEL program returned an unknown ExtKeyUsage: valid values are 0 to {len(standard) - 1}"
+        )
     custom = (_oid(usage.get("arc", ())) for usage in template.get("UnknownExtKeyUsage", ()))
     return list(dict.fromkeys([*(standard[number] for number in numbers), *custom]))
 
@@ -163,7 +165,7 @@ def _oid(arcs: Iterable[Any]) -> x509.ObjectIdentifier:
     """Build an object identifier from its numeric components. Raises InvalidRequest if they do not form a valid one."""
     text = ".".join(map(str, arcs))
     if not is_oid(text):
-        raise InvalidRequest(f"the program returned {text[:64]!r}, which is not an object identifier")
+        raise InvalidRequest(f"the CEL program returned {text[:64]!r}, which is not an object identifier")
     return x509.ObjectIdentifier(text)
 
 

@@ -46,7 +46,10 @@ class EnforcementRoutes(Engine):
                 raise InvalidRequest("one of the provided method ids doesn't exist")
         new = replace(old.changed(p), **updates)
         if new.with_key_only and new.mfa_method_ids == (PASSKEY_METHOD_ID,):
-            raise InvalidRequest("with_key_only needs a TOTP method; with only passkey, it would apply to nobody")
+            raise InvalidRequest(
+                "with_key_only requires a TOTP method: if passkey is the only method, the enforcement would apply to "
+                "nobody"
+            )
         await _check_targets(req, updates, new)
         if not any(getattr(new, name) for name in TARGET_FIELDS):
             raise InvalidRequest(f"One of {', '.join(TARGET_FIELDS)} must be specified")

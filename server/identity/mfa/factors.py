@@ -159,7 +159,7 @@ class CredentialVerifier:
         template = settings.username_format or "{{identity.entity.name}}"
         user = render(template, self.profile, slashes=True, wildcards=True)
         if not user:
-            raise MfaFailed("the username_format has no value for this entity")
+            raise MfaFailed("username_format produces no username for this entity")
         key = method.id, self.profile.id
         if key in self.factors.in_flight:
             raise MfaFailed("another login by the same user is already waiting for confirmation")

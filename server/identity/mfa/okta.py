@@ -35,7 +35,7 @@ async def confirm(settings: OktaSettings, user: str) -> None:
         if isinstance(candidate, dict) and candidate.get("factorType") == "push" and candidate.get("status") == "ACTIVE"
     ]  # fmt: skip
     if not pushes:
-        raise MfaFailed("the user has no Okta Verify push")
+        raise MfaFailed("the user has no active Okta Verify push factor")
     factor_url = f"{factors_url}/{quote(str(pushes[0].get('id')), safe='')}"
     transaction = await _call_api(settings, "POST", f"{factor_url}/verify")
     poll_url = _poll_url(transaction, factor_url)

@@ -195,7 +195,9 @@ async def _check_proof(req: CoreRequest, caller: _Caller, p: ProofParams) -> Non
     listing = {rule.id for rule in status.enforcements if PASSKEY_METHOD_ID in rule.mfa_method_ids}
     at_login = req.tenant.namespaces.mfa.matching_enforcements(req.tenant.namespace, caller.mount, profile)
     if not listing <= {rule.id for rule in at_login}:
-        raise InvalidRequest("log in with the auth method for which an administrator requires a passkey")
+        raise InvalidRequest(
+            "to change your passkeys, log in with the auth method for which an administrator requires a passkey"
+        )
     needs_recent_login = listing or (not status.enrolled and (caller.account is None or status.enabled))
     if needs_recent_login and req.caller.creation_time + _RECENT_LOGIN_SECONDS < req.tenant.clock.time():
         raise InvalidRequest("log in again, and then change your passkeys within five minutes")

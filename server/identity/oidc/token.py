@@ -159,7 +159,11 @@ class TokenRoutes(AuthorizeRoutes):
             or not await self.is_assigned(req.storage, client, identity)
         ):
             refresh.revoke(req, token)
-            raise OAuthError("invalid_grant", "the user may no longer log in to the client")
+            raise OAuthError(
+                "invalid_grant",
+                "the user was disabled, deleted or merged, lost the alias used to log in, or is no longer assigned to "
+                "this client",
+            )
         # Many clients repeat their original scopes, including unsupported ones, so additional scopes are ignored.
         requested = set(p.scope.split() or grant.scopes)
         scopes = allowed_scopes(provider, client, (scope for scope in grant.scopes if scope in requested))

@@ -105,7 +105,7 @@ def test_errors(caveau, command, old, tmp_path):
     for source, keys, message in (
         (snapshot, OldData({}).keys, "the unseal keys do not match this data"),
         ("/nowhere", old.keys, "/nowhere cannot be read: No such file"),
-        (str(tmp_path), old.keys, "has neither vault.db nor core"),
+        (str(tmp_path), old.keys, "neither a vault.db file nor a core directory"),
     ):
         result = caveau(*flags, source, stdin=keys)
         assert result.code == 1

@@ -66,7 +66,8 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         old.write("auth/approle/role/web", {"token_policies": "guarded,banned"})
         second = copy()
         assert (
-            "auth/approle: its logins could gain access, because sys/policies/acl/banned was not copied" in second.err
+            "auth/approle: its users could gain access that is denied on the old server, "
+            "because sys/policies/acl/banned was not copied" in second.err
         )
         assert new.read("auth/approle/role/web") is None
         assert "copying transit/keys/app makes it exportable" in second.err
@@ -81,7 +82,8 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
             in third.err
         )
         assert (
-            "auth/approle: its logins could gain access, because sys/policies/acl/approved was not copied" in third.err
+            "auth/approle: its users could gain access that is denied on the old server, "
+            "because sys/policies/acl/approved was not copied" in third.err
         )
         assert new.read("sys/policies/acl/approved") is None
         assert new.read("auth/approle/role/web") is None

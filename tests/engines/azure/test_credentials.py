@@ -118,14 +118,14 @@ async def test_locked_resources_do_not_block_revocation(mount):
 async def test_roles_cannot_use_the_root_application(mount):
     root_app = mount.microsoft.application_of_server
     for path in ("roles/own", "static-roles/own"):
-        with pytest.raises(InvalidRequest, match="cannot use the application in config"):
+        with pytest.raises(InvalidRequest, match="cannot use the application whose client_id"):
             await mount("update", path, application_object_id=root_app["id"])
     shop = mount.microsoft.directory.add_application("shop", "", "sh0p")
     await mount("update", "roles/shop", application_object_id=shop["id"])
     await mount("update", "static-roles/shop", application_object_id=shop["id"])
     await mount.configure(client_id=shop["appId"].upper(), client_secret="sh0p")
     for op, path in (("read", "creds/shop"), ("read", "static-creds/shop"), ("update", "rotate-role/shop")):
-        with pytest.raises(InvalidRequest, match="cannot use the application in config"):
+        with pytest.raises(InvalidRequest, match="cannot use the application whose client_id"):
             await mount(op, path)
 
 

@@ -136,7 +136,7 @@ async def test_names_of_accounts_follow_a_template(server, cloud):
     await server.call("update", "gcp/config", {"username_template": template})
     await server.call("update", "gcp/roleset/web", TOKENS)
     assert cloud.accounts[(await read_roleset(server))["service_account_email"]]["email"].startswith("caveau-web-")
-    with pytest.raises(InvalidRequest, match="ids of service accounts have 6 to 30"):
+    with pytest.raises(InvalidRequest, match="a service account ID must have 6 to 30"):
         await server.call("update", "gcp/config", {"username_template": "{{.RoleName | uppercase}}"})
 
 

@@ -74,10 +74,10 @@ def test_a_value_stays_a_value(value):
 
 @pytest.mark.parametrize(("text", "problem"), [
     ("x", "line 1: it must have the form"),
-    ("cn: x", "line 1: a change begins with dn:"),
+    ("cn: x", "line 1: a record must begin with a dn: line"),
     ("dn: uid=a", "the entry has no attributes"),
     ("dn: uid=a\nchangetype: modrdn\nnewrdn: uid=b", "changetype must be"),
-    ("dn: uid=a\nchangetype: modify\ncn: x", "line 3: a modification begins with"),
+    ("dn: uid=a\nchangetype: modify\ncn: x", "line 3: a modification must begin with"),
     ("dn: uid=a\nchangetype: modify\nadd: cn\nsn: x", "line 4: expected a value of cn"),
     ("dn: uid=a\njpegPhoto:< file:///etc/passwd", "cannot come from files"),
     ("dn: uid={{.Nobody}}\ncn: x", "unknown field .Nobody"),

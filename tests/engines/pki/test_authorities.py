@@ -458,11 +458,11 @@ async def test_import_is_atomic(ca):
         ("short", "too short; perhaps a path"),
         (root["certificate"] + "\n" + leaf, "not a CA certificate"),
         (root["certificate"] + "\n" + damaged, "PEM block 2 cannot be read"),
-        (root["certificate"] + "\n" + leaf[:300], "without its end"),
+        (root["certificate"] + "\n" + leaf[:300], "incomplete PEM block"),
         (root["private_key"].replace("EC PRIVATE", "ENCRYPTED PRIVATE"), "is encrypted: remove its password"),
         (
             root["certificate"].replace("CERTIFICATE", "CERTIFICATE REQUEST"),
-            "import takes certificates and private keys",
+            "only certificates and private keys can be imported",
         ),
     ):
         with raises(InvalidRequest, match=problem):

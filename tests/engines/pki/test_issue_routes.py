@@ -203,7 +203,7 @@ async def test_invalid_csrs_are_rejected(ca):
     for role, body, problem in (
         ("any", {}, '"csr" is empty'),
         ("any", {"csr": "x"}, "no data"),
-        ("any", {"csr": good[:-40]}, "without its end"),
+        ("any", {"csr": good[:-40]}, "incomplete PEM block"),
         ("any", {"csr": tampered}, "signature invalid"),
         ("rsa", {"csr": good}, "role requires keys of type rsa"),
         ("rsa", {"csr": weak}, "RSA keys < 2048 bits are unsafe"),

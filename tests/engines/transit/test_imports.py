@@ -182,7 +182,7 @@ async def test_imported_key_rotates_only_with_allow_rotation(transit, wrapped):
 @pytest.mark.parametrize("name", ["SHA1", "sha224", "SHA384", "SHA512"])
 async def test_other_hashes(transit, wrapped, name):
     text = await wrapped(b"k" * 32, getattr(hashes, name.upper()))
-    with pytest.raises(InvalidRequest, match="not wrapped for this wrapping key and hash"):
+    with pytest.raises(InvalidRequest, match="wrapped with a different wrapping key or hash"):
         await transit("update", "keys/k/import", ciphertext=text)
     await transit("update", "keys/k/import", ciphertext=text, hash_function=name)
 

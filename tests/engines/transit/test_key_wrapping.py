@@ -53,8 +53,8 @@ def test_no_other_hash(name):
 INVALID_WRAPPED_KEYS = [
     (b"", "too short"),
     (bytes(256), "too short"),
-    (bytes(300), "was not wrapped for this wrapping key"),
-    (key_wrapping.wrap(b"k" * 32, OWN.public_key(), key_wrapping.oaep("SHA512")), "was not wrapped for this"),
+    (bytes(300), "with a different wrapping key"),
+    (key_wrapping.wrap(b"k" * 32, OWN.public_key(), key_wrapping.oaep("SHA512")), "different wrapping key"),
     (
         OWN.public_key().encrypt(b"k" * 16, SHA256) + aes_key_wrap_with_padding(b"k" * 16, b"x" * 32),
         "ephemeral AES key to be 256-bit",

@@ -62,7 +62,7 @@ async def test_all_nodes_switch_to_a_new_ca_and_keep_their_connections(tmp_path,
         with pytest.raises(NotLeader):
             await b.cluster.rotation.rotate()
         await a.cluster.rotation.rotate()
-        with pytest.raises(InvalidRequest, match="is still trusted"):
+        with pytest.raises(InvalidRequest, match="previous CA rotation is still in progress"):
             await a.cluster.rotation.rotate()
         await reconnect(a, b, c)  # including nodes that do not know the new CA yet
         await a.cluster.write({"some/key": b"1"})

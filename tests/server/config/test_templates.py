@@ -76,7 +76,7 @@ def test_in_an_address(text, result):
         ("{{ GetPrivateIP", "unterminated template"),
         ("{{ GetPrivateIP | }}", "'' is not a function that can continue a pipeline"),
         ("{{ | attr }}", "is not a pipeline of functions"),
-        ('{{ GetPrivateIP | attr "name" }}', "attr takes addresses, not text"),
+        ('{{ GetPrivateIP | attr "name" }}', "attr must be applied to a list of addresses"),
         ("{{ GetInterfaceIP }}", "GetInterfaceIP takes 1 arguments"),
         ('{{ GetAllInterfaces | include "name" "(" }}', "'(' is not a valid value for the selector name"),
         ('{{ GetAllInterfaces | include "colour" "red" }}', "unknown selector 'colour'"),

@@ -134,7 +134,7 @@ async def test_the_servers_own_credentials_are_not_sent_elsewhere(aws, config):
     elsewhere = {"plugin": "awskms", "endpoint": config["endpoint"]}
     with pytest.raises(InvalidRequest, match="own credentials for AWS are not sent to http://127"):
         await aws.call("update", f"{CONFIGS}/a", elsewhere)
-    with pytest.raises(InvalidRequest, match="endpoint has changed: the same request must also contain secret_key"):
+    with pytest.raises(InvalidRequest, match="to change endpoint, provide secret_key again in the same request"):
         await aws.call("patch", f"{CONFIGS}/keys", {"endpoint": "https://kms.example.com"})
 
 

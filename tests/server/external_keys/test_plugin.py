@@ -18,7 +18,7 @@ async def test_a_stored_secret_is_not_sent_to_another_server(server, plugin, add
     stored = {"plugin": plugin, address: "https://a.example", secret: "s", "verify": False}
     await server.call("update", CONFIG, stored)
     for other in ("https://b.example", None):
-        with pytest.raises(InvalidRequest, match=f"{address} has changed.*contain {secret}"):
+        with pytest.raises(InvalidRequest, match=f"to change {address}, provide {secret} again"):
             await server.call("patch", CONFIG, {address: other, "verify": False})
     await server.call("patch", CONFIG, {address: "https://a.example", "more": "m", "verify": False})
     await server.call("patch", CONFIG, {address: "https://b.example", secret: "t", "verify": False})
@@ -36,5 +36,5 @@ async def test_the_address_cannot_be_changed_by_way_of_another_plugin(server):
     stored = {"plugin": "transit", "address": "https://a.example", "token": "s", "verify": False}
     await server.call("update", CONFIG, stored)
     await server.call("patch", CONFIG, {"plugin": "pkcs11", "verify": False})
-    with pytest.raises(InvalidRequest, match=r"address has changed.*contain token"):
+    with pytest.raises(InvalidRequest, match="to change address, provide token again"):
         await server.call("patch", CONFIG, {"plugin": "transit", "address": "https://b.example", "verify": False})

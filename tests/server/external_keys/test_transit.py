@@ -127,7 +127,7 @@ async def test_the_key_does_not_leave_the_hsm(hsm):
         ("encrypt/a", {"plaintext": INPUT, "type": "external-key"}, "unknown key type"),
         ("sign/aes", {"input": INPUT}, "is symmetric, so it does not sign"),
         ("sign/rsa", {"input": INPUT, "salt_length": 20}, "salt_length=hash"),
-        ("sign/rsa", {"input": INPUT, "prehashed": True}, "have the length of sha256"),
+        ("sign/rsa", {"input": INPUT, "prehashed": True}, "length of a sha256 digest"),
         ("sign/rsa", {"input": INPUT, "hash_algorithm": "sha3-256"}, "do not support sha3-256"),
     ],
 )

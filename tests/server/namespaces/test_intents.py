@@ -148,7 +148,7 @@ class Accounts(Engine):
 
     @update("plain")
     async def plain(self, req: Request, p: NoParams) -> None:
-        """Record an intent in a handler that is not marked as external and may therefore be retried."""
+        """Record an intent in a handler that is must be declared as an external route and may therefore be retried."""
         await req.intend("user", {"user": "x"})
 
     @delete("static/{name}", external=True)
@@ -559,7 +559,7 @@ async def test_a_client_disconnect_leaves_a_consistent_state(world):
 async def test_intents_are_declared(world):
     with pytest.raises(TypeError, match="neither recover nor revoke 'nothing'"):
         await world.server.call("update", "db/careless")
-    with pytest.raises(TypeError, match="not marked as external"):
+    with pytest.raises(TypeError, match="must be declared as an external route"):
         await world.server.call("update", "db/plain")
     await Request("update", "x", None).intend("user", {})  # type: ignore[arg-type]  # without a server
 

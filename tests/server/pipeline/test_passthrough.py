@@ -77,7 +77,7 @@ async def test_credentials_for_the_engine_itself_are_passed_on(server):
 
 async def test_only_the_login_path_of_an_auth_method_creates_a_token(server):
     for path in ("curious/login", "curious/role", "auth/curious/role"):
-        with pytest.raises(CaveauError, match="only the login path of an auth method"):
+        with pytest.raises(CaveauError, match="only on the login path of an auth method"):
             await server.call("update", path)
     assert len((await server.call("list", "auth/token/accessors")).data["keys"]) == 1
     assert "admin" in (await server.call("update", "auth/curious/login", token="")).auth["policies"]

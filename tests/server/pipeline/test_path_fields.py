@@ -67,7 +67,7 @@ async def test_policies_and_the_audit_log_see_the_full_path(server, tmp_path, op
 )
 async def test_a_value_that_is_not_valid_in_the_path_is_rejected(server, path, body):
     await server.call("update", "sys/mounts/pki", {"type": "pki"})
-    with pytest.raises(InvalidRequest, match="end of the request path"):
+    with pytest.raises(InvalidRequest, match="last part of the request path"):
         await server.call("update", path, body)
 
 

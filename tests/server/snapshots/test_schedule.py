@@ -272,7 +272,7 @@ async def test_damage_of_the_store_is_found(server: Server, tmp_path: Path) -> N
 async def test_local_max_space_is_enforced(server: Server, tmp_path: Path) -> None:
     await configure(server, **local(tmp_path / "out", local_max_space=100))
     await take_due_snapshots(server)
-    assert "would exceed local_max_space, 100" in (await status(server))["last_snapshot_error"]
+    assert "above local_max_space (100 bytes)" in (await status(server))["last_snapshot_error"]
     assert not await files(tmp_path / "out")
 
 
@@ -360,7 +360,7 @@ async def test_a_throttled_bucket_with_object_lock(server: Server) -> None:
 async def test_the_stored_secret_is_not_used_for_another_bucket_service(server: Server) -> None:
     async with serving_bucket() as bucket:
         await configure(server, **in_bucket(bucket))
-        with pytest.raises(InvalidRequest, match="must also contain aws_secret_access_key"):
+        with pytest.raises(InvalidRequest, match="provide aws_secret_access_key again"):
             await configure(server, aws_s3_endpoint="s3.example.com")
         await configure(server, retain=2)
 

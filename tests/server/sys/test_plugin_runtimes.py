@@ -9,7 +9,7 @@ RUNTIME = "sys/plugins/runtimes/catalog/container/gvisor"
 
 
 async def test_no_runtime_can_be_registered(server):
-    with pytest.raises(InvalidRequest, match="no effect"):
+    with pytest.raises(InvalidRequest, match="cannot register a plugin runtime"):
         await server.call("update", RUNTIME, {"oci_runtime": "runsc"})
     for op in ("read", "delete"):
         with pytest.raises(NotFound):

@@ -95,7 +95,7 @@ class TestKmip(Conformance):
 
 
 @pytest.mark.parametrize(("changed", "problem"), [
-    ({"encrypt_alg": "RSA_OAEP_SHA256"}, "encrypt_alg is AES_GCM"),
+    ({"encrypt_alg": "RSA_OAEP_SHA256"}, "encrypt_alg must be AES_GCM"),
     ({"client_key": ""}, "needs client_key"),
     ({"ca_cert": "/none.pem"}, "No such file"),
 ])  # fmt: skip

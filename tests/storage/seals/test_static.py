@@ -132,7 +132,7 @@ async def test_a_damaged_key_id_is_an_unknown_key(wrapped):
 async def test_it_unwraps_what_the_static_seal_of_openbao_stored():
     ciphertext = b"n" * 12 + AESGCM(KEY).encrypt(b"n" * 12, ROOT, None)
     assert await seal().unwrap_old("2026", ciphertext) == ROOT
-    with pytest.raises(WrongSealKey, match="the old server used a different key '2026'"):
+    with pytest.raises(WrongSealKey, match="key '2026' cannot decrypt the old server's data"):
         await seal(OTHER).unwrap_old("2026", ciphertext)
 
 

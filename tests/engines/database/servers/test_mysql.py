@@ -253,7 +253,7 @@ async def test_a_user_logs_in_with_a_certificate(database, tmp_path):
 async def test_a_connection_needs_a_root_user(database):
     server = await Server().start(("database",))
     settings = {"plugin_name": "mysql-database-plugin", "connection_url": database.settings["connection_url"]}
-    with pytest.raises(InvalidRequest, match="cannot change their own passwords"):
+    with pytest.raises(InvalidRequest, match="self_managed is not supported"):
         await server.call("update", "database/config/my", {**settings, "self_managed": True})
     await server.seal()
 

@@ -108,7 +108,7 @@ async def test_redirect_cannot_reach_a_forbidden_address(names, web, address):
     async with listening(accept, other, 80):
         for target in ("http://b.example/", "//b.example/", f"http://{other}/", f"http://user@{other}/"):
             web[PATH] = (302, f"Location: {target}\r\n", b"")
-            with pytest.raises(ConnectionFailed, match="may not connect"):
+            with pytest.raises(ConnectionFailed, match="not allowed for challenge validation"):
                 await http_01("a.example", KEY, Network(names.address, [f"{address}/32"]))
     assert reached == []
 

@@ -59,7 +59,7 @@ async def test_invalid_status_changes_are_rejected(acme):
         with pytest.raises(InvalidRequest, match="invalid status"):
             await acme("update", path, status=status)
     await client.post(client.kid, {"status": "deactivated"})
-    with pytest.raises(InvalidRequest, match="the client itself has closed the account"):
+    with pytest.raises(InvalidRequest, match="the account was deactivated by its ACME client"):
         await acme("update", path, status="valid")
     for op in ("read", "update"):
         with pytest.raises(NotFound):

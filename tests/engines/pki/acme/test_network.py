@@ -59,7 +59,7 @@ async def test_only_public_and_private_addresses_by_default(connection_attempts,
     network = StaticNetwork(a=[address])
     for name in ("a", address):
         for proof in (http_01, tls_alpn_01):
-            with pytest.raises(ConnectionFailed, match="may not connect") as error:
+            with pytest.raises(ConnectionFailed, match="not allowed for challenge") as error:
                 await proof(name, "token.print", network)
             # the client must not learn what a name resolves to
             assert name == address or address not in str(error.value)
@@ -121,7 +121,7 @@ async def test_networks_to_which_validation_is_limited(connection_attempts, rang
     for address in ("8.8.8.8", "::ffff:8.8.8.8", "64:ff9b::808:808"):
         network = StaticNetwork("0.0.0.0/0", "::/0", **ranges, a=[address])
         for proof in (http_01, tls_alpn_01):
-            with pytest.raises(ConnectionFailed, match="does not respond" if allowed else "may not connect"):
+            with pytest.raises(ConnectionFailed, match="does not respond" if allowed else "not allowed for challenge"):
                 await proof("a", "token.print", network)
         assert connection_attempts == ([address, address] if allowed else [])
         connection_attempts.clear()

@@ -226,12 +226,12 @@ async def test_okta_denies(server, provider, result):
 
 
 @pytest.mark.parametrize(("responses", "settings", "why"), [
-    ({"factors": ({"id": "f1", "factorType": "push", "status": "PENDING_ACTIVATION"},)}, {}, "no Okta Verify push"),
+    ({"factors": ({"id": "f1", "factorType": "push", "status": "PENDING_ACTIVATION"},)}, {}, "no active Okta Verify"),
     ({"poll": "https://evil.example/t1"}, {}, "points to a different address"),
     ({"poll": "https://acme.okta.com/api/v1/users/00u1/factors/f1.evil"}, {}, "points to a different address"),
     ({}, {"username_format": "nobody"}, "Okta returned an error: status 404"),
     ({}, {"username_format": "../apps"}, "Okta returned an error: status 404"),
-    ({}, {"username_format": "{{identity.entity.metadata.none}}"}, "has no value for this entity"),
+    ({}, {"username_format": "{{identity.entity.metadata.none}}"}, "no username for this entity"),
     ({}, {"api_token": "hush-wrong"}, "Okta returned an error: status 401"),
 ])  # fmt: skip
 async def test_okta_login_is_denied_when_the_push_cannot_be_sent_or_polled(server, provider, responses, settings, why):
