@@ -1,6 +1,6 @@
 """Compare the PKI engines of Caveau and OpenBao on this machine, as in compare.py.
 
-    python benchmarks/pki.py            # about six minutes
+    python benchmarks/pki.py
     python benchmarks/pki.py --quick    # a minute
 
 OpenBao uses Raft storage and all CPUs. Caveau runs without worker processes, because they only serve reads and issuing

@@ -68,8 +68,8 @@ INTENDED = (
         theirs="cannot enable audit device via API;.*",
     ),
     Intended(
-        "Like Vault, Caveau has `absolute_rate_limit_exempt_paths`, which exempts paths that include their "
-        "namespace from rate limits. OpenBao lacks this setting.",
+        "Like Vault, Caveau has `absolute_rate_limit_exempt_paths`, which exempts paths from rate limits. Each "
+        "path includes its namespace. OpenBao lacks this setting.",
         request=r"(nosudo )?GET sys/quotas/config",
         aspect=r"keys data\.absolute_rate_limit_exempt_paths",
     ),
@@ -602,7 +602,7 @@ INTENDED = (
         ours="403|.*permission denied.*",
     ),
     Intended(
-        "Caveau executes a request that a control group has approved only once. OpenBao executes the request again "
+        "After a control group approves a request, Caveau executes it only once. OpenBao executes the request again "
         "each time that its wrapping token is unwrapped.",
         request="w POST sys/wrapping/unwrap",
         aspect="status|error",
@@ -903,8 +903,8 @@ INTENDED = (
         theirs=r"(entity|group)_<hex>\.root",
     ),
     Intended(
-        "Caveau increases a group's `modify_index` only when the group itself is updated. OpenBao also counts "
-        "members that are added by a login or an entity merge.",
+        "Caveau increases a group's `modify_index` only when the group itself is updated. OpenBao also increases "
+        "it when a login or an entity merge adds a member.",
         request="GET identity/group/.*",
         aspect=r"value data\.modify_index",
     ),
@@ -990,8 +990,8 @@ INTENDED = (
         theirs="500|0",
     ),
     Intended(
-        'Caveau reports "failed to get external key" in every secrets engine. OpenBao\'s transit engine reports '
-        '"failed to fetch external key".',
+        'If an external key is unavailable, Caveau reports "failed to get external key". OpenBao\'s transit engine '
+        'reports "failed to fetch external key".',
         request=r"POST \$transit/.*",
         aspect="error",
         ours="failed to get external key: .*",
