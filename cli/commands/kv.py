@@ -358,8 +358,7 @@ KV = Group(
         Command(
             "restore",
             restore,
-            "Restores a secret that was deleted together with its metadata. The server's "
-            "keep_deleted_for setting\n"
+            "Restores a secret after 'kv metadata delete'. The server's keep_deleted_for setting\n"
             "determines how long a deleted secret is retained.\n\n"
             "    $ caveau kv restore -mount=secret db/prod",
             summary="Restore a deleted secret",

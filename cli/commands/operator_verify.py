@@ -205,9 +205,10 @@ VERIFY = Command(
         Flag(
             "repair",
             "bool",
-            "Repair the damaged entries of the running server where the value is not lost, and revoke damaged tokens.",
+            "On a running server, repair the damaged entries that can be rebuilt without a snapshot, such as index "
+            "entries. Also revoke damaged tokens.",
         ),
-        Flag("snapshot", "string", "With -repair, restore the other damaged entries from this snapshot file."),
+        Flag("snapshot", "string", "With -repair, restore entries from this snapshot file if they cannot be rebuilt."),
         Flag(
             "discard",
             "bool",

@@ -75,14 +75,15 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         async with self.locks(f"creds/{username.lower()}"):
             # Check for an existing user first: if the creation failed, the rollback would drop that user. If the root
             # user may not check, continue only if the template generates random names.
+            setting = "common_name_template" if config.get("common_name_template") else "username_template"
             try:
                 if await server.exists(username):
-                    raise InvalidRequest(f"the user {username!r} already exists: add {{{{random 20}}}} to its template")
+                    raise InvalidRequest(f"the user {username!r} already exists: add {{{{random 20}}}} to {setting}")
             except Refused:
                 if render(template, fields, now) == full_username:
                     raise InvalidRequest(
                         f"the root user lacks permission to check whether the user {username!r} exists: "
-                        "add {{random 20}} to its template"
+                        f"add {{{{random 20}}}} to {setting}, so that usernames are unique without this check"
                     ) from None
             await req.intend("creds", internal)
             await server.create(statements, username, credential, expiration)

@@ -104,7 +104,10 @@ class RootRoutes(CaGenerationBase):
         authorities = await self.authorities(req.storage)
         issuer, signing_key = authorities.signer(p.issuer_ref, self.clock.time())
         if p.require_matching_certificate_algorithms and issuer.key_type != candidate.key_type:
-            raise InvalidRequest("signing certificate's public key algorithm does not match submitted certificate's")
+            raise InvalidRequest(
+                f"signing certificate's public key algorithm ({issuer.key_type}) does not match submitted "
+                f"certificate's ({candidate.key_type}), and require_matching_certificate_algorithms is true"
+            )
         subordinate_path_length(issuer.certificate, -1)
         if issuer.leaf_not_after_behavior == "always_enforce_err":
             limit_to_issuer_expiry(

@@ -163,7 +163,8 @@ async def _initialize(core: Core, options: DevOptions) -> DevKeys:
         share = init_result["keys_base64"][0]
     elif core.config.first_requests:
         raise ConfigError(
-            "-dev and the initialize blocks both initialize the server: remove them, or add -dev-skip-init"
+            "-dev and the initialize blocks both initialize the server: "
+            "remove the initialize blocks, or add -dev-skip-init"
         )
     else:
         init_result = await initialize(core.seal, recovery_shares=1, recovery_threshold=1)

@@ -81,7 +81,7 @@ class Message:
         """Raise Unauthorized unless the signature is an HMAC with ``key``."""
         self._require_algorithm(_MACS)
         if not self.jws.is_signed_with(key, _MACS):
-            raise Unauthorized("the external account binding is not signed with the key that its kid identifies")
+            raise Unauthorized("the external account binding's signature is invalid: check the EAB key and key ID")
 
     def _require_algorithm(self, allowed: Collection[str]) -> str:
         """Return the ``alg`` header. Raises BadSignatureAlgorithm if it is not in ``allowed``."""
