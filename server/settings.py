@@ -1,4 +1,4 @@
-"""Stored settings that are cached in memory, because a request needs them before its first read from storage.
+"""Caches stored settings, such as CORS, in memory. The server needs them before a request accesses storage.
 
     class Core:
         cors = Setting.of(Cors, "core/cors")

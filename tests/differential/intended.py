@@ -396,8 +396,8 @@ INTENDED = (
         theirs="0",
     ),
     Intended(
-        "Caveau accepts a `period` in a request for a batch token. OpenBao accepts the `period` only if the "
-        "request also sets `explicit_max_ttl` to 0.",
+        "Batch tokens cannot be renewed, so Caveau treats their `period` as a limit on the TTL. OpenBao accepts "
+        "a `period` for a batch token only if the request also sets `explicit_max_ttl` to 0.",
         request=r'POST auth/token/create .*"batch".*"period".*',
         aspect="status|error",
         ours="200|no errors",
@@ -571,8 +571,8 @@ INTENDED = (
         ours="503|Vault is sealed",
     ),
     Intended(
-        "Caveau and OpenBao match trailing slashes differently. For a path that cannot be listed, either server "
-        "can therefore return 404 (unsupported path) where the other returns 405 (unsupported operation).",
+        "If a path cannot be listed, both servers return 404 (unsupported path) or 405 (unsupported operation). "
+        "They do not always choose the same status, because they match trailing slashes differently.",
         request=r"(\w+ )?(LIST|SCAN) .*",
         aspect="status|error|type errors",
         ours="404|405|.*unsupported (path|operation).*",
@@ -1387,8 +1387,8 @@ INTENDED = (
         theirs="absent",
     ),
     Intended(
-        "Like Vault, Caveau has fields for the time of the last automatic tidy, and for the delay before an "
-        "overdue tidy runs after startup. OpenBao lacks these fields.",
+        "Like Vault, Caveau reports the time of the last automatic tidy. It also has settings that delay an "
+        "overdue tidy at startup. OpenBao lacks these fields.",
         request=r".*\$pki/(config/auto-tidy|tidy-status).*",
         aspect=r"keys data\.(\w+_startup_backoff_duration|last_auto_tidy_finished)",
         theirs="absent",
