@@ -101,7 +101,11 @@ class EntryRecovery:
         elif _WITHHELD.match(key):
             value, fate = None, Fate.WITHHELD
         else:
-            value, fate = next(value for value in intact if value != self._snapshot.get(key)), Fate.AMBIGUOUS
+            # That the state file lacks an entry is no evidence of a deletion, because a page from another time can hide
+            # any row. Only a deletion in the log counts as a version, and then the state file has a value.
+            candidates = [value for value in intact if value is not None or stored is not None]
+            value = next((value for value in candidates if value != self._snapshot.get(key)), candidates[0])
+            fate = Fate.AMBIGUOUS
         self._salvage.put(key, value)
         self._outcome.fates[key] = fate
 

@@ -131,3 +131,14 @@ def test_a_log_that_ends_early_does_not_undo_later_writes(history, encrypt, tmp_
     outcome = history.repair(location, snapshot=snapshot_of(tmp_path, oldest))
     assert (outcome.fates, outcome.lost_writes) == ({}, ["the end of the Raft log was lost"])
     assert history.stored(location) == history.entries | {SECRET: new[SECRET]}
+
+
+@pytest.mark.parametrize("in_snapshot", ["nothing", "an older value", "the logged value"])
+def test_a_secret_that_only_the_log_has_is_kept_if_pages_are_outdated(history, encrypt, tmp_path, in_snapshot):
+    hidden = f"{SECRET}00"
+    old, new = ({key: encrypt(key)[version] for key in (SECRET, hidden)} for version in (0, 1))
+    location = write_node_whose_log_ends_early(history, tmp_path, [{SECRET: old[SECRET]}], [old, new])
+    entries = {"nothing": {SECRET: old[SECRET]}, "an older value": old, "the logged value": old | {hidden: new[hidden]}}
+    outcome = history.repair(location, snapshot=snapshot_of(tmp_path, entries[in_snapshot]))
+    assert outcome.fates == {SECRET: Fate.AMBIGUOUS, hidden: Fate.AMBIGUOUS}
+    assert history.stored(location) == history.entries | new
