@@ -134,6 +134,16 @@ class HasDataFile(Protocol):
         """
 
 
+@runtime_checkable
+class HasLog(Protocol):
+    """A physical store that has a Raft log."""
+
+    def check_log(self, pause: Callable[[], bool]) -> dict[Path, str]:
+        """Return a description for each damaged file of the log. For ``pause``, see ``check_structure``. Raises
+        StoreError.
+        """
+
+
 def begin_reading(path: Path) -> sqlite3.Connection:
     """Open a connection that sees the current state of the file, and no later commits. Raises StoreError."""
     try:

@@ -37,6 +37,11 @@ class Finding:
     detail: str
     since: float
 
+    @property
+    def is_about_log(self) -> bool:
+        """Whether the subject is a segment of the Raft log, whose damage does not affect the stored entries."""
+        return self.kind == "file" and self.subject.endswith(".wal")
+
 
 Subscriber = Callable[[Finding, bool], object]
 """Called with a finding and True when it is first reported, and with False when it is cleared."""

@@ -4,21 +4,28 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import suppress
+from typing import TypeVar
 
 from ..framework.cooperative_yield import CooperativeYield
 from ..framework.errors import CorruptEntry, DamagedFile
 from ..framework.listing import list_recursive
 from ..framework.storage import ListsKeys, ReadsAhead
 from .barrier import Barrier
-from .data_file import HasDataFile, evict_from_page_cache
+from .data_file import HasDataFile, HasLog, evict_from_page_cache
 
 _PAGE_SIZE = 32  # entries per read; each can have many megabytes
 _COUNT_PAGE_SIZE = 500
 _PAUSE_FACTOR = 9
 """A throttled scrub pauses this many times as long as it has worked."""
 _MAX_PAUSE_SECONDS = 1.0
+_LOG_ADVICE = (
+    "The running node does not need this file. Restart the node, so that it replaces its log. If it does not start, "
+    "run `caveau operator repair`"
+)
+
+_Result = TypeVar("_Result")
 
 
 class Scrub:
@@ -36,10 +43,11 @@ class Scrub:
         self._working_since = time.monotonic()
 
     async def run(self) -> None:
-        """Verify the file and all entries. Raises StoreError or Sealed if the pass cannot be completed."""
+        """Verify the files and all entries. Raises StoreError or Sealed if the pass cannot be completed."""
         if isinstance(self._physical, HasDataFile):
             await asyncio.to_thread(evict_from_page_cache, self._physical.data_file())
         await self.check_file()
+        await self._check_log()
         try:
             with suppress(DamagedFile):  # the entries before the damage can still be checked
                 self.total = sum([len(keys) async for keys in self._pages(_COUNT_PAGE_SIZE)])
@@ -58,18 +66,34 @@ class Scrub:
         if not isinstance(store, HasDataFile):
             return
         path = store.data_file()
-        checking = asyncio.ensure_future(asyncio.to_thread(store.check_structure, self._pause_in_thread))
         try:
-            await asyncio.shield(checking)
+            await self._run_in_thread(store.check_structure)
         except DamagedFile as error:
             if store.data_file() == path:  # a file that was replaced meanwhile is truncated while it is being read
                 self._health.report("file", error.path, str(error))
+        else:
+            self._health.clear("file", str(path))
+
+    async def _check_log(self) -> None:
+        """Check the store's Raft log, if it has one, and clear the findings about files that it no longer uses."""
+        if not isinstance(self._physical, HasLog):
+            return
+        problems = {str(path): text for path, text in (await self._run_in_thread(self._physical.check_log)).items()}
+        for finding in self._health.findings("file"):
+            if finding.is_about_log and finding.subject not in problems:
+                self._health.clear("file", finding.subject)
+        for path, text in problems.items():
+            self._health.report("file", path, f"{path} of the Raft log is damaged: {text}. {_LOG_ADVICE}")
+
+    async def _run_in_thread(self, check: Callable[[Callable[[], bool]], _Result]) -> _Result:
+        """Run a blocking ``check`` with the function that throttles it. A cancellation waits until it has stopped."""
+        checking = asyncio.ensure_future(asyncio.to_thread(check, self._pause_in_thread))
+        try:
+            return await asyncio.shield(checking)
         except asyncio.CancelledError:
             self._cancelled = True
             await asyncio.gather(checking, return_exceptions=True)  # the store may be closed next
             raise
-        else:
-            self._health.clear("file", str(path))
 
     def _pause_in_thread(self) -> bool:
         """Sleep if the pass is throttled, and return whether it has been cancelled."""

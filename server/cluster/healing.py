@@ -80,10 +80,13 @@ class Healer:
             self.start()
 
     def _update_engine(self) -> None:
-        """Tell Raft whether the storage health has findings about the state machine."""
+        """Tell Raft whether the storage health has findings about the state machine.
+
+        A snapshot would not replace a damaged segment of the log, and the node has the log's entries in memory.
+        """
         health = self._health
-        findings = health.count("entry") + health.count("file") - health.has("file", self._marker)
-        self._engine.set_state_damaged(findings > 0)
+        files = [file for file in health.findings("file") if file.subject != self._marker and not file.is_about_log]
+        self._engine.set_state_damaged(bool(health.count("entry") or files))
 
     def on_state_replaced(self) -> None:
         """Clear the findings about a state machine that a snapshot has replaced."""

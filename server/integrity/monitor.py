@@ -9,14 +9,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol
 
 from ...framework import tasks
-from ...framework.errors import CaveauError, CorruptEntry, DamagedFile, StoreError
+from ...framework.errors import CaveauError, DamagedFile, StoreError
 from ...framework.metrics import Metrics, Value, value
 from ...storage.data_file import HasDataFile
 from ...storage.health import Finding, Kind
 from ...storage.scrub import Scrub
 from ..mounts.entry_names import EntryNames
-from ..seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
+from ..seal.root_key import UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
+from .seal_check import SealCheck
 
 if TYPE_CHECKING:
     from ..cluster.role import Role
@@ -56,6 +57,7 @@ class StorageMonitor:
         """``scheduled`` is false in a worker process, which has no storage of its own."""
         self._server, self._seal, self._scheduled = server, seal, scheduled
         self.health = seal.barrier.health
+        self.seal_check = SealCheck(seal)
         self.scrub: Scrub | None = None
         self.last_end, self.last_entries, self.last_error = 0.0, 0, ""
         self._scheduler: asyncio.Task[None] | None = None
@@ -74,6 +76,8 @@ class StorageMonitor:
                 size = (await asyncio.to_thread(store.data_file().stat)).st_size
                 if size <= _MAX_UNSEAL_CHECK_BYTES:
                     await Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
+        if self._scheduled:
+            await self.seal_check.remember()
         if self._scheduled and self._scheduler is None and self._server.config.storage_scrub_interval:
             self._scheduler = asyncio.create_task(self._run_schedule(), name="storage scrub schedule")
 
@@ -103,7 +107,7 @@ class StorageMonitor:
             with suppress(DamagedFile):  # the scrub reports it
                 await self._seal.barrier.check_keyring()
             await scrub.run()
-            await self._check_stored_root_key()
+            await self.seal_check.run()
             error = ""
         except Exception as failure:
             error = str(failure)
@@ -111,23 +115,6 @@ class StorageMonitor:
         finally:
             self.scrub = None
             self.last_end, self.last_entries, self.last_error = self._seal.clock.time(), scrub.checked, error
-
-    async def _check_stored_root_key(self) -> None:
-        """Check that the next unseal can unwrap the root key. Nothing else reads it while the server is running."""
-        seal = self._seal
-        with suppress(StoreError):  # the seal is unreachable, or needs a damaged entry; both are reported elsewhere
-            stored = await seal.physical.get(SEAL_CONFIG), await seal.physical.get(STORED_ROOT)
-            try:
-                await seal.root_key.config()
-                usable = await seal.root_key.current_seal_unwraps(stored[0] or b"", stored[1] or b"")
-                damaged = "" if usable else STORED_ROOT
-            except (ValueError, KeyError, TypeError):
-                damaged = SEAL_CONFIG
-            if stored != (await seal.physical.get(SEAL_CONFIG), await seal.physical.get(STORED_ROOT)):
-                return  # the keys were replaced during the check
-            self.health.clear_entries({SEAL_CONFIG, STORED_ROOT} - {damaged})
-            if damaged:
-                self.health.report("entry", damaged, str(CorruptEntry(damaged)))
 
     # Reports
 

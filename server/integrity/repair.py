@@ -13,8 +13,9 @@ from ...storage.barrier import KEYRING, ROOT, Barrier
 from ...storage.damaged_keys import original_key
 from ...storage.seals.shamir import ShamirSeal
 from ...storage.store import Transaction
-from ..seal.root_key import SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
+from ..seal.root_key import SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
+from .seal_check import SealCheck
 
 if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
@@ -30,7 +31,7 @@ _MARKER_KEY = re.compile(r"namespaces/[^/]+/(sys/expire|sys/token/(parent|visite
 
 
 async def repair_entries(
-    seal: SealCore, namespaces: Namespaces, older_entries: Mapping[str, bytes], *, discard: bool
+    seal: SealCore, seal_check: SealCheck, namespaces: Namespaces, older_entries: Mapping[str, bytes], *, discard: bool
 ) -> dict[str, Action]:
     """Repair the entries that are known to be damaged, and return what was done to each, by storage key.
 
@@ -39,6 +40,8 @@ async def repair_entries(
     """
     barrier, actions = seal.barrier, dict[str, Action]()
     damaged = {finding.subject for finding in barrier.health.findings("entry")}
+    if SEAL_CONFIG in damaged and await seal_check.repair_config():
+        actions[SEAL_CONFIG] = "repaired"
     if lost_keys := damaged & {KEYRING, ROOT}:
         await barrier.rewrite_keys()
         actions |= dict.fromkeys(lost_keys, "repaired")

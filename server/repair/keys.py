@@ -19,7 +19,8 @@ from ...storage.repair.salvage import Salvage
 from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
 from ...storage.seals.group import ServerSeal
 from ...storage.seals.shamir import ShamirSeal
-from ..process.seal_entries import REQUIRED_KEYS, is_known_seal_type, parse_seal_config
+from ..integrity.seal_config import is_known_seal_type, parse_seal_config
+from ..process.seal_entries import REQUIRED_KEYS
 from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ..seal.shares import decode_share
 from .outcome import Fate, Outcome

@@ -84,7 +84,8 @@ class StorageHealthRoutes(SystemRoutes):
         except ValueError:
             raise InvalidRequest("the values of entries must be in base64") from None
         names = await EntryNames.load(req.root)
-        actions = await repair_entries(server.seal, namespaces, older_entries, discard=p.discard)
+        seal_check = server.storage_monitor.seal_check
+        actions = await repair_entries(server.seal, seal_check, namespaces, older_entries, discard=p.discard)
         if actions:
             await self._reload()
         return {

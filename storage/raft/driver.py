@@ -31,6 +31,7 @@ from .group_commit import GroupCommit, resolve_proposal
 from .interface import CommitTrace, Configuration, Listener, MembershipRefused, NotLeader, Server, Status
 from .log.disk import Directory, Disk, is_disk_full
 from .log.raft_log import RaftLog
+from .log.scrub import find_damaged_segments
 from .log.wal import SEGMENT_BYTES
 from .monitoring import EventDispatcher, node_status
 from .node_loop import NodeLoop
@@ -276,6 +277,10 @@ class Driver:
     def check_snapshots_with(self, check: EntryCheck) -> None:
         """Verify each entry with ``check``, on a thread, before this node sends its state machine to another."""
         self._state_machine.check_entry = check
+
+    def check_log(self, pause: Callable[[], bool]) -> dict[Path, str]:
+        """Call ``find_damaged_segments`` on this node's log. Call this in a worker thread."""
+        return find_damaged_segments(self._path, self._raft.log.wal, pause)
 
     def _on_damage_change(self) -> None:
         if not self.is_damaged:

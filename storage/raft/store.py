@@ -50,6 +50,9 @@ class RaftStore:
     def check_structure(self, pause: Callable[[], bool]) -> None:
         self.engine.table.check_structure(pause)
 
+    def check_log(self, pause: Callable[[], bool]) -> dict[Path, str]:
+        return self.engine.check_log(pause)
+
     def stored_rows(self) -> StoredRows:
         return self.engine.stored_rows()
 

@@ -105,6 +105,8 @@ class Wal:
         self._preallocated_after = 0  # the last segment whose successor was considered
         self._write_error: OSError | None = None
         self.last_flush = FlushTimings()
+        self.durable_end = (0, 0)
+        """The segment number and the offset up to which the log is on disk. Any thread can read the pair."""
         self.is_incomplete = False
         """Whether ``INCOMPLETE_MARKER`` exists."""
 
@@ -117,6 +119,15 @@ class Wal:
     def segments(self) -> int:
         """The number of segments in use."""
         return len(self._segment_numbers)
+
+    @property
+    def first_segment(self) -> int:
+        """The number of the oldest segment that compaction has not released. The log must have been opened."""
+        return self._segment_numbers[0]
+
+    def uses_segment(self, number: int) -> bool:
+        """Return whether the log is open, and still needs a segment that it has written. Any thread can call this."""
+        return self._file is not None and number >= self.first_segment
 
     # Writing
 
@@ -249,6 +260,7 @@ class Wal:
         spare."""
         self._active_file().sync()
         self._durable_offset = self._offset
+        self.durable_end = self._segment_number, self._offset
         if self._preallocated_after == self._segment_number or self._offset <= self._active_file().size >> 1:
             return
         self._preallocated_after = self._segment_number
@@ -304,6 +316,7 @@ class Wal:
         """Make ``file`` the segment to which records are written, starting at ``offset``."""
         self._file, self._segment_number, self._chain = file, number, chain
         self._offset = self._durable_offset = offset
+        self.durable_end = number, offset
         if not self._segment_numbers or self._segment_numbers[-1] != number:
             self._segment_numbers.append(number)
 

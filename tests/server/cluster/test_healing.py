@@ -106,6 +106,27 @@ def test_a_damaged_leader_does_not_replace_an_entry_that_its_peers_have(cluster)
     assert node.get("auth/token/roles/app", cluster.token)[1]["data"]["orphan"] is True
 
 
+def test_a_node_whose_log_is_damaged_while_it_runs_recovers_at_its_restart(cluster):
+    until(lambda: autopilot(cluster).get("healthy"))
+    node = cluster.nodes[leader := cluster.leader()]
+    segment = max((node.home / "data").glob("*.wal"))
+    with segment.open("r+b") as file:
+        file.write(b"damaged")
+    node.client.token, logged = cluster.token, len(node.log)
+
+    def is_reported():
+        node.client.write_data("sys/storage/verify")
+        return node.get("sys/seal-status")[1].get("storage_damaged")
+
+    until(is_reported)
+    assert read(cluster, leader, "wifi") == "wifi"
+    assert "it forwards requests" not in node.log[logged:]
+    node.stop()
+    start(cluster, leader)
+    until(lambda: read(cluster, leader, "wifi") == "wifi" and autopilot(cluster).get("healthy"))
+    until(lambda: "storage_damaged" not in node.get("sys/seal-status")[1])
+
+
 def test_a_node_that_cannot_load_its_data_unseals_after_the_repair(cluster):
     node = stop_and_damage(cluster, "c", "core/audit/device/%")
     node.start()
