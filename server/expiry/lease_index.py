@@ -134,7 +134,7 @@ class LeaseIndex:
 
     def __init__(self, store: Store, prefix: str) -> None:
         self._store = store
-        self._root = f"{prefix}sys/lease/id/"
+        self._root = leases_prefix(prefix)
         self.mount_of: Callable[[str], str] = lambda id_: id_.partition("/")[0] + "/"
         self.role_of: Callable[[str], Awaitable[str]]
         self._irrevocable_prefix = f"{prefix}sys/lease/irrevocable/"
@@ -265,3 +265,8 @@ class LeaseIndex:
                     watch.tally.record_change(id_, "", present=present)
 
         on_commit(view, count)
+
+
+def leases_prefix(prefix: str) -> str:
+    """Return the key prefix of the leases of the namespace with the storage ``prefix``."""
+    return f"{prefix}sys/lease/id/"

@@ -11,6 +11,7 @@ from ...storage.repair.salvage import Salvage, is_text
 from ..process.migration import MARKER_KEY
 from ..seal.root_key import UNENCRYPTED_KEYS
 from .outcome import Fate, Outcome
+from .revoked_tokens import is_token_without_lease, revoked_in_log
 from .snapshots import FallbackSnapshot, is_same_write
 
 PLACEHOLDER = b"lost in a repair"
@@ -43,7 +44,10 @@ class EntryRecovery:
 
     def run(self) -> None:
         salvage = self._salvage
-        for key, versions in self._conflicts().items():
+        revoked_tokens = revoked_in_log(salvage)
+        for key, versions in self._conflicts(
+            has_outdated_pages=salvage.is_out_of_order or bool(revoked_tokens)
+        ).items():
             if key not in _UNVERIFIABLE_KEYS:
                 self._resolve_conflict(key, versions)
         for key, value in list(salvage.unreadable.items()):
@@ -59,13 +63,29 @@ class EntryRecovery:
             for key in sorted(known_keys - _UNVERIFIABLE_KEYS - self._outcome.fates.keys()):
                 if salvage.may_be_missing(key) and salvage.earlier_versions(key)[:1] != [None]:
                     self._recover(key, None)
+        for key in (*revoked_tokens, *self._tokens_without_lease()):
+            salvage.put(key, None)
+            self._outcome.fates[key] = Fate.WITHHELD
 
-    def _conflicts(self) -> dict[str, list[bytes | None]]:
+    def _tokens_without_lease(self) -> list[str]:
+        """Return the storage keys of the tokens that lack their lease. Call this after all entries are recovered."""
+        salvage, barrier = self._salvage, self._barrier
+        if barrier is None:
+            return []
+        return [key for key, value in salvage.entries() if is_token_without_lease(salvage, barrier, key, value)]
+
+    def has_dropped_writes(self) -> bool:
+        """Return whether the state file had an intact value that the Raft log shows to be from another time."""
+        return any(
+            key not in _UNVERIFIABLE_KEYS and self._is_intact(key, stored) and not is_same_write(stored, logged or b"")
+            for key, (stored, logged) in self._salvage.superseded.items()
+        )
+
+    def _conflicts(self, *, has_outdated_pages: bool) -> dict[str, list[bytes | None]]:
         """Return the versions of each entry that has more than one, the likeliest first. None stands for a deletion."""
         salvage, snapshot = self._salvage, self._snapshot
         conflicts = {key: [salvage.get(key), *values] for key, values in salvage.duplicates.items()}
         logged: dict[str, list[bytes | None]] = {}
-        has_outdated_pages = salvage.is_out_of_order
         for key, write in salvage.conflicting_writes.items():
             stored = salvage.get(key)
             if stored is None and (key in salvage.unreadable or salvage.may_be_missing(key)):

@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 
-from ...framework.errors import CaveauError, InvalidRequest, StoreError
+from ...framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError
 from ...framework.records import dataclass
 from ...storage import shamir
 from ...storage.barrier import KEYRING, ROOT, Barrier, CorruptEntry, WrongRootKey
@@ -28,6 +28,10 @@ from .snapshots import FallbackSnapshot
 
 Version = tuple[bytes, Fate | None]
 """A possible value of an entry, and what using it means. None stands for the stored value."""
+
+
+class KeysDoNotFit(InvalidRequest):
+    """Either the unseal keys or the seal are wrong, or every copy of the keyring is damaged."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +55,7 @@ class KeyRecovery:
         for key in sorted(UNENCRYPTED_KEYS):
             self._recover_if_missing(key)
         if lost := [key for key in (KEYRING, STORED_ROOT) if self._salvage.get(key) is None]:
-            raise StoreError(
+            raise StorageDamaged(
                 f"the data cannot be decrypted, because neither the files nor a snapshot contain {' and '.join(lost)}. "
                 "If you have a snapshot elsewhere, name it with -snapshot"
             )
@@ -116,7 +120,7 @@ class KeyRecovery:
 
     def _store_seal_config(self, config: dict[str, object] | None) -> None:
         if config is None:
-            raise InvalidRequest("the seal configuration is lost: run the command with -config and the unseal keys")
+            raise StorageDamaged("the seal configuration is lost: run the command with -config and the unseal keys")
         if config != parse_seal_config(self._salvage.get(SEAL_CONFIG) or b""):
             self._use(SEAL_CONFIG, (orjson.dumps(config), Fate.REPAIRED))
 
@@ -144,7 +148,7 @@ class KeyRecovery:
                         self._use(STORED_ROOT, stored_root)
                         self._use(KEYRING, keyring)
                         return barrier, seal
-        raise unreachable or InvalidRequest(
+        raise unreachable or KeysDoNotFit(
             "these keys decrypt neither the stored keyring nor a copy of it. Check the unseal keys or the seal, or "
             "name a snapshot with -snapshot"
         )

@@ -45,6 +45,10 @@ class HasPeers(InvalidRequest):
     """The node is a member of a cluster, whose other nodes have better data than a repair could salvage."""
 
 
+class NoData(InvalidRequest):
+    """The files contain no entries, and no sign that they ever did."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
     """``should_revoke_tokens`` is called with the outcome, before anything is changed."""
@@ -76,7 +80,7 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path) ->
     outcome = Outcome([str(finding) for finding in check_location(source)] or salvage.corrections)
     servers = _plan_membership(request, salvage, outcome) if location.is_raft else []
     if not (salvage.gaps or salvage.vanished or salvage.unreadable or any(salvage.entries())):
-        raise InvalidRequest(f"the server in {location.directory} is not initialized, so it has no data to repair")
+        raise NoData(f"the server in {location.directory} is not initialized, so it has no data to repair")
     with closing(FallbackSnapshot(location, request.snapshot, salvage, work, outcome)) as snapshot:
         barrier = KeyRecovery(salvage, snapshot, outcome).run(request.credentials)
         recovery = EntryRecovery(salvage, snapshot, barrier, outcome)
@@ -85,6 +89,9 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path) ->
     outcome.lost_writes += salvage.lost_writes
     if salvage.is_out_of_order and not recovery.has_corrected_key:
         outcome.lost_writes.append(f"the keys in {location.database.name} were out of order")
+    elif salvage.has_unreachable_entries or recovery.has_dropped_writes():
+        # An outdated page can have a revoked token, and nothing shows how old the other pages are.
+        outcome.lost_writes.append(f"some pages of {location.database.name} were outdated")
     _count_and_name(salvage, barrier, outcome)
     if request.dry_run:
         return outcome

@@ -52,7 +52,7 @@ _BIASED = bytes(range(248, 256))  # 256 values do not map evenly to 62 letters, 
 _ID_LENGTH = 24
 # maximum number of descendants deleted with an expired token, since a transaction can contain several of these
 _MAX_DESCENDANTS_ON_EXPIRY = 8
-_BACKDATING_DIVISOR = 1000  # maps the current time to January 1970
+BACKDATING_DIVISOR = 1000  # maps the current time to January 1970
 _BATCH_KEY = "sys/token/batch"  # associated data for encrypting batch tokens
 _BATCH_GENERATION_KEY = f"{ROOT.prefix}sys/token/batch-generation"
 """A random suffix for ``_BATCH_KEY``. It exists only if all batch tokens have been revoked at some time."""
@@ -324,7 +324,7 @@ class TokenStore:
         if entry is not None and self._is_due(entry) and await self._remove_lease(view, entry):
             prefix = token_namespace_prefix(key)
             self._expiry_index.remove(view, prefix, entry.expire_time, EXPIRY_KIND, key)
-            self._expiry_index.add(view, prefix, entry.expire_time / _BACKDATING_DIVISOR, EXPIRY_KIND, key)
+            self._expiry_index.add(view, prefix, entry.expire_time / BACKDATING_DIVISOR, EXPIRY_KIND, key)
 
     async def expire(self, view: View, key: str) -> None:
         """Revoke an expired token. Does nothing if it was renewed in the meantime."""

@@ -51,6 +51,8 @@ class TreeReader:
         self.gaps: list[KeyRange] = []
         self.unreachable_rows: list[Row] = []
         """The rows on pages that are in use, but that a tree with pages from different times does not lead to."""
+        self.has_unreachable_entries = False
+        """Whether a tree without any other damage leaves out pages that are in use. One of its pages is outdated."""
         self.is_out_of_order = False
         """A key has changed, or the file combines pages from different points in time."""
         self.possible_gaps: list[KeyRange] = []
@@ -71,6 +73,8 @@ class TreeReader:
             self.gaps = self._without_intact_leaves(self.gaps)
         elif self.has_outdated_root():
             self.is_out_of_order, self.possible_gaps = True, [KeyRange()]
+        elif not self.is_out_of_order and self._free is not None:
+            self.has_unreachable_entries = any(self._orphans([KeyRange()]))
         if self.is_out_of_order:  # an old parent page can skip a whole page without leaving a gap
             for row in self._orphans([KeyRange()]):
                 self.unreachable_rows.append(row)

@@ -61,6 +61,12 @@ class Salvage:
         """Further values of a key, from other pages that are in use. The file does not show which is the newest."""
         self.conflicting_writes: dict[str, LoggedWrite] = {}
         """The writes in a Raft log that has lost its end, if the state file has another value. Either can be newer."""
+        self.logged_deletions: set[str] = set()
+        """The keys whose last readable write in the Raft log is a deletion, even if later log entries are lost."""
+        self.superseded: dict[str, tuple[bytes, bytes | None]] = {}
+        """The stored and the logged value of each key for which the state file lacks a write that it has applied."""
+        self.has_unreachable_entries = False
+        """Whether a tree without any other damage leaves out pages that are in use."""
         self.lost_writes: list[str] = []
         """The evidence that writes are lost whose keys are unknown."""
         self.is_out_of_order = False
@@ -162,7 +168,7 @@ class Salvage:
                 else:
                     self.put(key, value)
         self.gaps, self.is_out_of_order = reader.gaps, reader.is_out_of_order
-        self.possible_gaps = reader.possible_gaps
+        self.possible_gaps, self.has_unreachable_entries = reader.possible_gaps, reader.has_unreachable_entries
         for key, value, _ in reader.unreachable_rows:
             self.vanished.add(key)
             self._add_duplicate(key, value)
@@ -228,8 +234,10 @@ class Salvage:
         # The pages in a damaged WAL can be of any age back to its last checkpoint.
         if wal.dropped_commits and checkpointed:
             applied = min(applied, checkpointed.applied)
-        if self._differing_writes(log, applied):
+        if differing := self._differing_writes(log, applied):
             self.corrections.append(f"{database}: some entries differ from their copies in the Raft log")
+        if position and position.applied == applied and not wal.dropped_commits:
+            self.superseded = {key: (stored, differing[key].value) for key in differing if (stored := self.get(key))}
         if INITIAL_INDEX in log.entries and log.has_everything_after(INITIAL_INDEX) and not self.lost_writes:
             self._clear()  # the log has never been compacted, so it alone has all data
             applied = INITIAL_INDEX
@@ -317,6 +325,7 @@ class Salvage:
 
     def _apply(self, rows: Mapping[str, bytes | None], *, is_current: bool) -> None:
         for key, value in rows.items():
+            (self.logged_deletions.add if value is None else self.logged_deletions.discard)(key)
             if is_current:
                 self.put(key, value)
                 (self.deleted.add if value is None else self.deleted.discard)(key)
@@ -328,6 +337,7 @@ class Salvage:
             self._connection.execute(f"DELETE FROM {table}")  # noqa: S608 - a constant
         self.gaps, self.unreadable, self.deleted, self.is_out_of_order = [], {}, set(), False
         self.vanished, self.duplicates, self.possible_gaps = set(), {}, []
+        self.logged_deletions, self.superseded, self.has_unreachable_entries = set(), {}, False
 
     # Writing
 
