@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from ...framework.errors import CaveauError, StoreInUse
+from ...framework.errors import CaveauError, StorageDamaged, StoreInUse
 from ...framework.files import sync_path
 from ..errors import CommandError
 from .service import Service
@@ -18,38 +18,63 @@ ALREADY_SET_UP = (
 
 
 def stop_if_damaged(site: Site, runner: Service) -> None:
-    """Stop the server. If its data turns out to be intact, start it again and raise CommandError."""
+    """Stop the server. Unless its data turns out to be damaged, start it again and raise CommandError."""
     was_running = runner.is_running()
     try:
         runner.stop()  # systemd may be about to restart a server that has failed
     except CommandError:
         if was_running:  # otherwise the service is not installed
             raise
-    if not _is_damaged(site):
+    try:
+        if not _is_damaged(site):
+            raise CommandError(ALREADY_SET_UP, 1)
+    except CommandError:
         if was_running:
             runner.start(restart=False)
-        raise CommandError(ALREADY_SET_UP, 1)
+        raise
 
 
 def _is_damaged(site: Site) -> bool:
-    """Return whether the data needs a repair, or has lost writes in an earlier one."""
+    """Return whether the data needs a repair, or has lost writes in an earlier one.
+
+    Raises CommandError if the check fails for a reason that says nothing about the data, such as a full disk.
+    """
+    from ...server.config import ConfigError
+    from ...server.repair.run import HasPeers
+
+    try:
+        return _dry_run_finds_damage(site)
+    except (StoreInUse, HasPeers) as error:
+        raise CommandError(f"Cannot restore the snapshot: {error}", 1) from None
+    except (CaveauError, ConfigError, OSError) as error:
+        raise CommandError(
+            f"Cannot check whether the data is damaged: {error}\nThe snapshot was not restored. Fix this error, and "
+            f"run the command again. To restore without the check, stop the server and move {site.data} aside first.",
+            1,
+        ) from None
+
+
+def _dry_run_finds_damage(site: Site) -> bool:
+    """Run a repair that changes nothing, and return whether it finds damage. Raises CaveauError, ConfigError and
+    OSError."""
     from ...server.config import load
     from ...server.process.parts import make_seal
-    from ...server.repair.keys import Credentials
-    from ...server.repair.run import HasPeers, Request, repair
+    from ...server.repair.keys import Credentials, KeysDoNotFit
+    from ...server.repair.run import NoData, Request, repair
     from ...storage.repair.alarm import Alarm
+    from ...storage.repair.check import check_files
     from ...storage.repair.location import Location
 
     location = Location(site.data, is_raft=True)
     credentials = Credentials([make_seal(load([str(site.config_file)]))], lambda threshold: ())
+    request = Request(location=location, credentials=credentials, should_revoke_tokens=lambda _: False, dry_run=True)
     try:
-        request = Request(
-            location=location, credentials=credentials, should_revoke_tokens=lambda _: False, dry_run=True
-        )
         return repair(request).has_damage or Alarm.load(location) is not None
-    except (StoreInUse, HasPeers) as error:
-        raise CommandError(f"Cannot restore the snapshot: {error}", 1) from None
-    except CaveauError:  # not even the keyring is left
+    except (StorageDamaged, NoData):  # too little is left for a repair
+        return True
+    except KeysDoNotFit:
+        if not check_files(site.data):  # the unseal key is more likely to be wrong than the keyring
+            raise
         return True
 
 
