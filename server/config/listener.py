@@ -64,8 +64,9 @@ class ListenerConfig:
     """Cipher suites for TLS 1.2, by IANA or Go name. If unset, OpenSSL's defaults apply."""
     tls_key_exchange_preferences: tuple[str, ...] = directive(STRINGS, (), example='["X25519", "CurveP256"]')
     """Allowed key exchanges, in order of preference: `X25519MLKEM768`, `X25519`, `CurveP256`, `CurveP384` or
-    `CurveP521`. If unset, OpenSSL's defaults apply. With `tls_require_and_verify_client_cert`, only one of the listed
-    key exchanges is offered: `CurveP256` if it is listed, or else the first one that Python supports."""
+    `CurveP521`. If unset, OpenSSL's defaults apply. With `tls_require_and_verify_client_cert`, the listener offers only
+    one key exchange. It chooses `CurveP256` if your list contains it. If not, it chooses the first entry that the
+    server's Python version supports."""
     tls_require_and_verify_client_cert: bool = directive(FLAG, False)
     """If true, connections without a valid client certificate are rejected (mutual TLS)."""
     tls_disable_client_certs: bool = directive(FLAG, False)

@@ -116,7 +116,8 @@ class TelemetryConfig:
     usage_gauge_period: str = directive(PERIOD, "10m", example='"1h"')
     """Interval at which the token, entity and lease expiration gauges are collected. `none` disables them."""
     maximum_gauge_cardinality: int = directive(NATURAL, 500, example="1000")
-    """Maximum number of namespaces, and of lease expiration buckets, that are reported separately."""
+    """Limits the number of series in the usage gauges. The limit applies separately to namespaces, mounts, policies and
+    lease expiration buckets."""
     disable_hostname: bool = directive(FLAG, False)
     """If true, gauge names do not include the hostname."""
     enable_hostname_label: bool = directive(FLAG, False)
@@ -239,8 +240,8 @@ class ServerConfig:
     storage_scrub_interval: float = directive(SECONDS, 86400.0, example='"7d"')
     """Time between [background checks of the storage](storage-damage.md#background-scrub). 0 disables them."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
-    """Maximum [combined size of all request bodies](limits.md#memory-limit-for-request-bodies) in memory, in
-    bytes. 0 means one eighth of the memory, up to 512 MiB."""
+    """Maximum [combined size of all request bodies](limits.md#memory-limit-for-request-bodies) in memory, in bytes. 0
+    means one eighth of the machine's or container's memory, up to 512 MiB."""
 
     log_level: str = directive(LOG_LEVEL, "", example='"debug"', reloads=True)
     """Log level: `trace`, `debug`, `info`, `warn` or `error`. Defaults to `info`."""
