@@ -283,7 +283,7 @@ class ServerConfig:
     disable_cache: bool = directive(ANY_FLAG, False)
     """If true, the read cache is disabled, and entries are decrypted on every read."""
     cache_size: int = directive(NATURAL, 131072, example="262144")
-    """Size of the cache of decrypted entries, in units of 128 bytes. The default equals 16 MiB."""
+    """Memory for the cache of decrypted entries, in units of 128 bytes. The default is 16 MiB (131072 units)."""
     worker_processes: int = directive(NATURAL, 0, example="1")
     """Number of additional [worker processes](server.md#worker-processes) that handle requests."""
     raw_storage_endpoint: bool = directive(ANY_FLAG, False)
