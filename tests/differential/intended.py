@@ -150,8 +150,8 @@ INTENDED = (
         ours="200|no errors",
     ),
     Intended(
-        "Like Vault, Caveau can create an RSA key when an encrypt request names a transit key that does not exist "
-        "yet. OpenBao cannot.",
+        "An encrypt request can create a missing transit key (upsert). Like Vault, Caveau accepts an RSA `type` for "
+        "the new key. OpenBao does not.",
         request=r"(POST \$transit/encrypt|GET \$transit/keys)/u\d.*",
         aspect="status|error",
     ),
@@ -602,8 +602,8 @@ INTENDED = (
         ours="403|.*permission denied.*",
     ),
     Intended(
-        "After a control group approves a request, Caveau executes it only once. OpenBao executes the request again "
-        "each time that its wrapping token is unwrapped.",
+        "After a control group approves a request, Caveau executes it only once. OpenBao lets the client unwrap the "
+        "control group's wrapping token repeatedly, and executes the request each time.",
         request="w POST sys/wrapping/unwrap",
         aspect="status|error",
         ours=r"400|\['wrapping token is not valid or does not exist'\]",
@@ -1346,8 +1346,8 @@ INTENDED = (
         ours="'kubernetes_namespace' is required .*",
     ),
     Intended(
-        "Kubernetes requires a TTL of at least 10 minutes for service account tokens. Caveau still accepts a "
-        "shorter TTL for the lease. OpenBao returns 500.",
+        "Kubernetes requires a TTL of at least 10 minutes for service account tokens. If a client requests less, "
+        "Caveau creates a 10-minute token and gives the lease the shorter TTL. OpenBao returns 500.",
         request=r'POST \$kubesecrets/creds/web .*"ttl": "1m".*',
         aspect="status|error",
         ours="200|no errors",
@@ -1530,8 +1530,8 @@ INTENDED = (
         ours="204|",
     ),
     Intended(
-        "Like Vault, Caveau does not require a specific format for the ID of an External Account Binding (EAB) key "
-        "in the path. OpenBao reports an unsupported path or operation for IDs in other formats.",
+        "These paths contain the ID of an External Account Binding (EAB) key. Like Vault, Caveau accepts an ID in any "
+        "format. OpenBao requires a specific format, and otherwise reports an unsupported path or operation.",
         request=r".*\$pki/eab/.*",
         aspect="status|error|body",
         theirs="404|405|.*unsupported path.*",

@@ -126,9 +126,9 @@ VAULT = (
         aspect=r"status|body|type data\.available",
     ),
     Intended(
-        "Once a namespace has been created, Caveau rejects a request for an unknown namespace. Vault's community "
-        "edition ignores the namespace header. In Caveau, `sys/internal/ui/namespaces` lists only the namespace of "
-        "the caller's token.",
+        "Caveau rejects a request for an unknown namespace. This check starts when you create the server's first "
+        "namespace. Vault's community edition ignores the namespace header. In Caveau, `sys/internal/ui/namespaces` "
+        "lists only the namespace of the caller's token.",
         request=r"(\w+ )?GET (\$kv1/a \| X-Vault-Namespace: none|sys/internal/ui/namespaces)",
         aspect=r"status|type .*|keys .*",
     ),
