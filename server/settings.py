@@ -1,4 +1,4 @@
-"""Caches stored settings, such as CORS, in memory. The server needs them before a request accesses storage.
+"""Caches stored settings, such as CORS, in memory. Requests can then use them without a storage read.
 
     class Core:
         cors = Setting.of(Cors, "core/cors")
