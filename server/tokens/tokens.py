@@ -332,7 +332,11 @@ class TokenStore:
             entry = await self.by_key(view, key)
             if entry is None:
                 return
-            expired = self._is_due(entry) or bool(lease_id(entry) and not await self._has_lease(view, entry))
+            # A damaged token that was orphaned is stored as a used-up placeholder, which has no expiration time.
+            is_used_up = entry.num_uses < 0
+            expired = (
+                is_used_up or self._is_due(entry) or bool(lease_id(entry) and not await self._has_lease(view, entry))
+            )
         except DamagedEntry:
             expired = True  # a renewal would have moved its entry in the expiry index
         if expired:

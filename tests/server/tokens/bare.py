@@ -18,9 +18,9 @@ TEAM = Namespace("team1X", "team/")
 
 
 class BareTokens:
-    def __init__(self, physical=None):
+    def __init__(self, physical=None, cipher=None):
         self.physical = physical or InmemStore()
-        self.store = Store(self.physical, PlainCipher())
+        self.store = Store(self.physical, cipher or PlainCipher())
         self.barrier, self.clock, self.metrics = Barrier(InmemStore()), FakeClock(), Metrics()
         self.leases = LeaseIndexes(self.store)
         self.tokens = TokenStore(
