@@ -21,7 +21,7 @@ def _files(directory: str, names: str) -> list[str]:
 TARGETS = {
     "barrier": Target(
         _files("storage", "barrier keyring"),
-        _files("storage", "test_barrier test_barrier_at_rest test_keyring"),
+        _files("storage", "test_barrier test_barrier_at_rest test_barrier_damage test_keyring"),
     ),
     "seals": Target(
         ["storage/shamir.py", *_files("storage/seals", "shamir static group keeper")],
@@ -29,7 +29,7 @@ TARGETS = {
     ),
     "unseal": Target(
         _files("server/seal", "shares root_key unseal"),
-        _files("server/seal", "test_shares test_root_key test_unseal test_migration"),
+        _files("server/seal", "test_shares test_root_key test_unseal test_storage_failures test_migration"),
     ),
     "rekey": Target(
         _files("server/seal", "init rekey generate_root"),
@@ -45,7 +45,10 @@ TARGETS = {
     ),
     "tokens": Target(
         _files("server/tokens", "entry tokens token_trees accessors"),
-        _files("server/tokens", "test_entry test_accessors test_token_store test_frontier test_tokens"),
+        _files(
+            "server/tokens",
+            "test_entry test_accessors test_token_store test_damaged_tokens test_frontier test_tokens",
+        ),
     ),
     "leases": Target(
         [*_files("server/leases", "lease leases revocations"), "server/expiry/ttl.py"],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from caveau.framework import Lease
+from caveau.framework.errors import CorruptEntry
 from caveau.server.leases.lease import LeaseEntry, failure_message, format_lease, lease_lifetime, retry_delay
 from hypothesis import given
 from hypothesis import strategies as st
@@ -84,3 +85,9 @@ def test_the_first_retry_is_after_ten_seconds_and_each_varies_by_a_quarter():
 def test_every_failure_has_a_message():
     errors = [TimeoutError(), OSError("refused"), OSError()]
     assert list(map(failure_message, errors)) == ["no response within 60 seconds", "refused", "OSError"]
+
+
+def test_the_message_for_a_damaged_entry_omits_its_storage_key():
+    message = failure_message(CorruptEntry("role/payroll"))
+    assert "failed authentication" in message
+    assert "payroll" not in message

@@ -34,6 +34,10 @@ async def test_status_before_and_after(node: Node) -> None:
     }  # fmt: skip
 
 
+def test_clients_may_initialize_the_server_by_default(node: Node) -> None:
+    assert node.core.initializes_itself is False
+
+
 async def test_any_threshold_of_shares_unseals(node: Node) -> None:
     keys = await node.init(4, 3)
     for chosen in itertools.permutations(keys, 3):

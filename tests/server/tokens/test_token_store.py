@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import hashlib
-from time import perf_counter
+from time import gmtime, perf_counter
 
 import pytest
 from caveau.framework.base64text import encode_urlsafe
 from caveau.framework.errors import InvalidRequest, StoredByNewer
+from caveau.server.expiry.expiry_index import DueEntry, expiry_prefix
 from caveau.server.mounts.layout import ROOT
 from caveau.server.tokens import adopted
 from caveau.server.tokens.entry import ROOT_PATH, lease_id, token_key_of_lease
@@ -134,6 +135,55 @@ async def test_a_batch_token_of_an_old_server_is_valid_as_long_as_its_parent(bar
     assert (await bare.lookup(text)).parent == parent.key
     await bare.write(bare.tokens.remove, parent)
     assert await bare.lookup(text) is None
+
+
+@each_namespace
+async def test_all_batch_tokens_can_be_revoked_repeatedly_including_migrated_ones(bare, namespace):
+    bare.clock.advance(old_tokens.NOW - bare.clock.time())
+    _, service_token = await bare.create(namespace=namespace.token_id)
+    _, batch_token = await bare.create(namespace=namespace.token_id, type="batch")
+    migrated_token = old_tokens.batch("hvb.", f3=service_token, f16=namespace.id) + suffix(namespace)
+    await bare.write(lambda txn: txn.put(adopted.batch_keys(namespace.prefix), adopted.dump_keys({1: BATCH_KEY})))
+    assert await bare.lookup(migrated_token) is not None
+    for _ in range(2):
+        assert await bare.lookup(batch_token) is not None
+        await bare.tokens.revoke_batch_tokens(bare.store, [ROOT.prefix, TEAM.prefix])
+        assert await bare.lookup(batch_token) is None
+        assert await bare.lookup(migrated_token) is None
+        _, batch_token = await bare.create(namespace=namespace.token_id, type="batch")
+    assert await bare.lookup(service_token) is not None
+
+
+@each_namespace
+async def test_a_token_that_was_prepared_to_expire_is_revoked_even_if_the_clock_goes_back(bare, namespace):
+    entry, _ = await bare.create(namespace=namespace.token_id, creation_ttl=60)
+    bare.clock.advance(60)
+    await bare.write(bare.tokens.prepare_to_expire, entry.key)
+    assert bare.stored(namespace.prefix + "sys/lease/id/") == {}
+    (name,) = bare.stored(expiry_prefix(namespace.prefix))
+    due = DueEntry.parse("", name)
+    assert (due.kind, due.id, gmtime(due.when).tm_year) == ("token", entry.key, 1970)
+    bare.clock.advance(-60)
+    await bare.write(bare.tokens.expire, entry.key)
+    assert await bare.tokens.by_key(bare.store, entry.key) is None
+
+
+async def test_a_renewed_token_with_limited_uses_does_not_expire_at_its_old_time(bare):
+    entry, text = await bare.create(creation_ttl=60, num_uses=1)
+    renewed = await bare.write(bare.tokens.extend, entry, 120, bare.clock.time())
+    bare.clock.advance(60)
+    await bare.write(bare.tokens.expire, entry.key)
+    assert await bare.lookup(text) == renewed
+
+
+async def test_only_an_expired_token_with_a_lease_is_prepared_to_expire(bare):
+    renewed, _ = await bare.create(creation_ttl=61)
+    without_lease, _ = await bare.create(creation_ttl=60, path=ROOT_PATH)
+    bare.clock.advance(60)
+    before = bare.stored()
+    for key in (renewed.key, without_lease.key, bare.tokens.hash("revoked")):
+        await bare.write(bare.tokens.prepare_to_expire, key)
+    assert bare.stored() == before
 
 
 @pytest.mark.parametrize("type_", ["service", "batch"])

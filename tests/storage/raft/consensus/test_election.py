@@ -147,6 +147,27 @@ def test_a_follower_that_loses_the_connection_to_its_leader_waits_only_for_the_l
     assert message_types(node.advance_time(0.02)) == {PreVote}
 
 
+def test_a_damaged_node_lets_healthy_ones_campaign_first_when_the_leader_disconnects():
+    node = Node()
+    node.raft.damage.found_in_state = True
+    node.receive_append(prev=1, prev_term=0, term=1)
+    node.raft.on_connection_change("b", False)
+    assert PreVote not in message_types(node.advance_time(2.29))  # 0.7 s, and the longest election timeout of 1.6 s
+    assert PreVote in message_types(node.advance_time(0.02))
+
+
+def test_a_new_leader_waits_for_its_first_responses_as_much_longer_as_its_election_took():
+    node = Node()
+    node.start_election()
+    node.now += 1
+    node.step("b", RequestVoteResponse(node.raft.term))
+    node.run_cycle()
+    node.advance_time(1 + node.timeouts.check_quorum - 0.01)
+    assert node.raft.is_leader
+    node.advance_time(0.02)
+    assert not node.raft.is_leader
+
+
 @pytest.mark.parametrize(("voters", "needed"), [("ab", 1), ("abc", 1), ("abcd", 2), ("abcde", 2)])
 def test_pre_votes_and_votes_need_a_majority(voters, needed):
     node = pre_candidate(make_configuration(voters, "z"))

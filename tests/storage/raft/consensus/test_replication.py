@@ -16,6 +16,7 @@ from caveau.storage.raft.transport.messages import (
     AppendEntriesResponse,
     MatchIndexCheck,
     PreVoteResponse,
+    RecoveryRequest,
     RequestVote,
     RequestVoteResponse,
     StaleTermResponse,
@@ -195,6 +196,20 @@ def test_the_leader_stops_going_further_back_than_a_follower_asks():
         node.receive_response("b", 18, success=False, conflict=True)
         preceding.append(append_requests(node.run_cycle())[0][0])
     assert preceding == [16] * 10 + [17]
+
+
+def test_the_leader_starts_again_with_a_follower_that_recovers_its_log():
+    node = leader()
+    node.receive_response("b", 11)
+    node.receive_response("b", 18, success=False, conflict=True)
+    node.run_cycle()
+    node.step("b", RecoveryRequest(7))
+    assert node.raft.replication.match_index("b") == 0
+    node.propose()
+    assert append_requests(node.run_cycle()) == [(20, [21])]
+    for _ in range(10):
+        node.receive_response("b", 8, success=False, conflict=True)
+        assert append_requests(node.run_cycle())[0][0] == 6
 
 
 @pytest.mark.parametrize(("next_index", "lost"), [(10, True), (11, False)])
