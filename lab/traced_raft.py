@@ -114,10 +114,10 @@ class TracedDriver(Driver):
     def force_election_timeout(self) -> None:
         """Make the election timeout elapse now. This has no effect on a leader."""
         cast("TracedRaft", self._raft).must_time_out = not self._raft.is_leader
-        self._open_node_loop.wake()
+        self._supervisor.open_node_loop.wake()
 
-    def _fail(self, reason: str) -> None:
-        super()._fail(reason)
-        cast("TracedRaft", self._raft).record_state("stop", role="removed" if self._removed else "halted")
-        if not self._removed:
+    def _on_failure(self, reason: str) -> None:
+        super()._on_failure(reason)
+        cast("TracedRaft", self._raft).record_state("stop", role="removed" if self._supervisor.removed else "halted")
+        if not self._supervisor.removed:
             self._record(("failed", self._clock(), self._node_id, reason))

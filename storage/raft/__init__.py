@@ -7,7 +7,7 @@ noted to the `dissertation <https://github.com/ongardie/dissertation>`_.
 - ``transport``: the messages, their wire format, and mutual TLS.
 
 ``node_loop`` runs the algorithm on the event loop, with ``group_commit`` for writes and ``node_storage`` for the disk.
-The rest of Caveau uses a node through ``driver`` and the types in ``interface``, or as a physical ``store``.
-``restore`` replicates a saved snapshot, ``quarantine`` sets damaged files aside, and ``repair`` works on a stopped
-node.
+``supervisor`` starts that loop, and restarts it after a failure. The rest of Caveau uses a node through ``driver`` and
+the types in ``interface``, or as a physical ``store``. ``restore`` replicates a saved snapshot, ``quarantine`` sets
+damaged files aside, and ``repair`` works on a stopped node.
 """

@@ -20,25 +20,23 @@ from ...framework.errors import StorageDamaged, StoreError
 from ...framework.storage import Batch
 from ...framework.tasks import SharedFuture
 from ..data_file import StoredRows
-from ..table import sqlite_store_error
 from . import restore
 from .consensus import membership
-from .consensus.election import LogDiverged
 from .consensus.proposals import Proposal
-from .consensus.raft import Raft, RemovedFromCluster
+from .consensus.raft import Raft
 from .consensus.timeouts import Timeouts, boot_time
 from .group_commit import GroupCommit, resolve_proposal
 from .interface import CommitTrace, Configuration, Listener, MembershipRefused, NotLeader, Server, Status
-from .log.disk import Directory, Disk, is_disk_full
+from .log.disk import Directory, Disk
 from .log.raft_log import RaftLog
 from .log.scrub import find_damaged_segments
-from .log.wal import SEGMENT_BYTES
 from .monitoring import EventDispatcher, node_status
 from .node_loop import NodeLoop
 from .node_storage import NodeStorage
 from .state_machine.base import INITIAL_INDEX
 from .state_machine.overlay import Overlay
 from .state_machine.verification import EntryCheck
+from .supervisor import Supervisor
 from .transport.base import NullTransport, Transport
 
 _log = logging.getLogger(__name__)
@@ -49,9 +47,7 @@ _RESTORE_REPLICATION_TIMEOUT_SECONDS = 5.0
 _RESTORE_POLL_INTERVAL_SECONDS = 0.005
 _QUORUM_TIMEOUT_SECONDS = 5.0
 _QUORUM_POLL_INTERVAL_SECONDS = 0.01
-_DISK_RETRY_INTERVAL_SECONDS = 2.0
 _MAX_PROMOTION_LAG_ENTRIES = 1000
-_DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
 
 
 class Driver:
@@ -87,11 +83,16 @@ class Driver:
         self._restore_lock, self._membership_lock = asyncio.Lock(), asyncio.Lock()
         self._storage = storage or NodeStorage(node_id, path, disk, critical_keys)
         self._state_machine = self._storage.state_machine
-        self._node_loop: NodeLoop | None = None
-        self._task: asyncio.Task[None] | None = None
-        self._closing = asyncio.Event()
-        self._failure = ""
-        self._removed = False
+        self._supervisor = Supervisor(
+            node_id,
+            path,
+            self._storage,
+            self._transport,
+            self._events,
+            self._group_commit,
+            create_node_loop=self._create_node_loop,
+            on_failure=self._on_failure,
+        )
         self.has_concurrent_requests: Callable[[], bool] = lambda: False
         """Set this to a function that returns whether anything besides the current write needs the event loop. If not,
         a fast disk is flushed on the event loop."""
@@ -109,21 +110,11 @@ class Driver:
     async def open(self) -> None:
         """Recover the data on disk and start the node. A sole voter leads when this returns, and a removed node stays
         stopped. Raises StoreError if the data is damaged and no peer can repair it."""
-        self._closing.clear()
-        self._failure, self._removed = "", False
-        self._events.reset()
-        node_loop = self._create_node_loop(await self._storage.open())
-        if await self._storage.was_removed():
-            self._fail_as_removed()
-            return
-        await self._transport.start(node_loop)
-        self._task = asyncio.create_task(self._run())
-        if node_loop.raft.election.is_sole_voter:
-            await self._events.ready_or_failed.wait()
+        await self._supervisor.start()
 
     def _create_node_loop(self, log: RaftLog) -> NodeLoop:
-        """Create the ``NodeLoop`` for a recovered log, and make it the current one."""
-        self._node_loop = NodeLoop(
+        """Create the ``NodeLoop`` for a recovered log."""
+        node_loop = NodeLoop(
             self._node_id,
             log,
             self._storage,
@@ -136,16 +127,16 @@ class Driver:
             timeouts=self._timeouts,
             create_raft=self._create_raft,
         )
-        damage = self._node_loop.raft.damage
+        damage = node_loop.raft.damage
         damage.on_change, damage.on_damaged_snapshot = (
             self._on_damage_change,
             lambda error: self.on_damaged_snapshot(error),
         )
-        return self._node_loop
+        return node_loop
 
     async def close(self) -> None:
         """Transfer the leadership, complete the proposals that need no other node, fail the rest, and stop."""
-        if self._node_loop is None:
+        if self._supervisor.node_loop is None:
             return
         if self.is_leader and self._raft.election.other_voters:
             try:
@@ -153,126 +144,29 @@ class Driver:
                     await self.transfer_leadership()
             except (MembershipRefused, TimeoutError) as error:
                 _log.info("leadership was not transferred: %s", error)
-        self._closing.set()
-        self._node_loop.wake()
-        if self._task is not None:
-            await self._task
-        await self._transport.close()
-        self._raft.fail(StoreError(self._failure or "this node is shutting down"))
-        await self._storage.close_log(self._raft.log, ignore_errors=bool(self._failure))
-        self._node_loop = self._task = None
-        await self._storage.stop()
+        await self._supervisor.stop()
 
-    # Failures
-
-    async def _run(self) -> None:
-        """Run the node until it is closed or fails. It resumes after a full disk, and after damage that its peers can
-        repair. Other failures are permanent."""
-        while True:
-            can_resume, damage = False, None
-            try:
-                await self._open_node_loop.run(self._closing)
-                return
-            except (StoreError, OSError) as error:
-                can_resume, damage = is_disk_full(error), error if isinstance(error, StorageDamaged) else None
-                reason = str(error if isinstance(error, StoreError) else sqlite_store_error(self._path, error))
-                self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
-            except LogDiverged as error:
-                self._fail(str(error))
-            except RemovedFromCluster as error:
-                await self._storage.mark_removed(error.index)
-                self._fail_as_removed()
-            except Exception as error:
-                _log.exception("the Raft loop failed")
-                self._fail(f"{type(error).__name__}: {error}")
-            await self._transport.close()
-            log = None
-            if damage is not None:
-                log = await self._reopen_after_damage(damage)
-            elif can_resume and (
-                log := await self._storage.reopen_when_writable(self._raft.log, self._wait_before_retry)
-            ):
-                _log.warning("disk space is available again: this node is resuming")
-            if log is None or not await self._resume(log):
-                return
-
-    async def _reopen_after_damage(self, damage: StorageDamaged) -> RaftLog | None:
-        """Set the damaged files aside and return an empty log, or None if the node cannot be repaired by its peers."""
-        if len(self._raft.log.configuration.servers) < 2 or not await self._wait_before_retry():
-            return None
-        try:
-            return await self._storage.reopen_after_damage(self._raft.log, damage)
-        except StoreError as error:
-            _log.error("this node cannot resume: %s", error)
-            return None
-
-    async def _resume(self, log: RaftLog) -> bool:
-        """Restart the node with a reopened ``log``. Returns False if the node is closed first."""
-        self._failure = ""
-        node_loop = self._create_node_loop(log)
-        while not await self._try_start_transport(node_loop):
-            if not await self._wait_before_retry():
-                return False
-        return True
-
-    async def _try_start_transport(self, node_loop: NodeLoop) -> bool:
-        """Start the transport. Returns False if that fails, for example because another process has taken the port."""
-        try:
-            await self._transport.start(node_loop)
-        except OSError as error:
-            _log.error("this node cannot resume yet: %s", error)
-            return False
-        return True
-
-    async def _wait_before_retry(self) -> bool:
-        """Wait for the retry interval and return True, or return False as soon as the node is being closed."""
-        try:
-            async with asyncio.timeout(_DISK_RETRY_INTERVAL_SECONDS):
-                await self._closing.wait()
-        except TimeoutError:
-            return True
-        return False
-
-    def _fail(self, reason: str) -> None:
-        """Mark the node as failed, fail all waiting requests, and notify the listeners."""
-        self._failure = reason
-        _log.critical("this node has stopped participating in the cluster: %s", reason)
-        error = StoreError(reason)
-        self._group_commit.fail_queued(error)
-        self._raft.fail(error)
+    def _on_failure(self, reason: str) -> None:
+        """Notify the listeners that this node has stopped."""
         self._events.on_failure(reason)
-
-    def _fail_as_removed(self) -> None:
-        """Mark the node as removed from the cluster, and fail with instructions for joining again."""
-        self._removed = True
-        self._fail(
-            f"node {self._node_id} was removed from the cluster; its local data is retained. To rejoin, "
-            f"stop it, empty {self._path}, and start it"
-        )
-
-    @property
-    def _open_node_loop(self) -> NodeLoop:
-        """The current ``NodeLoop``. Raises StoreError if the node is not open."""
-        if self._node_loop is None:
-            raise StoreError(f"{self._path}: this node is not open")
-        return self._node_loop
 
     @property
     def _raft(self) -> Raft:
-        return self._open_node_loop.raft
+        return self._supervisor.open_node_loop.raft
 
     # Damage
 
     @property
     def is_damaged(self) -> bool:
         """Whether this node's state machine is damaged, or its log is incomplete."""
-        return self._node_loop is not None and (self._raft.damage.state_damaged or self._raft.damage.log_incomplete)
+        node_loop = self._supervisor.node_loop
+        return node_loop is not None and (node_loop.raft.damage.state_damaged or node_loop.raft.damage.log_incomplete)
 
     def set_state_damaged(self, is_damaged: bool) -> None:
         """Report whether reads have found damage in the state machine. If so, the node requests a snapshot."""
-        if self._node_loop is not None and self._raft.damage.found_in_state != is_damaged:
+        if self._supervisor.node_loop is not None and self._raft.damage.found_in_state != is_damaged:
             self._raft.damage.found_in_state = is_damaged
-            self._node_loop.wake()
+            self._supervisor.node_loop.wake()
 
     def check_snapshots_with(self, check: EntryCheck) -> None:
         """Verify each entry with ``check``, on a thread, before this node sends its state machine to another."""
@@ -304,7 +198,8 @@ class Driver:
     @property
     def disk_is_busy(self) -> bool:
         """Whether a slow fsync is in progress, so that reading uncached data could block the event loop."""
-        return self._node_loop is not None and self._node_loop.disk_is_busy
+        node_loop = self._supervisor.node_loop
+        return node_loop is not None and node_loop.disk_is_busy
 
     async def get_in_thread(self, key: str) -> bytes | None:
         """Read the value of ``key`` on a worker thread."""
@@ -313,12 +208,13 @@ class Driver:
     @property
     def last_applied(self) -> int:
         """The index of the last entry that this node has applied."""
-        return self._state_machine.index if self._node_loop is None else self._node_loop.raft.log.last_applied
+        node_loop = self._supervisor.node_loop
+        return self._state_machine.index if node_loop is None else node_loop.raft.log.last_applied
 
     @property
     def status(self) -> Status:
         """The node's current role, indexes and peers. Raises StoreError if it is not open."""
-        return node_status(self._raft, self._failure, removed=self._removed)
+        return node_status(self._raft, self._supervisor.failure, removed=self._supervisor.removed)
 
     @property
     def leader(self) -> Server | None:
@@ -365,22 +261,23 @@ class Driver:
         """Commit ``batch``, together with others that are waiting. The future gets its index once it is durable on a
         quorum and applied here, or fails with NotLeader (nothing was written) or OutcomeUnknown. Batches take effect in
         the order of the calls, and if one fails, the later ones fail too."""
-        if self._node_loop is None or self._failure or self._closing.is_set():
+        supervisor = self._supervisor
+        if supervisor.node_loop is None or supervisor.failure or supervisor.closing.is_set():
             rejected = SharedFuture[int](loop=asyncio.get_running_loop())
-            rejected.set_exception(StoreError(self._failure or f"{self._path}: this node is not open"))
+            rejected.set_exception(StoreError(supervisor.failure or f"{self._path}: this node is not open"))
             return rejected
         if not self._group_commit:
-            self._node_loop.wake()
+            supervisor.node_loop.wake()
         return self._group_commit.add(batch)
 
     async def fetch_read_index(self) -> int:
         """Return an index that covers every write acknowledged before this call (ReadIndex), without waiting until it
         is applied here. Works on any node. Raises NotLeader if no leader confirms one within five seconds."""
-        node_loop, loop = self._open_node_loop, asyncio.get_running_loop()
+        node_loop, loop = self._supervisor.open_node_loop, asyncio.get_running_loop()
         raft, deadline = node_loop.raft, loop.time() + _READ_TIMEOUT_SECONDS
         while True:
-            if self._failure:
-                raise StoreError(self._failure)
+            if self._supervisor.failure:
+                raise StoreError(self._supervisor.failure)
             response: asyncio.Future[int | None] = loop.create_future()
             if raft.reads.request(partial(_set_result_unless_done, response)):
                 node_loop.wake()
@@ -414,7 +311,7 @@ class Driver:
         reads.call_when_applied(index, callback)
         try:
             if await applied is None:
-                raise StoreError(self._failure or f"{self._path}: this node is not open")
+                raise StoreError(self._supervisor.failure or f"{self._path}: this node is not open")
         finally:
             reads.cancel_wait(callback)  # the caller may have been cancelled
 
@@ -485,10 +382,10 @@ class Driver:
             if not outcome.done():
                 outcome.set_result(None) if error is None else outcome.set_exception(error)
 
-        if self._failure:
-            raise MembershipRefused(self._failure)
+        if self._supervisor.failure:
+            raise MembershipRefused(self._supervisor.failure)
         self._raft.leadership_transfer.start(target, on_finished)
-        self._open_node_loop.wake()
+        self._supervisor.open_node_loop.wake()
         await outcome
 
     async def _commit_entry(
@@ -500,7 +397,7 @@ class Driver:
         committed = SharedFuture[int](loop=asyncio.get_running_loop())
         proposal = Proposal(command, partial(resolve_proposal, committed), change=change, term=term)
         self._raft.propose(proposal)  # not through the inbox, where it would be lost if the current cycle fails
-        self._open_node_loop.wake()
+        self._supervisor.open_node_loop.wake()
         return await committed, proposal.term
 
     # Snapshots

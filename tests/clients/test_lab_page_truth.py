@@ -111,7 +111,7 @@ class Observer:
         self.run = simulate_run(parse_experiment(text), 1)
 
     def _observe(self, driver):
-        if driver is None or driver._node_loop is None:
+        if driver is None or driver._supervisor.node_loop is None:
             return
         status, log = driver.status, driver._raft.log
         stopped = "removed" if status.removed else status.failure and "halted"

@@ -97,9 +97,9 @@ class Cluster:
     async def crash(self, name: str) -> None:
         """Stop a node as if its process were killed, without flushing or notifying anything."""
         node = self.nodes.pop(name)
-        assert node._task is not None
-        node._task.cancel()
-        await asyncio.gather(node._task, return_exceptions=True)
+        assert node._supervisor._task is not None
+        node._supervisor._task.cancel()
+        await asyncio.gather(node._supervisor._task, return_exceptions=True)
         await node._transport.close()
         await node._storage.stop()
 

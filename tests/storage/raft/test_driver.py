@@ -84,7 +84,7 @@ class QuotaFile:
 async def test_a_leader_with_a_full_disk_steps_down_and_resumes_when_there_is_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: int
 ) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
+    monkeypatch.setattr("caveau.storage.raft.supervisor._DISK_RETRY_INTERVAL_SECONDS", 0.05)
     quotas: dict[str, QuotaDisk] = {}
     async with cluster(
         tmp_path, "a", "b", "c", disk=lambda path: quotas.update({path.name: QuotaDisk(path)}) or quotas[path.name]
@@ -117,7 +117,7 @@ async def test_a_leader_with_a_full_disk_steps_down_and_resumes_when_there_is_sp
 async def test_a_node_resumes_when_its_port_is_free_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
+    monkeypatch.setattr("caveau.storage.raft.supervisor._DISK_RETRY_INTERVAL_SECONDS", 0.05)
     quotas: dict[str, QuotaDisk] = {}
     async with cluster(
         tmp_path, "a", "b", disk=lambda path: quotas.update({path.name: QuotaDisk(path)}) or quotas[path.name]
@@ -134,7 +134,7 @@ async def test_a_node_resumes_when_its_port_is_free_again(
 
 
 async def test_a_single_node_resumes_when_its_disk_has_space(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
+    monkeypatch.setattr("caveau.storage.raft.supervisor._DISK_RETRY_INTERVAL_SECONDS", 0.05)
     acknowledged = set()
     async with opened(tmp_path) as node:
         for limit in (4 << 20, 5 << 20):  # a second time, after a recovery
@@ -162,7 +162,7 @@ async def test_a_single_node_resumes_when_its_disk_has_space(tmp_path: Path, mon
 
 
 async def test_an_io_error_stops_the_node_permanently(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr("caveau.storage.raft.supervisor._DISK_RETRY_INTERVAL_SECONDS", 0.01)
     quotas: list[QuotaDisk] = []
 
     def open_disk(path: Path) -> QuotaDisk:
@@ -195,7 +195,7 @@ async def test_a_failed_cycle_fails_waiting_membership_changes_and_transfers(tmp
     quotas[-1].full, quotas[-1].error = True, errno.EIO
     written = node.propose({"k": b"v"})
     async with asyncio.timeout(60):
-        while node._node_loop._flush_started_at == inf:  # noqa: ASYNC110  # there is no event for this
+        while node._supervisor.node_loop._flush_started_at == inf:  # noqa: ASYNC110  # there is no event for this
             await asyncio.sleep(0)
         results = await asyncio.gather(
             written, node.add(Server("b", "127.0.0.1:1")), node.transfer_leadership(), return_exceptions=True
@@ -507,7 +507,7 @@ async def test_a_former_leader_waits_for_its_disk(tmp_path: Path, monkeypatch: p
 async def test_a_leader_whose_flush_fails_gets_its_committed_entries_back_from_the_others(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("caveau.storage.raft.driver._DISK_RETRY_INTERVAL_SECONDS", 0.05)
+    monkeypatch.setattr("caveau.storage.raft.supervisor._DISK_RETRY_INTERVAL_SECONDS", 0.05)
     async with cluster(tmp_path, "a", "b", "c", disk=stalling_disk_for_a) as three:
         leader = await three.leader()
         StallingDisk.unblocked.clear()

@@ -43,9 +43,9 @@ async def test_a_removal_waits_for_a_node_that_was_silent_for_a_moment(
     async with cluster(tmp_path, "a", "b", "c", long_timeouts=True) as three:
         leader = three.nodes["a"]
         term, peer = leader.status.term, leader._raft.replication.progress["b"]
-        on_message, silent_until = leader._node_loop.on_message, time.monotonic() + 0.5
+        on_message, silent_until = leader._supervisor.node_loop.on_message, time.monotonic() + 0.5
         monkeypatch.setattr(
-            leader._node_loop,
+            leader._supervisor.node_loop,
             "on_message",
             lambda *arguments: (arguments[0] == "b" and time.monotonic() < silent_until) or on_message(*arguments),
         )
@@ -61,9 +61,9 @@ async def test_a_node_that_the_quorum_needs_is_not_removed(
     """An operator may mistake it for the node that has failed."""
     async with cluster(tmp_path, "a", "b", "c", long_timeouts=True) as three:
         leader = three.nodes["a"]
-        on_message = leader._node_loop.on_message
+        on_message = leader._supervisor.node_loop.on_message
         monkeypatch.setattr(
-            leader._node_loop, "on_message", lambda *arguments: arguments[0] == "b" or on_message(*arguments)
+            leader._supervisor.node_loop, "on_message", lambda *arguments: arguments[0] == "b" or on_message(*arguments)
         )
         leader._raft.replication.progress["b"].last_contact -= 60
         monkeypatch.setattr(driver, "_QUORUM_TIMEOUT_SECONDS", 0)

@@ -176,7 +176,7 @@ async def test_a_node_that_joins_during_a_restore_gets_the_restored_state(tmp_pa
             await leader.propose({"n": str(number).encode()})
         async with leader.restoring(str(tmp_path / "saved")) as switch:
             joining = asyncio.create_task(log_entry.join("b", voter=False))
-            await until(lambda: "b" in log_entry.nodes and log_entry.nodes["b"]._node_loop is not None)
+            await until(lambda: "b" in log_entry.nodes and log_entry.nodes["b"]._supervisor.node_loop is not None)
             await asyncio.sleep(0.3)
             assert log_entry.nodes["b"].status.last_applied < leader.status.last_applied
             await switch()

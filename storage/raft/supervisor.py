@@ -1,0 +1,172 @@
+"""Starts and stops a node's ``NodeLoop``, and restarts it after a full disk or after damage that peers can repair."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable
+from pathlib import Path
+
+from ...framework.errors import StorageDamaged, StoreError
+from ..table import sqlite_store_error
+from .consensus.election import LogDiverged
+from .consensus.raft import RemovedFromCluster
+from .group_commit import GroupCommit
+from .log.disk import is_disk_full
+from .log.raft_log import RaftLog
+from .log.wal import SEGMENT_BYTES
+from .monitoring import EventDispatcher
+from .node_loop import NodeLoop
+from .node_storage import NodeStorage
+from .transport.base import Transport
+
+_log = logging.getLogger("caveau.storage.raft.driver")
+
+_DISK_RETRY_INTERVAL_SECONDS = 2.0
+_DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
+
+
+class Supervisor:
+    """Owns the running ``NodeLoop``. A restart replaces the loop, so read ``node_loop`` at each use."""
+
+    def __init__(
+        self,
+        node_id: str,
+        path: Path,
+        storage: NodeStorage,
+        transport: Transport,
+        events: EventDispatcher,
+        group_commit: GroupCommit,
+        *,
+        create_node_loop: Callable[[RaftLog], NodeLoop],
+        on_failure: Callable[[str], None],
+    ) -> None:
+        """``on_failure`` is called with the reason whenever the node stops without having been closed."""
+        self._node_id, self._path = node_id, path
+        self._storage, self._transport = storage, transport
+        self._events, self._group_commit = events, group_commit
+        self._create_node_loop, self._on_failure = create_node_loop, on_failure
+        self._task: asyncio.Task[None] | None = None
+        self.node_loop: NodeLoop | None = None  # while the node is open, even if it has failed
+        self.closing = asyncio.Event()
+        self.failure = ""  # why the node has stopped participating in the cluster
+        self.removed = False  # whether it has stopped because it was removed from the cluster
+
+    @property
+    def open_node_loop(self) -> NodeLoop:
+        """The current ``NodeLoop``. Raises StoreError if the node is not open."""
+        if self.node_loop is None:
+            raise StoreError(f"{self._path}: this node is not open")
+        return self.node_loop
+
+    async def start(self) -> None:
+        """Recover the log and run the node, unless it was removed. For a sole voter, wait until it leads or fails."""
+        self.closing.clear()
+        self.failure, self.removed = "", False
+        self._events.reset()
+        node_loop = self.node_loop = self._create_node_loop(await self._storage.open())
+        if await self._storage.was_removed():
+            self._fail_as_removed()
+            return
+        await self._transport.start(node_loop)
+        self._task = asyncio.create_task(self._run())
+        if node_loop.raft.election.is_sole_voter:
+            await self._events.ready_or_failed.wait()
+
+    async def stop(self) -> None:
+        """Stop the open node, fail the requests that are still waiting, and close the transport and the storage."""
+        self.closing.set()
+        self.open_node_loop.wake()
+        if self._task is not None:
+            await self._task
+        await self._transport.close()
+        raft = self.open_node_loop.raft
+        raft.fail(StoreError(self.failure or "this node is shutting down"))
+        await self._storage.close_log(raft.log, ignore_errors=bool(self.failure))
+        self.node_loop = self._task = None
+        await self._storage.stop()
+
+    async def _run(self) -> None:
+        """Run the node until it is closed or fails. It resumes after a full disk, and after damage that its peers can
+        repair. Other failures are permanent."""
+        while True:
+            can_resume, damage = False, None
+            try:
+                await self.open_node_loop.run(self.closing)
+                return
+            except (StoreError, OSError) as error:
+                can_resume, damage = is_disk_full(error), error if isinstance(error, StorageDamaged) else None
+                reason = str(error if isinstance(error, StoreError) else sqlite_store_error(self._path, error))
+                self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
+            except LogDiverged as error:
+                self._fail(str(error))
+            except RemovedFromCluster as error:
+                await self._storage.mark_removed(error.index)
+                self._fail_as_removed()
+            except Exception as error:
+                _log.exception("the Raft loop failed")
+                self._fail(f"{type(error).__name__}: {error}")
+            await self._transport.close()
+            log = None
+            if damage is not None:
+                log = await self._reopen_after_damage(damage)
+            elif can_resume and (
+                log := await self._storage.reopen_when_writable(self.open_node_loop.raft.log, self._wait_before_retry)
+            ):
+                _log.warning("disk space is available again: this node is resuming")
+            if log is None or not await self._resume(log):
+                return
+
+    async def _reopen_after_damage(self, damage: StorageDamaged) -> RaftLog | None:
+        """Set the damaged files aside and return an empty log, or None if the node cannot be repaired by its peers."""
+        if len(self.open_node_loop.raft.log.configuration.servers) < 2 or not await self._wait_before_retry():
+            return None
+        try:
+            return await self._storage.reopen_after_damage(self.open_node_loop.raft.log, damage)
+        except StoreError as error:
+            _log.error("this node cannot resume: %s", error)
+            return None
+
+    async def _resume(self, log: RaftLog) -> bool:
+        """Restart the node with a reopened ``log``. Returns False if the node is closed first."""
+        self.failure = ""
+        node_loop = self.node_loop = self._create_node_loop(log)
+        while not await self._try_start_transport(node_loop):
+            if not await self._wait_before_retry():
+                return False
+        return True
+
+    async def _try_start_transport(self, node_loop: NodeLoop) -> bool:
+        """Start the transport. Returns False if that fails, for example because another process has taken the port."""
+        try:
+            await self._transport.start(node_loop)
+        except OSError as error:
+            _log.error("this node cannot resume yet: %s", error)
+            return False
+        return True
+
+    async def _wait_before_retry(self) -> bool:
+        """Wait for the retry interval and return True, or return False as soon as the node is being closed."""
+        try:
+            async with asyncio.timeout(_DISK_RETRY_INTERVAL_SECONDS):
+                await self.closing.wait()
+        except TimeoutError:
+            return True
+        return False
+
+    def _fail(self, reason: str) -> None:
+        """Mark the node as failed, fail all waiting requests, and notify the listeners."""
+        self.failure = reason
+        _log.critical("this node has stopped participating in the cluster: %s", reason)
+        error = StoreError(reason)
+        self._group_commit.fail_queued(error)
+        self.open_node_loop.raft.fail(error)
+        self._on_failure(reason)
+
+    def _fail_as_removed(self) -> None:
+        """Mark the node as removed from the cluster, and fail with instructions for joining again."""
+        self.removed = True
+        self._fail(
+            f"node {self._node_id} was removed from the cluster; its local data is retained. To rejoin, "
+            f"stop it, empty {self._path}, and start it"
+        )
