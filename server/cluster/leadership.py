@@ -1,21 +1,19 @@
 """This node's role in a cluster, active or standby, and how it handles requests in each role.
 
-The ``ClusterEngine`` elects the leader. When an unsealed node becomes active or a standby, it discards its in-memory
-state and reloads the stored data for its new role. Requests wait until that is done, except those about the node
-itself. A node that is no longer the leader cannot commit anything.
+The ``ClusterEngine`` elects the leader, and ``RoleSwitcher`` then reloads the stored data for this node's new role.
+Requests wait until that is done, except those about the node itself. A node that is no longer the leader cannot commit
+anything.
 """
 
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Collection, Mapping
 from contextlib import suppress
 from enum import Enum, auto
-from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
-from ...framework import Response, tasks
+from ...framework import Response
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
@@ -26,14 +24,14 @@ from ...framework.errors import (
     StorageDamaged,
     StoredByNewer,
     StoreError,
-    StoreUnreachable,
     Unavailable,
 )
-from ...storage.barrier import CorruptEntry, WrongRootKey
-from ...storage.raft.interface import Configuration, MembershipRefused, Server
+from ...storage.barrier import CorruptEntry
+from ...storage.raft.interface import Configuration, Server
 from ..http.replication_state import Index
 from .consistency import Consistency
 from .role import LocalServer, Role
+from .role_switcher import RoleSwitcher
 from .standby_routing import READ_OPERATIONS, can_standby_handle
 
 if TYPE_CHECKING:
@@ -50,9 +48,7 @@ if TYPE_CHECKING:
     from .request_forwarder import RequestForwarder
     from .standby_reloader import StandbyReloader
 
-_log = logging.getLogger(__name__)
-_RETRY_INTERVAL_SECONDS = 1.0
-_WAIT_TIMEOUT_SECONDS = 5.0  # how long a request waits for a role change or a leader
+_WAIT_TIMEOUT_SECONDS = 5.0  # how long a request waits for a leader, or for this node to catch up
 _POLL_INTERVAL_SECONDS = 0.02  # between attempts to reach the active node
 _DRAIN_TIMEOUT_SECONDS = 2.0  # for in-flight requests, before a leadership transfer
 _TRANSFER_GRACE_SECONDS = 2.0  # until all nodes have learned of a leadership transfer
@@ -101,20 +97,17 @@ class Leadership(Role):
         active.
         """
         super().__init__(server)
-        self._seal, self._audit, self._setup_failures = seal, audit, setup_failures
+        self._seal, self._audit = seal, audit
         self._engine = engine
         self.node = engine.status.node
         self._reloader = reloader
+        self._switcher = RoleSwitcher(server, engine, reloader, seal, setup_failures)
         self._consistency = Consistency(engine)
         self._cluster: ClusterNode | None = None
         self._forwarder: RequestForwarder | None = None
         self.standby_reads = standby_reads
         self.healer: Healer | None = None  # if this node has its own copy of the data
         self.is_sole_writer = False
-        self._epoch = 0  # incremented whenever the engine reports that this node is a follower or has failed
-        self._loaded_epoch = 0  # the value of _epoch when the stored data was last loaded
-        self._role_change_task: asyncio.Task[None] | None = None
-        self._role_reported = asyncio.Event()  # cuts short the pause after a failed role change
         self._leader: str | None = None
         self._seal_task: asyncio.Task[None] | None = None
         self._active_requests = 0  # requests that this node is handling as the active node
@@ -166,9 +159,7 @@ class Leadership(Role):
 
     @property
     def is_standby(self) -> bool:
-        """Whether this node is unsealed but is not serving as the active node."""
-        namespaces = self._server.namespaces
-        return namespaces is not None and not (namespaces.active and self._engine.is_leader)
+        return self._switcher.is_standby
 
     @property
     def removed(self) -> bool:
@@ -178,11 +169,13 @@ class Leadership(Role):
         """Keep the cache of ``store`` up to date with replicated writes, and record the leadership epoch in which it is
         loaded. Call this before reading from it.
         """
-        self._loaded_epoch = self._epoch
-        self.on_configuration_change(
-            self._engine.status.configuration
-        )  # the Raft log may have been opened before ``subscribe``
+        self._switcher.on_loading()
+        # The Raft log may have been opened before ``subscribe``.
+        self.on_configuration_change(self._engine.status.configuration)
         self._reloader.track_store(store)
+
+    async def serve(self) -> None:
+        await self._switcher.serve()
 
     # Events from the engine
 
@@ -190,18 +183,17 @@ class Leadership(Role):
         """Record that this node is now the leader, and start switching the server to the active role."""
         self.failure = ""
         self._set_leader(self.node)
-        self._schedule_role_change()
+        self._switcher.schedule()
 
     def on_follower(self, term: int, leader: Server | None) -> None:
         """Record that this node follows ``leader`` (None if unknown), and start switching the server to the standby
         role.
         """
         self.failure = ""
-        self._epoch += 1
-        self._reloader.on_leadership_lost()
+        self._switcher.on_leadership_lost()
         if leader is not None:
             self._set_leader(leader.id)
-        self._schedule_role_change()
+        self._switcher.schedule()
 
     def _set_leader(self, leader: str) -> None:
         """Record the current leader, and drop the forwarding connections to the previous one if it changed."""
@@ -220,84 +212,9 @@ class Leadership(Role):
         from the cluster, seal it in the background.
         """
         self.failure = reason
-        self._epoch += 1
-        self._reloader.on_leadership_lost()
+        self._switcher.on_leadership_lost()
         if self._engine.status.removed:
             self._seal_task = asyncio.create_task(self._seal.seal(), name="seal a node that was removed")
-
-    # Changing the role
-
-    async def serve(self) -> None:
-        """Load the stored data for the current role. Call this with the seal's lock held.
-
-        If loading fails and the role changed meanwhile, it is retried. If it succeeds despite a role change,
-        ``_apply_role_change`` reloads the data as soon as it gets the lock.
-        """
-        while True:
-            role_state = self.is_leader, self._epoch
-            try:
-                await self._server.serve(active=self.is_leader)
-                return
-            except Exception as error:
-                if role_state == (self.is_leader, self._epoch):
-                    raise
-                _log.info("loading the stored state failed because the active node changed: %s", error)
-
-    def _schedule_role_change(self) -> None:
-        """Start ``_apply_role_change`` in the background, unless it is running. It needs the seal's lock, so it waits
-        while the node is being unsealed or restored from a snapshot.
-        """
-        self._role_reported.set()
-        if self._role_change_task is None:
-            self._role_change_task = asyncio.create_task(self._apply_role_change(), name="change cluster role")
-
-    async def _apply_role_change(self) -> None:
-        """Reload the server's state until it matches its role, retrying after errors."""
-        try:
-            while True:
-                async with self._seal.lock:
-                    while (namespaces := self._server.namespaces) is not None and not self._matches_role(namespaces):
-                        began = perf_counter()
-                        self._role_reported.clear()
-                        try:
-                            await self.serve()
-                        except WrongRootKey:
-                            await self._seal.seal_for_stale_root_key()
-                            return
-                        except StoredByNewer as error:
-                            _log.error("this node cannot %s: %s", "lead" if self.is_leader else "follow", error)
-                            with suppress(MembershipRefused):
-                                await self._engine.transfer_leadership()  # perhaps to a newer node
-                            break
-                        except StoreUnreachable as error:
-                            _log.info("this node cannot change its role yet: %s", error)
-                            break
-                        except Exception:
-                            _log.exception("this node failed to %s; will retry", "lead" if self.is_leader else "follow")
-                            if self.is_leader:
-                                self._setup_failures.observe(perf_counter() - began)
-                            break
-                        self._seal.cancel_operations()
-                        _log.info("this node is %s", "following the active node" if self.is_standby else "active")
-                    else:
-                        return
-                await tasks.wait_at_most(_RETRY_INTERVAL_SECONDS, self._role_reported)
-        finally:
-            self._role_change_task = None
-
-    def _matches_role(self, namespaces: Namespaces) -> bool:
-        """Return whether the loaded state matches the current role. An active node's state is stale if it lost
-        leadership after loading it.
-        """
-        return namespaces.active == self.is_leader and (not namespaces.active or self._loaded_epoch == self._epoch)
-
-    async def _wait_until_ready(self) -> None:
-        """Wait for a pending role change and for pending reloads. Raises Unavailable on timeout."""
-        if (task := self._role_change_task) is not None:
-            await asyncio.wait({task}, timeout=_WAIT_TIMEOUT_SECONDS)
-            if not task.done():
-                raise Unavailable("this node is switching between active and standby; try again")
-        await self._reloader.wait_for_reload()
 
     # Requests
 
@@ -382,7 +299,7 @@ class Leadership(Role):
             if incoming.op in READ_OPERATIONS and self._can_read_after_failure():
                 return _Routing.LOCAL
             raise Unavailable(self.failure)
-        await self._wait_until_ready()
+        await self._switcher.wait_until_ready()
         if (namespaces := self._server.namespaces) is None:
             raise Sealed
         if namespaces.active:
@@ -403,7 +320,7 @@ class Leadership(Role):
             if self._audit.devices and not self._server.is_public_status(incoming):
                 self._audit.record_forwarded(namespaces.root, incoming)
             return _Routing.FORWARD
-        await self._wait_until_ready()
+        await self._switcher.wait_until_ready()
         return _Routing.STANDBY
 
     def _can_read_after_failure(self) -> bool:
@@ -421,13 +338,13 @@ class Leadership(Role):
 
         Raises NeedsLeader if leadership cannot be confirmed.
         """
-        reads, engine, epoch = incoming.op in READ_OPERATIONS, self._engine, self._epoch
+        reads, engine, epoch = incoming.op in READ_OPERATIONS, self._engine, self._switcher.epoch
         # A deposed leader cannot commit, but many requests that are not reads commit nothing, such as a decryption or
         # a token lookup. They need the lease too, or a leader that wakes from a freeze would accept a revoked token.
         if not (self.is_sole_writer or (engine.can_read_locally if reads else engine.has_lease)):
             is_current = await self._consistency.wait_until_current()
             # Catching up is how such a leader learns that it was replaced. What it loaded as the leader is stale then.
-            if not (is_current and engine.is_leader and epoch == self._epoch):
+            if not (is_current and engine.is_leader and epoch == self._switcher.epoch):
                 raise NeedsLeader
         response = await self._server.handle(incoming)
         if not reads or incoming.outcome.wrote:
@@ -457,7 +374,7 @@ class Leadership(Role):
             async with asyncio.timeout(_WAIT_TIMEOUT_SECONDS):
                 while not self.is_sole_writer and not await self._consistency.wait_until_current():
                     pass
-                await self._wait_until_ready()
+                await self._switcher.wait_until_ready()
 
     async def _handle_as_standby(self, incoming: LogicalRequest) -> Response:
         """Handle a request as a standby. If an entry cannot be decrypted and this node was behind, retry once after
@@ -471,7 +388,7 @@ class Leadership(Role):
             await self.catch_up()  # in a shared database, the entry can be newer than the last applied commit
             if not was_reloading and self._engine.last_applied == applied:
                 raise
-            await self._wait_until_ready()
+            await self._switcher.wait_until_ready()
             return await self._server.handle(incoming)
 
     async def _forward(self, request: HttpRequest, incoming: LogicalRequest) -> Response:

@@ -271,7 +271,7 @@ class Cluster:
         for node in self.nodes:
             leadership = node.core.role
             assert leadership is not None
-            await leadership._wait_until_ready()
+            await leadership._switcher.wait_until_ready()
 
 
 @contextlib.asynccontextmanager
