@@ -26,6 +26,7 @@ _FORK_CONTEXT.set_forkserver_preload([
     "caveau.server.cluster.cluster", "caveau.server.cluster.leadership", "caveau.server.cluster.request_forwarder",
     "caveau.server.cluster.store", "caveau.server.core", "caveau.server.edge.access_log", "caveau.server.edge.edge",
     "caveau.server.http.listeners", "caveau.server.process.migration", "caveau.server.process.process",
+    "caveau.server.process.dev_server",
     "caveau.server.sys.usage", "caveau.server.unsealed", "caveau.server.workers.pool", "caveau.server.workers.worker",
     "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",
     "caveau.storage.raft.transport.tls",

@@ -17,7 +17,6 @@ import socket
 import sys
 from collections.abc import Coroutine
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -30,29 +29,26 @@ from ...storage.repair.location import RepairNeeded, location_of, repair_advice
 from ..cluster.ha_lock import HaLock
 from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
+from ..core import Core
 from ..runtime import memory
 from ..runtime.event_loop import loop_factory
 from ..sys import usage
 from ..telemetry.tracing import Tracing, tracing
-from . import certificate_watcher, parts
+from . import parts
 from .banner import banner
-from .dev import DevKeys, DevOptions, clear_unfinished, dev_banner, open_dev, remove_cluster_json, write_cluster_json
+from .frontend import Frontend
 from .os_integration import notify_systemd, pid_file, print_line, set_limits, set_process_title, start_logging
-from .reload import reload
 from .signals import SHUTDOWN_SIGNALS, Signals
 
 if TYPE_CHECKING:
     from ...framework.clock import Clock
     from ...storage.seals.group import SealGroup, ServerSeal
-    from ..certificates.renewer import CertificateRenewer
     from ..cluster.cluster import Cluster
     from ..cluster.node import ClusterNode
-    from ..core import Core
-    from ..http.connection import Handler
-    from ..http.listeners import Listener
     from ..workers.pool import WorkerPool
-    from .dev_cluster import DevCluster
-    from .dev_control import DevControl
+    from .dev import DevOptions
+    from .dev_cluster import DevNode
+    from .dev_server import DevServer
     from .registration import Registration
 
 _log = logging.getLogger("caveau.server.process")
@@ -92,7 +88,7 @@ def run(
             with pid_file(config), asyncio.Runner(loop_factory=loop_factory()) as runner:
                 runner.run(process.serve(signals))
         finally:
-            for listener in process.listeners:
+            for listener in process.frontend.listeners:
                 listener.close()
     except StorageDamaged as error:
         print(f"Error: {_with_repair_command(error, config)}", file=sys.stderr)
@@ -128,17 +124,13 @@ def _create_worker_pool(config: ServerConfig, dev: DevOptions | None) -> WorkerP
 
 
 class _Process:
-    """Owns the listeners, storage, seals and background tasks of a server, and runs its startup, reload and
-    shutdown.
-    """
+    """Owns the frontend, storage, seals and background tasks of a server, and runs its startup and shutdown."""
 
     def __init__(self, config: ServerConfig, dev: DevOptions | None, workers: WorkerPool | None) -> None:
-        from ..http.listeners import Listener  # here, so that ``run`` reports an incompatible aiohttp
-
         self.config = config
-        self.dev = dev
         self.workers = workers
-        self.listeners = [Listener(listener_config) for listener_config in config.listeners]
+        self.tasks = tasks.Group()
+        self.frontend = Frontend(config.listeners, workers, self.tasks)
         self.physical: Physical
         self.seal: ServerSeal
         self.disabled_seals: SealGroup | None = None
@@ -146,20 +138,14 @@ class _Process:
         self.raft: Cluster | None = None  # the same object, with Raft storage
         self.tracing: Tracing | None = None
         self.usage_period = usage.parse_period(config.telemetry.usage_gauge_period)  # seconds
-        self.tasks = tasks.Group()
         self.deposed: Exception | None = None
-        self.is_serving = False
-        self.control: DevControl | None = None
-        self.dev_cluster: DevCluster | None = None
-        # For the nodes of ``-dev-three-node``, an event that is set once they have formed the cluster.
-        self.dev_cluster_formed = asyncio.Event() if dev and dev.peers else None
-        self.dev_peers = contextlib.AsyncExitStack()  # stops the other nodes of ``dev_cluster``
-        self.parent: asyncio.ReadTransport | None = None  # standard input
         self.registration: Registration | None = None
         self.shutdown_requested = asyncio.Event()
-        self.reload_requested = asyncio.Event()
-        self.renewers: dict[Listener, CertificateRenewer] = {}
-        self.renewal_lock = asyncio.Lock()  # shared by the certificate renewers
+        self.dev: DevServer | None = None
+        if dev is not None:
+            from .dev_server import DevServer
+
+            self.dev = DevServer(dev, self.frontend, self.shutdown_requested)
 
     def prepare(self, early_sockets: dict[str, socket.socket]) -> None:
         """Create the components and bind the addresses, so that errors surface before anything starts."""
@@ -167,16 +153,11 @@ class _Process:
         self.seal, self.disabled_seals = parts.make_seal(self.config), parts.make_disabled_seals(self.config)
         parts.check_audits(self.config)
         self.tracing = tracing(self.config)
-        for listener in self.listeners:
-            if listener.config.tls_acme_domains:
-                _ensure_certificate(listener)
-            listener.bind(early_sockets)
-        if self.dev and self.dev.persist:  # holding the address proves that no other server is starting there
-            clear_unfinished(self.dev.persist)
-        if self.dev and self.dev.cluster_json:
-            remove_cluster_json(self.dev.cluster_json)  # left by a killed server
-        if not self.config.api_addr and self.url.startswith("http"):
-            self.config = replace(self.config, api_addr=self.url)
+        self.frontend.bind(early_sockets)
+        if self.dev:
+            self.dev.remove_leftovers()
+        if not self.config.api_addr and self.frontend.url.startswith("http"):
+            self.config = replace(self.config, api_addr=self.frontend.url)
         if self.config.storage and self.config.storage.type == "raft":
             from ..cluster.cluster import Cluster
             from ..cluster.store import ClusterStore
@@ -184,7 +165,7 @@ class _Process:
             assert isinstance(self.physical, ClusterStore)
             self.ha = self.raft = Cluster(self.physical, self.config, SystemClock())
             self.raft.engine.has_concurrent_requests = lambda: any(
-                listener.has_multiple_clients for listener in self.listeners
+                listener.has_multiple_clients for listener in self.frontend.listeners
             )
         elif isinstance(self.physical, SharedDatabase):
             from ...storage.postgresql.shared_store import SharedStore
@@ -194,14 +175,6 @@ class _Process:
             self.ha = PostgresqlNode(self.physical.engine, self.config, SystemClock())
         if self.ha is not None:
             self.ha.bind()
-
-    @property
-    def url(self) -> str:
-        """The URL of the server for clients on this machine."""
-        listener = next(
-            (candidate for candidate in self.listeners if candidate.config.type == "tcp"), self.listeners[0]
-        )
-        return listener.url.replace("://[::]:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
 
     @property
     def serves_while_waiting(self) -> bool:
@@ -229,7 +202,7 @@ class _Process:
                 return
             self.start_background_tasks(core)
             try:
-                if not self.is_serving:
+                if not self.frontend.is_serving:
                     self.print_banner()
                 await self.start(core)
                 await self.shutdown_requested.wait()
@@ -292,10 +265,8 @@ class _Process:
         """Create the core. Call this before the listeners serve, so that worker processes can take their
         connections.
         """
-        from ..core import Core
-
         clock: Clock | None = None
-        if self.dev and self.dev.control:
+        if self.dev and self.dev.options.control:
             from .dev_control import MovableClock
 
             clock = MovableClock()
@@ -307,7 +278,7 @@ class _Process:
             clock=clock,
             ha=self.ha,
             raft=self.raft,
-            listeners=self.listeners,
+            listeners=self.frontend.listeners,
             tracing=self.tracing,
             on_role=(lambda namespaces: None) if self.workers is None else self.workers.change_role,
         )
@@ -326,7 +297,7 @@ class _Process:
 
     def print_banner(self) -> None:
         cluster_addr = f"https://{self.ha.address}" if self.ha and self.ha.address else self.config.cluster_addr
-        print_line(banner(self.config, self.listeners, cluster_addr))
+        print_line(banner(self.config, self.frontend.listeners, cluster_addr))
 
     async def stop(self, core: Core) -> None:
         """Shut down gracefully: transfer leadership if registered in Kubernetes, drain requests, and stop the core."""
@@ -335,14 +306,11 @@ class _Process:
             notify_systemd("STOPPING=1")
         if self.registration is not None:
             await self.registration.transfer_leadership()
-        if self.parent is not None:
-            self.parent.close()  # with warnings as errors, uvloop would otherwise wait for it forever
-        if self.dev and self.dev.cluster_json:
-            await asyncio.to_thread(remove_cluster_json, self.dev.cluster_json, self.url)
-        await self.dev_peers.aclose()
+        if self.dev:
+            await self.dev.stop()
         core.close_streams()
         await tasks.cancel_and_wait(*self.tasks)
-        shutdowns = [listener.stop(DRAIN_SECONDS) for listener in self.listeners]
+        shutdowns = [listener.stop(DRAIN_SECONDS) for listener in self.frontend.listeners]
         if self.workers is not None:
             shutdowns.append(self.workers.close(DRAIN_SECONDS))
         if self.registration is not None:
@@ -360,7 +328,7 @@ class _Process:
         """
         running, shutdown = asyncio.create_task(step), asyncio.create_task(self.shutdown_requested.wait())
         pending = {running, shutdown}
-        if core is not None and not self.is_serving:
+        if core is not None and not self.frontend.is_serving:
             done, _ = await asyncio.wait(pending, timeout=_STORAGE_WAIT_SECONDS, return_when=asyncio.FIRST_COMPLETED)
             if not done:
                 self.print_banner()
@@ -376,118 +344,48 @@ class _Process:
         return True
 
     async def serve_requests(self, core: Core) -> None:
-        """Start the listeners, and the tasks for certificate renewal, reloads and service registration."""
-        self.is_serving = True
-        for listener in self.listeners:
-            await listener.serve(self.create_handler(core, listener))
-        self.start_certificate_renewal(core)
-        self.tasks.spawn(self.reload_on_signal(core))
-        self.tasks.spawn(certificate_watcher.watch(self.listeners, self.restart_workers))
+        """Start the frontend and the service registration."""
+        await self.frontend.serve(core)
         if self.config.registration is not None:
             from .registration import Registration
 
             self.registration = Registration(core, self.config.registration)
             self.tasks.spawn(self.registration.run())
 
-    def start_certificate_renewal(self, core: Core) -> None:
-        """Start a renewer for each listener with an ACME certificate, and wake the existing ones. Call again after a
-        reload.
-        """
-        for renewer in self.renewers.values():
-            renewer.notify_reload()
-        for listener in self.listeners:
-            if listener.config.tls_acme_domains and listener not in self.renewers:
-                from ..certificates.renewer import CertificateRenewer
+    async def start_dev_peer(self, config: ServerConfig, cleanup: contextlib.AsyncExitStack) -> DevNode:
+        """Start an uninitialized node that shares this dev server's process. ``cleanup`` stops the node."""
+        from .dev_cluster import DevNode
 
-                renewer = self.renewers[listener] = CertificateRenewer(
-                    core, listener, self.restart_workers, self.renewal_lock
-                )
-                self.tasks.spawn(renewer.run())
-
-    def create_handler(self, core: Core, listener: Listener) -> Handler:
-        """Build the request handler for a listener, wrapped by ``DevControl`` if that is enabled."""
-        from ..edge.access_log import build_handler
-        from ..edge.edge import Edge
-
-        edge = Edge(core, listener.config)
-        listener_handler = build_handler(edge, listener.config, core.config, core.role.node)
-        if self.control is not None:
-            listener_handler = self.control.wrap(listener_handler)
-        if self.dev_cluster_formed is not None:
-            from .dev_cluster import hold_requests
-
-            listener_handler = hold_requests(listener_handler, self.dev_cluster_formed)
-        return listener_handler
-
-    def restart_workers(self) -> None:
-        """Replace the worker processes, if there are any, after a change of settings or certificates."""
-        if self.workers is not None:
-            self.workers.restart_workers()
-
-    async def enable_dev_control(self, core: Core) -> None:
-        """Enable the ``-dev-control`` endpoints (see ``DevControl``), and exit when the parent process does."""
-        from ...storage.inmem import InmemStore
-        from .dev_control import DevControl, watch_parent_exit
-
-        self.control = DevControl(core, self.physical if isinstance(self.physical, InmemStore) else None)
-        self.parent = await watch_parent_exit(self.shutdown_requested)
-
-    async def serve_dev_requests(self, core: Core, dev: DevOptions, keys: DevKeys | None) -> None:
-        """Complete a dev server's setup, and start serving. Clients that are already waiting find the server ready."""
-        if dev.control:
-            await self.enable_dev_control(core)
-        if dev.peers and keys is not None:
-            from .dev_cluster import DevCluster, DevNode
-
-            await self.serve_requests(core)  # the other nodes join through the API; clients wait in ``hold_requests``
-            nodes = [DevNode(self.url, core)]
-            for config in dev.peers:
-                peer = _Process(config, None, None)
-                peer.control, peer.dev_cluster_formed = self.control, self.dev_cluster_formed
-                peer_core = await peer.start_as_dev_peer(self.dev_peers)
-                nodes.append(DevNode(peer.url, peer_core))
-            self.dev_cluster = DevCluster(nodes)
-            await self.dev_cluster.form(keys.unseal_key, dev.ca_pem)
-        if self.control is not None and keys is not None:
-            self.control.ready(keys, self.url, dev.ca_pem, self.dev_cluster)
-        if self.dev_cluster_formed is not None:
-            self.dev_cluster_formed.set()
-        if not self.is_serving:
-            await self.serve_requests(core)
-
-    async def start_as_dev_peer(self, cleanup: contextlib.AsyncExitStack) -> Core:
-        """Start as an uninitialized node that shares a dev server's process. ``cleanup`` stops the node."""
-        self.prepare({})
-        assert self.ha is not None
-        cleanup.push_async_callback(self.ha.close)
-        await self.physical.open()
-        cleanup.push_async_callback(self.physical.close)
-        core = self.new_core()
-        await self.attach_storage(core)
-        self.start_background_tasks(core)
-        cleanup.push_async_callback(self.stop, core)
+        peer = _Process(config, None, None)
+        peer.frontend.middleware = self.frontend.middleware
+        peer.prepare({})
+        assert peer.ha is not None
+        cleanup.push_async_callback(peer.ha.close)
+        await peer.physical.open()
+        cleanup.push_async_callback(peer.physical.close)
+        core = peer.new_core()
+        await peer.attach_storage(core)
+        peer.start_background_tasks(core)
+        cleanup.push_async_callback(peer.stop, core)
         await core.start()
-        await self.serve_requests(core)
-        return core
+        await peer.serve_requests(core)
+        return DevNode(peer.frontend.url, core)
 
     async def start(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server if it is configured to, start serving, and report readiness."""
-        keys: DevKeys | None = None
-        if not self.is_serving and (self.dev or not core.seal.uses_shamir):
+        if not self.frontend.is_serving and (self.dev or not core.seal.uses_shamir):
             # needed immediately, and importing it in a thread is slower
             from .. import unsealed  # noqa: F401
         await self.unseal_and_initialize(core)
         if self.dev:
-            keys = await open_dev(core, self.dev)
-            if keys and self.dev.store_token:  # before clients can use an old token
-                await asyncio.to_thread(self.dev.store_token, keys.root_token)
+            await self.dev.open(core)
         elif core.seal.storage_type == "inmem":
             _log.warning('storage "inmem" loses all data when the server stops; use it only for development')
         if not self.dev and (warning := unauthenticated_access_warning(self.config)):
             _log.warning("%s", warning)
         if self.dev:
-            await self.serve_dev_requests(core, self.dev, keys)
-        elif not self.is_serving:
+            await self.dev.complete_setup(core, self.start_dev_peer)
+        if not self.frontend.is_serving:
             await self.serve_requests(core)
         asyncio.get_running_loop().call_later(_GC_TUNING_DELAY_SECONDS, lambda: memory.tune_gc(core.namespaces))
         notify_systemd("READY=1")
@@ -495,7 +393,7 @@ class _Process:
             print_line(_COMPATIBILITY_BANNER)
         print_line("==> Caveau server started! Log data will stream in below:\n")
         if self.dev:
-            await asyncio.to_thread(self.announce_dev_server, self.dev, keys, auto_unseal=not core.seal.uses_shamir)
+            await asyncio.to_thread(self.dev.announce, self.config, auto_unseal=not core.seal.uses_shamir)
             return
         with contextlib.suppress(StoreUnreachable):
             if not await core.seal.initialized():
@@ -519,17 +417,6 @@ class _Process:
         if failure is not None:
             _log.error("the server could not be unsealed; retrying: %s", failure)
             self.tasks.spawn(self.retry_unseal(core))
-
-    def announce_dev_server(self, dev: DevOptions, keys: DevKeys | None, *, auto_unseal: bool) -> None:
-        """Write the ``-dev-cluster-json`` file if it was requested, and print the dev mode banner."""
-        urls = [node.url for node in self.dev_cluster.nodes] if self.dev_cluster else [self.url]
-        if self.dev_cluster:
-            print_line(f"Cluster nodes: {' '.join(urls)}\n")
-        if dev.cluster_json:
-            write_cluster_json(dev.cluster_json, urls, dev.ca_file, keys)
-        store = self.config.storage
-        in_memory = store is None or store.type == "inmem"
-        print_line(dev_banner(self.url, dev, keys, in_memory=in_memory, auto_unseal=auto_unseal))
 
     async def initialize(self, core: Core) -> None:
         """Run the remaining self-initialization steps. Raises CaveauError if the server cannot be initialized."""
@@ -568,43 +455,19 @@ class _Process:
             for number in SHUTDOWN_SIGNALS:  # a second signal terminates the process immediately
                 loop.remove_signal_handler(number)
 
-        loop.add_signal_handler(signal.SIGHUP, self.reload_requested.set)
+        loop.add_signal_handler(signal.SIGHUP, self.frontend.reload_requested.set)
         for number in SHUTDOWN_SIGNALS:
             loop.add_signal_handler(number, request_shutdown)
         if signals.reload:
-            self.reload_requested.set()
+            self.frontend.reload_requested.set()
         if signals.shutdown:
             request_shutdown()
-
-    async def reload_on_signal(self, core: Core) -> None:
-        """Reload the configuration after each SIGHUP, until cancelled."""
-        while True:
-            await self.reload_requested.wait()
-            self.reload_requested.clear()
-            try:
-                await reload(core, self.listeners, partial(self.create_handler, core), self.restart_workers)
-            except Exception:
-                _log.exception("the reload did not complete: send SIGHUP again")
-            self.start_certificate_renewal(core)
 
 
 def _storage_path_hint(config: ServerConfig) -> str:
     """Return a log message suffix with the absolute storage path, since a relative path may now resolve elsewhere."""
     path = config.storage.options.get("path") if config.storage else None
     return f": there is no data in {Path(path).absolute()} yet" if path else ""
-
-
-def _ensure_certificate(listener: Listener) -> None:
-    """Create a temporary self-signed certificate if the listener has none yet. Raises ConfigError on failure."""
-    from ..certificates.pair import load_or_create_pair
-
-    pair = load_or_create_pair(listener.config)
-    if pair.is_temporary:
-        _log.warning(
-            "%s is serving a temporary self-signed certificate until one is issued; its SHA-256 fingerprint is %s",
-            listener.url,
-            pair.fingerprint,
-        )
 
 
 async def _roll_metrics_periodically(core: Core) -> None:

@@ -1,0 +1,118 @@
+"""The listeners of a server process: their addresses, request handlers and certificates, and their reload."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import socket
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from . import certificate_watcher
+from .reload import reload
+
+if TYPE_CHECKING:
+    from ...framework import tasks
+    from ..certificates.renewer import CertificateRenewer
+    from ..config import ListenerConfig
+    from ..core import Core
+    from ..http.connection import Handler
+    from ..http.listeners import Listener
+    from ..workers.pool import WorkerPool
+
+_log = logging.getLogger("caveau.server.process")
+
+
+class Frontend:
+    """Connects the listeners to a core, and keeps their certificates and settings up to date."""
+
+    def __init__(self, configs: Sequence[ListenerConfig], workers: WorkerPool | None, group: tasks.Group) -> None:
+        """Background tasks run in ``group``, which the caller must cancel at shutdown."""
+        from ..http.listeners import Listener  # here, so that ``process.run`` reports an incompatible aiohttp
+
+        self.listeners = [Listener(config) for config in configs]
+        self.is_serving = False
+        self.reload_requested = asyncio.Event()
+        self.middleware: list[Callable[[Handler], Handler]] = []  # wraps each listener's handler, innermost first
+        self._workers, self._tasks = workers, group
+        self._renewers: dict[Listener, CertificateRenewer] = {}
+        self._renewal_lock = asyncio.Lock()  # shared by the certificate renewers
+
+    def bind(self, early_sockets: dict[str, socket.socket]) -> None:
+        """Bind all addresses, using the sockets from ``bind_early`` where possible. Raises ConfigError on failure."""
+        for listener in self.listeners:
+            if listener.config.tls_acme_domains:
+                _ensure_certificate(listener)
+            listener.bind(early_sockets)
+
+    @property
+    def url(self) -> str:
+        """The URL of the server for clients on this machine."""
+        listener = next(
+            (candidate for candidate in self.listeners if candidate.config.type == "tcp"), self.listeners[0]
+        )
+        return listener.url.replace("://[::]:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
+
+    async def serve(self, core: Core) -> None:
+        """Start the listeners, and the tasks for certificate renewal and reloads."""
+        self.is_serving = True
+        for listener in self.listeners:
+            await listener.serve(self._create_handler(core, listener))
+        self._start_certificate_renewal(core)
+        self._tasks.spawn(self._reload_on_request(core))
+        self._tasks.spawn(certificate_watcher.watch(self.listeners, self._restart_workers))
+
+    def _create_handler(self, core: Core, listener: Listener) -> Handler:
+        """Build the request handler for a listener, wrapped by the middleware."""
+        from ..edge.access_log import build_handler
+        from ..edge.edge import Edge
+
+        handler = build_handler(Edge(core, listener.config), listener.config, core.config, core.role.node)
+        for wrap in self.middleware:
+            handler = wrap(handler)
+        return handler
+
+    def _start_certificate_renewal(self, core: Core) -> None:
+        """Start a renewer for each listener with an ACME certificate, and wake the existing ones. Call again after a
+        reload.
+        """
+        for renewer in self._renewers.values():
+            renewer.notify_reload()
+        for listener in self.listeners:
+            if listener.config.tls_acme_domains and listener not in self._renewers:
+                from ..certificates.renewer import CertificateRenewer
+
+                renewer = self._renewers[listener] = CertificateRenewer(
+                    core, listener, self._restart_workers, self._renewal_lock
+                )
+                self._tasks.spawn(renewer.run())
+
+    async def _reload_on_request(self, core: Core) -> None:
+        """Reload the configuration after each SIGHUP, until cancelled."""
+        while True:
+            await self.reload_requested.wait()
+            self.reload_requested.clear()
+            try:
+                await reload(core, self.listeners, partial(self._create_handler, core), self._restart_workers)
+            except Exception:
+                _log.exception("the reload did not complete: send SIGHUP again")
+            self._start_certificate_renewal(core)
+
+    def _restart_workers(self) -> None:
+        """Replace the worker processes, if there are any, after a change of settings or certificates."""
+        if self._workers is not None:
+            self._workers.restart_workers()
+
+
+def _ensure_certificate(listener: Listener) -> None:
+    """Create a temporary self-signed certificate if the listener has none yet. Raises ConfigError on failure."""
+    from ..certificates.pair import load_or_create_pair
+
+    pair = load_or_create_pair(listener.config)
+    if pair.is_temporary:
+        _log.warning(
+            "%s is serving a temporary self-signed certificate until one is issued; its SHA-256 fingerprint is %s",
+            listener.url,
+            pair.fingerprint,
+        )
