@@ -5,22 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import logging
-import secrets
 import uuid
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from functools import partial
+from collections.abc import Callable, Mapping, Sequence
 from importlib import import_module
-from pathlib import Path
 from time import perf_counter
-from typing import TYPE_CHECKING, Final
-
-import orjson
+from typing import TYPE_CHECKING
 
 from .. import VAULT_VERSION
 from ..framework import Context, Engine, Response, tasks
-from ..framework.clock import Clock, SystemClock, rfc3339
+from ..framework.clock import Clock, SystemClock
 from ..framework.errors import (
-    DamagedEntry,
     NotActive,
     NotFound,
     Sealed,
@@ -30,11 +24,11 @@ from ..framework.errors import (
     UnsupportedPath,
 )
 from ..framework.metrics import Metrics
-from ..framework.storage import ExclusiveStore, LockedStore, Physical, ReadView
+from ..framework.storage import ExclusiveStore, LockedStore, Physical
 from ..storage.barrier import Barrier
 from ..storage.repair.location import location_of
 from ..storage.seals.group import SealGroup, ServerSeal
-from ..storage.store import Store, Transaction
+from ..storage.store import Store
 from .anomalies.detector import Finding
 from .anomalies.watcher import AnomalyWatcher
 from .audit import Broker
@@ -43,23 +37,23 @@ from .cluster.ha_lock import HaLock
 from .cluster.role import Role
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
+from .installation import BUILD_DATE, CLUSTER_KEY, NO_CLUSTER, load_cluster, upgrade_installation
 from .integrity.monitor import StorageMonitor
 from .logins.lockout import Lockout
 from .lost_writes import LostWrites
 from .mounts.layout import restricts_access
-from .namespaces.server import IntentHolder, ServerHooks
+from .namespaces.server import IntentHolder
 from .requests.quotas import QUOTA_KEYS, Quotas
 from .requests.request import InFlightRequest, LogicalRequest, new_request_id
 from .seal.generate_root import GenerateRoot
 from .seal.rekey import Rekey
-from .seal.rotation import maintain
+from .seal.rotation import maintain_periodically
 from .seal.unseal import Hooks, SealCore
 from .settings import Setting, declared_settings
 from .snapshots.schedule import Schedules
 from .snapshots.server_snapshots import ServerSnapshots
 from .sys import gauges
 from .sys.cors import CORS_KEY
-from .sys.host import VERSIONS_KEY, previous_versions, record_version
 from .sys.sealed_api import SealedApi
 from .sys.ui_headers import UI_HEADERS_KEY, load_sent_headers
 
@@ -71,7 +65,6 @@ if TYPE_CHECKING:
     from .cluster.node import ClusterNode
     from .config import ServerConfig
     from .http.listeners import Listener
-    from .mounts.layout import Namespace
     from .namespaces.namespaces import Namespaces
     from .namespaces.tenant import Tenant
     from .pipeline.pipeline import Pipeline
@@ -80,23 +73,9 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-BUILD_DATE = rfc3339(int(Path(__file__).stat().st_mtime))
-"""When this version was built or installed."""
-CLUSTER_KEY = "core/cluster"
-_NO_CLUSTER: Final[Mapping[str, str]] = {"cluster_name": "", "cluster_id": ""}
-_MAINTENANCE_INTERVAL_SECONDS = 60.0
 # statuses of errors that occur when sealing closes a connection to another server
 _SEAL_INTERRUPTED_STATUSES = (400, 500)
 _REQUESTS_PER_AGGREGATION = 500  # number of requests after which the recorded durations are processed
-
-
-async def _load_cluster(view: ReadView, before: Mapping[str, str]) -> Mapping[str, str]:
-    """Read the cluster's name and ID from storage, or return placeholders if none are stored. The previous value,
-    ``before``, is not used.
-    """
-    raw = await view.get(CLUSTER_KEY)
-    stored: Mapping[str, str] = orjson.loads(raw) if raw else _NO_CLUSTER
-    return stored
 
 
 class Core:
@@ -104,7 +83,7 @@ class Core:
     store.
     """
 
-    cluster = Setting(lambda: _NO_CLUSTER, _load_cluster, CLUSTER_KEY, known_while_sealed=True)
+    cluster = Setting(lambda: NO_CLUSTER, load_cluster, CLUSTER_KEY, known_while_sealed=True)
     cors = Setting.of(Cors, CORS_KEY)
     client_counting = Setting.of(ClientCounting, CONFIG_KEY)
     ui_headers = Setting[Mapping[str, str]](dict, load_sent_headers, UI_HEADERS_KEY)
@@ -385,15 +364,15 @@ class Core:
         ``active`` is true on the node that writes. The caller must hold the seal lock.
         """
         await asyncio.to_thread(import_module, ".unsealed", __package__)  # the import is slow
-        from .unsealed import ClientCounter, IdentityEngine, Namespaces, Pipeline, TokenAuth, Webhooks, system
+        from . import unsealed
 
-        self.core_engines.setdefault("identity", IdentityEngine)
-        self.core_engines.setdefault("system", lambda context: system.build(context, self))
-        self.core_engines.setdefault("token", TokenAuth)
+        self.core_engines.setdefault("identity", unsealed.IdentityEngine)
+        self.core_engines.setdefault("system", lambda context: unsealed.system.build(context, self))
+        self.core_engines.setdefault("token", unsealed.TokenAuth)
         cache = 0 if self.config.disable_cache else self.config.cache_size * 128  # 16 MiB by default
         store = Store(self.physical, self.seal.barrier, cache, self.metrics, follows=not active)
         store.restricts_access = restricts_access
-        namespaces = Namespaces(
+        namespaces = unsealed.Namespaces(
             self.seal.barrier,
             store,
             active=active,
@@ -401,10 +380,10 @@ class Core:
             clock=self.clock,
             metrics=self.metrics,
             current=self,
-            hooks=self._namespace_hooks(),
+            hooks=unsealed.namespace_hooks(self),
             intent_holder=self._intent_holder,
         )
-        webhooks = Webhooks(namespaces) if active else None
+        webhooks = unsealed.Webhooks(namespaces) if active else None
         self.role.track_store(store)
         if self.role.can_forward:
             await self.seal.barrier.reload()  # changes since the last read are not reported again
@@ -412,9 +391,7 @@ class Core:
         try:
             await namespaces.open()
             if active:
-                with contextlib.suppress(DamagedEntry):  # both steps are repeated after the repair
-                    await _upgrade(store, namespaces)  # first, so that it runs again if it is interrupted
-                    await store.run(self._store_cluster_info)
+                await upgrade_installation(namespaces, self.config.cluster_name, self.clock)
                 await self.lost_writes.revoke_tokens_if_requested(namespaces)
             for setting in self.settings:
                 await setting.load(self, store)
@@ -435,59 +412,21 @@ class Core:
         namespaces.in_service = True
         if old is not None:
             old.in_service = False
-        clients = ClientCounter(namespaces, lambda: self.client_counting)
-        self.tenant, self.pipeline = namespaces.root, Pipeline(namespaces, self.audit, clients, self.is_public_status)
+        clients = unsealed.ClientCounter(namespaces, lambda: self.client_counting)
+        self.pipeline = unsealed.Pipeline(namespaces, self.audit, clients, self.is_public_status)
+        self.tenant = namespaces.root
         self.on_role(namespaces)
         self.webhooks = webhooks
         if webhooks is not None:  # this is the active node
             webhooks.start()
             self.schedules.start()
-        self._maintenance = asyncio.create_task(self._maintain(active), name="barrier maintenance")
+        self._maintenance = asyncio.create_task(
+            maintain_periodically(self.seal, active=active), name="barrier maintenance"
+        )
         if self.anomalies is not None:
             self.anomalies.start(store, active=active)
         if old is not None:
             await old.close(NotActive)
-
-    def _namespace_hooks(self) -> ServerHooks:
-        """Build the callbacks from the namespaces to this server.
-
-        Each looks up the pipeline or the webhooks when it is called, so that a request that outlasts a seal or a role
-        change cannot use the discarded ones.
-        """
-
-        async def handle(incoming: LogicalRequest) -> Response:
-            return await self.handle(incoming)
-
-        def handle_subrequest(incoming: LogicalRequest) -> Awaitable[Response]:
-            if self.pipeline is None:
-                raise Sealed
-            return self.pipeline.handle(incoming)
-
-        def count_certificate_client(namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
-            if self.client_counting.is_enabled and self.pipeline is not None:
-                self.pipeline.clients.count_acme_client(namespace, accessor, names)
-
-        def webhooks_owned_by(namespace: Namespace, entity_ids: set[str]) -> list[str]:
-            assert self.webhooks is not None  # only the active node writes
-            return self.webhooks.owned_by(namespace, entity_ids)
-
-        async def delete_webhooks(namespace: Namespace) -> None:
-            if self.webhooks is not None:  # otherwise they are deleted when they are loaded
-                await self.webhooks.delete_for_namespace(namespace)
-
-        def request_client_certificates() -> None:
-            for listener in self.listeners:
-                listener.request_client_certificates()
-
-        return ServerHooks(
-            handle=handle,
-            handle_subrequest=handle_subrequest,
-            count_certificate_client=count_certificate_client,
-            webhooks_owned_by=webhooks_owned_by,
-            delete_webhooks=delete_webhooks,
-            request_client_certificates=request_client_certificates,
-            core_engines=self.core_engines,
-        )
 
     async def _pre_seal(self) -> None:
         """Release the unsealed state before the barrier is sealed."""
@@ -526,15 +465,6 @@ class Core:
         if self.anomalies is not None:
             await self.anomalies.stop()
 
-    async def _store_cluster_info(self, txn: Transaction) -> None:
-        """Store the cluster name and ID if they are missing, and add this version to the version history."""
-        if not await txn.get(CLUSTER_KEY):
-            name = self.config.cluster_name or f"vault-cluster-{secrets.token_hex(4)}"
-            txn.put(CLUSTER_KEY, orjson.dumps({"cluster_name": name, "cluster_id": str(uuid.uuid4())}))
-        history = record_version(await txn.get(VERSIONS_KEY), BUILD_DATE, self.clock.time())
-        if history is not None:
-            txn.put(VERSIONS_KEY, history)
-
     async def revoke_root_token(self, token: str) -> None:
         """Revoke ``token`` and its child tokens in a new transaction. The server must be unsealed."""
         tenant = self.unsealed()
@@ -550,25 +480,3 @@ class Core:
             return Response()
 
         await self.audit.record(empty_handler, self.unsealed(), incoming)
-
-    async def _maintain(self, active: bool) -> None:
-        """Run periodic maintenance of the seal and, on the active node, of the encryption keys."""
-        maintain_seal = partial(self.seal.maintain, writes=active)
-        work: Callable[[], Awaitable[None]] = maintain_seal  # immediately, to complete a seal migration
-        while True:
-            try:
-                await work()
-            except Exception:
-                _log.exception("seal and encryption key maintenance failed and will be retried")
-            await asyncio.sleep(_MAINTENANCE_INTERVAL_SECONDS)
-            work = partial(maintain, self.seal) if active else maintain_seal
-
-
-async def _upgrade(store: Store, namespaces: Namespaces) -> None:
-    """Upgrade data that other versions have written since this version was last active."""
-    from .policy.upgrade import report_ambiguous_policies, upgrade_policies  # a sealed server does not need it
-
-    all_namespaces = [namespaces.root.namespace, *namespaces.children(namespaces.root.namespace, deep=True)]
-    if history := previous_versions(await store.get(VERSIONS_KEY)):
-        await upgrade_policies(store, all_namespaces, history)
-    await report_ambiguous_policies(store, all_namespaces)

@@ -16,9 +16,9 @@ from ...framework.wire import parse_duration
 from ...plugins import Kind
 from ...storage.store import Transaction
 from ..cluster.autopilot import SETTINGS_KEY, AutopilotSettings
-from ..core import CLUSTER_KEY
 from ..external_keys.external_keys import StoredKey
 from ..http.cors import HEADERS, Cors
+from ..installation import CLUSTER_KEY
 from ..mounts import catalog
 from ..requests.quotas import CONFIG_KEY, GROUPS, LeaseCount, Quota, QuotaConfig, RateLimit
 from ..seal.rotation import configure_rotation

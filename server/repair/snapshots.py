@@ -13,7 +13,7 @@ from ...storage.repair.location import Location
 from ...storage.repair.salvage import Salvage
 from ...storage.snapshots import unpack
 from ...storage.snapshots.state import EntryReader
-from ..core import CLUSTER_KEY
+from ..installation import CLUSTER_KEY
 from ..mounts.layout import TOKEN_SALT_KEY
 from ..snapshots.local_directories import known_directories
 from .outcome import Outcome

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
+from functools import partial
 from typing import Any
 
 from ...framework.clock import rfc3339
@@ -11,6 +14,8 @@ from ...framework.wire import format_duration
 from .unseal import SealCore
 
 log = logging.getLogger(__name__)
+
+_MAINTENANCE_INTERVAL_SECONDS = 60.0
 
 
 def key_status(core: SealCore) -> dict[str, Any]:
@@ -58,3 +63,16 @@ async def maintain(core: SealCore) -> None:
         await rotate(core)
     else:
         await core.barrier.store_encryptions()
+
+
+async def maintain_periodically(core: SealCore, *, active: bool) -> None:
+    """Run periodic maintenance of the seal and, on the active node, of the encryption keys, until cancelled."""
+    maintain_seal = partial(core.maintain, writes=active)
+    work: Callable[[], Awaitable[None]] = maintain_seal  # immediately, to complete a seal migration
+    while True:
+        try:
+            await work()
+        except Exception:
+            log.exception("seal and encryption key maintenance failed and will be retried")
+        await asyncio.sleep(_MAINTENANCE_INTERVAL_SECONDS)
+        work = partial(maintain, core) if active else maintain_seal

@@ -1,0 +1,72 @@
+"""Connects the namespaces to the layers above them: the pipeline, the webhooks and the listeners."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from typing import TYPE_CHECKING, Protocol
+
+from ...framework.errors import Sealed
+from ..namespaces.server import ServerHooks
+
+if TYPE_CHECKING:
+    from ...framework import Context, Engine, Response
+    from ..clients.config import ClientCounting
+    from ..http.listeners import Listener
+    from ..mounts.layout import Namespace
+    from ..requests.request import LogicalRequest
+    from ..webhooks.webhooks import Webhooks
+    from .pipeline import Pipeline
+
+
+class _Server(Protocol):
+    pipeline: Pipeline | None  # None while sealed
+    webhooks: Webhooks | None  # None unless this node is active
+    listeners: Sequence[Listener]
+    core_engines: dict[str, Callable[[Context], Engine]]
+
+    @property
+    def client_counting(self) -> ClientCounting: ...
+
+    async def handle(self, incoming: LogicalRequest) -> Response: ...
+
+
+def namespace_hooks(server: _Server) -> ServerHooks:
+    """Build the callbacks from the namespaces to ``server``.
+
+    Each looks up the pipeline or the webhooks when it is called, so that a request that outlasts a seal or a role
+    change cannot use the discarded ones.
+    """
+
+    async def handle(incoming: LogicalRequest) -> Response:
+        return await server.handle(incoming)
+
+    def handle_subrequest(incoming: LogicalRequest) -> Awaitable[Response]:
+        if server.pipeline is None:
+            raise Sealed
+        return server.pipeline.handle(incoming)
+
+    def count_certificate_client(namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
+        if server.client_counting.is_enabled and server.pipeline is not None:
+            server.pipeline.clients.count_acme_client(namespace, accessor, names)
+
+    def webhooks_owned_by(namespace: Namespace, entity_ids: set[str]) -> list[str]:
+        assert server.webhooks is not None  # only the active node writes
+        return server.webhooks.owned_by(namespace, entity_ids)
+
+    async def delete_webhooks(namespace: Namespace) -> None:
+        if server.webhooks is not None:  # otherwise they are deleted when they are loaded
+            await server.webhooks.delete_for_namespace(namespace)
+
+    def request_client_certificates() -> None:
+        for listener in server.listeners:
+            listener.request_client_certificates()
+
+    return ServerHooks(
+        handle=handle,
+        handle_subrequest=handle_subrequest,
+        count_certificate_client=count_certificate_client,
+        webhooks_owned_by=webhooks_owned_by,
+        delete_webhooks=delete_webhooks,
+        request_client_certificates=request_client_certificates,
+        core_engines=server.core_engines,
+    )
