@@ -23,12 +23,8 @@ from pathlib import Path
 from statistics import median
 from typing import TypeVar
 
-from caveau.framework.optional_packages import extra
-
-with extra("benchmarks", "a benchmark"):
-    from hvac.exceptions import VaultError
 from machine import describe_machine, stolen_seconds
-from servers import CAVEAU, OPENBAO, Product, Server, audited, caveau
+from servers import CAVEAU, OPENBAO, Product, Server, audited, caveau, enable_kv_v2
 
 NAMES = (CAVEAU.name, OPENBAO.name)
 KEYS = 1000
@@ -125,17 +121,8 @@ def prepare(server: Server) -> str:
     """Mount the engines, fill every key and return a service token whose policy allows the load."""
     client = server.client
     client.sys.enable_secrets_engine("kv", path="kv1", options={"version": "1"})
-    client.sys.enable_secrets_engine("kv", path="kv2", options={"version": "2"})
+    enable_kv_v2(server, "kv2")
     client.sys.create_or_update_policy("bench", POLICY)
-    deadline = time.monotonic() + 10
-    while True:  # a new KV v2 mount may return 400 while it upgrades its storage
-        try:
-            client.secrets.kv.v2.create_or_update_secret("app/0", SECRET, mount_point="kv2")
-            break
-        except VaultError:
-            if time.monotonic() > deadline:
-                raise
-            time.sleep(0.05)
     for key in range(KEYS):
         client.secrets.kv.v1.create_or_update_secret(f"app/{key}", SECRET, method="POST", mount_point="kv1")
         client.secrets.kv.v2.create_or_update_secret(f"app/{key}", SECRET, mount_point="kv2")

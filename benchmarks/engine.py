@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from compare import MANY_CONNECTIONS, SECRET, Load, Row, describe_machine, format_table
-from servers import Server
+from servers import Server, enable_kv_v2
 
 Plan = TypeVar("Plan")
 
@@ -21,7 +21,7 @@ MAX_SLOWDOWN = 2.0  # p99 of reads under background work, relative to idle
 
 def prepare_reads(server: Server) -> None:
     """Store the secret that ``READ`` reads."""
-    server.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "2"})
+    enable_kv_v2(server, "kv")
     server.client.secrets.kv.v2.create_or_update_secret("app", SECRET, mount_point="kv")
 
 

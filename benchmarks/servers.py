@@ -215,6 +215,12 @@ class Server:
         return pss, rss
 
 
+def enable_kv_v2(server: Server, mount: str) -> None:
+    """Enable KV v2 at ``mount``, and wait until it accepts requests. OpenBao sets it up in the background."""
+    server.client.sys.enable_secrets_engine("kv", path=mount, options={"version": "2"})
+    _wait_until(lambda: bool(server.client.secrets.kv.v2.read_configuration(mount)))
+
+
 def process_tree_cpu_seconds(root_pid: int) -> float:
     """Return the CPU time of a process and all its descendants, including those that have exited."""
     seconds = 0.0

@@ -308,7 +308,10 @@ def _run_scenario(scenario: Scenario, server: Server, home: Path) -> list[Outcom
     variables: dict[str, str] = {}
     outcomes = []
     for command in scenario.commands:
-        outcome = _run(substitute_variables(command.line, variables), server, home, by_bao=command.by_bao)
+        line = substitute_variables(command.line, variables)
+        outcome = _run(line, server, home, by_bao=command.by_bao)
+        while "Upgrading from non-versioned" in outcome.stderr:  # OpenBao is still setting up a new KV v2 mount.
+            outcome = _run(line, server, home, by_bao=command.by_bao)
         outcomes.append(outcome)
         for name, pattern in command.capture:
             match = re.search(pattern, outcome.stdout)

@@ -6,6 +6,7 @@ from typing import Any
 
 import hvac
 import pytest
+from caveau.tests.peers import Server, wait_for_kv_v2
 from hvac.exceptions import InvalidPath, InvalidRequest
 
 
@@ -59,8 +60,9 @@ class TestV1:
 
 class TestV2:
     @pytest.fixture
-    def kv(self, root: hvac.Client, name: str) -> Any:
+    def kv(self, root: hvac.Client, dev_server: Server, name: str) -> Any:
         root.sys.enable_secrets_engine("kv", path=name, options={"version": "2"})
+        wait_for_kv_v2(dev_server, name)
         return root.secrets.kv.v2
 
     def test_versions_count_up_and_stay_readable(self, kv: Any, name: str) -> None:

@@ -8,7 +8,7 @@ import hvac
 import pytest
 from hvac.exceptions import Forbidden, InvalidPath
 
-from ..peers import Server
+from ..peers import Server, wait_for_kv_v2
 
 pytestmark = pytest.mark.not_vault  # only its Enterprise edition has namespaces
 
@@ -30,10 +30,13 @@ def namespace_client(dev_server: Server) -> Iterator[ClientFactory]:
         client.adapter.close()
 
 
-def test_secrets_are_isolated_by_namespace(root: hvac.Client, name: str, namespace_client: ClientFactory) -> None:
+def test_secrets_are_isolated_by_namespace(
+    root: hvac.Client, dev_server: Server, name: str, namespace_client: ClientFactory
+) -> None:
     for path in (name, f"{name}-b"):
         assert root.sys.create_namespace(path)["data"]["path"] == f"{path}/"
         namespace_client(path).sys.enable_secrets_engine("kv", path="kv", options={"version": "2"})
+        wait_for_kv_v2(dev_server, f"{path}/kv")
     namespace_client(name).secrets.kv.v2.create_or_update_secret("a", {"x": "1"}, mount_point="kv")
     assert namespace_client(name).secrets.kv.v2.read_secret_version(
         "a", mount_point="kv", raise_on_deleted_version=True

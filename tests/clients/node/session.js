@@ -39,6 +39,8 @@ async function unseal(vault, keys) {
 async function mounts(vault) {
     await vault.mount({ mount_point: 'plain', type: 'kv', description: 'from node' });
     await vault.mount({ mount_point: 'secret', type: 'kv', options: { version: '2' } });
+    // OpenBao and Vault set up a KV v2 mount in the background, and return 400 in the meantime.
+    while (await vault.read('secret/config').then(() => false, status(400)));
     const listed = await vault.mounts();
     assert.equal(listed.data['plain/'].description, 'from node');
     assert.equal(listed['secret/'].options.version, '2');
