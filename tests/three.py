@@ -21,7 +21,7 @@ _CONFIG = """
 storage "raft" {{
   path = "{home}/data"
   node_id = "{name}"
-  performance_multiplier = 3  # a busy machine is no reason to elect another leader
+  performance_multiplier = {multiplier}
   {join}
 }}
 listener "tcp" {{
@@ -35,8 +35,8 @@ cluster_addr = "https://127.0.0.1:{next}"
 
 
 class Node:
-    def __init__(self, argv: list[str], home: Path, name: str, first: int) -> None:
-        self.argv, self.home, self.name = argv, home, name
+    def __init__(self, argv: list[str], home: Path, name: str, first: int, multiplier: int = 3) -> None:
+        self.argv, self.home, self.name, self._multiplier = argv, home, name, multiplier
         self.port = first if name == "a" else free_port()
         self.address = f"http://127.0.0.1:{self.port}"
         self.client = hvac.Client(url=self.address)
@@ -48,7 +48,9 @@ class Node:
     def configure(self, first: int) -> None:
         """Write the configuration. ``first`` is the port of the node to join, or 0 for no ``retry_join``."""
         join = f'retry_join {{\n    leader_api_addr = "http://127.0.0.1:{first}"\n  }}' if first else ""
-        config = _CONFIG.format(home=self.home, name=self.name, port=self.port, next=self.port + 1, join=join)
+        config = _CONFIG.format(
+            home=self.home, name=self.name, port=self.port, next=self.port + 1, join=join, multiplier=self._multiplier
+        )
         (self.home / "server.hcl").write_text(config)
 
     @property
@@ -80,11 +82,15 @@ class Node:
 
 
 class ThreeNodeCluster:
-    """Three voters: ``a``, which is initialized and is the first leader, ``b`` and ``c``."""
+    """Three voters: ``a``, which is initialized and is the first leader, ``b`` and ``c``.
 
-    def __init__(self, folder: Path, product: str = "caveau") -> None:
+    ``multiplier`` scales Raft's timeouts. Use 10, the maximum, if a test relies on ``a`` remaining the leader, because
+    a process on a busy machine can stall for several seconds.
+    """
+
+    def __init__(self, folder: Path, product: str = "caveau", multiplier: int = 3) -> None:
         argv, first = CAVEAU if product == "caveau" else [bao_binary()], free_port()
-        self.nodes = {name: Node(argv, folder / name, name, first) for name in "abc"}
+        self.nodes = {name: Node(argv, folder / name, name, first, multiplier) for name in "abc"}
         self.folder = folder
 
     def form(self) -> None:
@@ -145,8 +151,8 @@ class ThreeNodeCluster:
 
 
 @contextlib.contextmanager
-def three_node_cluster(folder: Path, product: str = "caveau") -> Iterator[ThreeNodeCluster]:
-    cluster = ThreeNodeCluster(folder, product)
+def three_node_cluster(folder: Path, product: str = "caveau", multiplier: int = 3) -> Iterator[ThreeNodeCluster]:
+    cluster = ThreeNodeCluster(folder, product, multiplier)
     try:
         cluster.form()
         yield cluster

@@ -25,6 +25,7 @@ CONFIG = """
 storage "raft" {
   path = "$HOME/data"
   node_id = "NODE"
+  performance_multiplier = 10  # a busy machine is no reason to elect another leader
 }
 listener "tcp" {
   address = "127.0.0.1:$PORT"

@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.own_client]
 @pytest.mark.peer
 @pytest.mark.parametrize("product", PRODUCTS)
 def test_the_leader_itself_is_removed(product: str, tmp_path: Path) -> None:
-    with three_node_cluster(tmp_path, product) as cluster:
+    with three_node_cluster(tmp_path, product, multiplier=10) as cluster:
         assert cluster.run("a", "operator raft remove-peer", "a") == (0, "Peer removed successfully!\n", "")
         second = cluster.leader("b", "c")
         assert cluster.voters(second) == {"b", "c"}
@@ -28,7 +28,7 @@ def test_the_leader_itself_is_removed(product: str, tmp_path: Path) -> None:
 
 
 def test_removed_leader_reports_its_removal_until_it_rejoins(tmp_path: Path) -> None:
-    with three_node_cluster(tmp_path) as cluster:
+    with three_node_cluster(tmp_path, multiplier=10) as cluster:
         a, message = cluster.nodes["a"], "node a was removed from the cluster"
         a.client.sys.enable_secrets_engine("kv", path="kv", options={"version": "1"})
         a.client.secrets.kv.v1.create_or_update_secret("x", {"v": "1"}, mount_point="kv")
@@ -72,7 +72,7 @@ def test_last_node_of_three_reports_lost_quorum(tmp_path: Path) -> None:
 
 @pytest.mark.peer
 def test_the_commands_of_an_operator(tmp_path: Path) -> None:
-    with three_node_cluster(tmp_path) as cluster:
+    with three_node_cluster(tmp_path, multiplier=10) as cluster:
         code, out, _ = cluster.run("a", "operator raft list-peers")
         assert (code, [line.split()[::2] for line in out.splitlines()[2:]]) == (
             0, [["a", "leader"], ["b", "follower"], ["c", "follower"]]
@@ -117,7 +117,7 @@ def test_the_commands_of_an_operator(tmp_path: Path) -> None:
 
 
 def test_the_calls_of_hvac(tmp_path: Path) -> None:
-    with three_node_cluster(tmp_path) as cluster:
+    with three_node_cluster(tmp_path, multiplier=10) as cluster:
         a, b, c = (cluster.nodes[name].client for name in "abc")
         config = b.sys.read_raft_config()["data"]["config"]
         assert {(server["node_id"], server["leader"], server["voter"]) for server in config["servers"]} == {
