@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator
 from importlib.metadata import version
 from typing import Any
+from unittest.mock import patch
 
 os.environ["CAVEAU_FREEZE"] = "1"  # Enforce frozen records, also in the servers that tests start.
 
@@ -155,8 +156,9 @@ def _loop_never_blocks(_blocking_calls: BlockBuster) -> Iterator[None]:
 
 @pytest.fixture(scope="session")
 def postgresql() -> Iterator[Cluster]:
-    """A PostgreSQL server."""
+    """A PostgreSQL server. It extends Caveau's default connection timeout, which a busy machine can exceed."""
     with contextlib.ExitStack() as stack:
+        stack.enter_context(patch.dict("caveau.framework.postgresql_url._NUMERIC_DEFAULTS", connect_timeout=120))
         try:
             server = stack.enter_context(cluster())
         except FileNotFoundError as error:

@@ -5,10 +5,8 @@ from __future__ import annotations
 import contextlib
 import json
 import shutil
-import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -17,7 +15,7 @@ from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import pymongo
-from caveau.tests.peers import START_TIMEOUT_SECONDS, clean_environment, free_port
+from caveau.tests.peers import clean_environment, free_port, wait_for_ports
 from caveau.tests.postgresql import Cluster
 from caveau.tests.server.conftest import CertificateAuthority
 
@@ -33,22 +31,15 @@ class Database:
 
 
 @contextlib.contextmanager
-def run_process(argv: list[str], home: Path, port: int) -> Iterator[None]:
-    """Start a process, wait until it listens on ``port``, and kill it on exit."""
+def run_process(argv: list[str], home: Path, *ports: int) -> Iterator[None]:
+    """Start a process, wait until it listens on all ``ports``, and kill it on exit."""
     log = home / "log"
     with log.open("wb") as out:
         process = subprocess.Popen(
             argv, stdout=out, stderr=out, stdin=subprocess.DEVNULL, cwd=home, env=clean_environment(home)
         )
     try:
-        deadline = time.monotonic() + START_TIMEOUT_SECONDS
-        while True:
-            with contextlib.suppress(OSError):
-                socket.create_connection(("127.0.0.1", port)).close()
-                break
-            if time.monotonic() > deadline or process.poll() is not None:
-                raise RuntimeError(f"{argv[0]} did not come up:\n{log.read_text()}")
-            time.sleep(0.02)
+        wait_for_ports(process, log, *ports)
         yield
     finally:
         process.kill()
@@ -81,7 +72,7 @@ def redis_server(*, cluster: bool = False) -> Iterator[Database]:
             **({"cluster-enabled": "yes", "cluster-port": free_port()} if cluster else {}),
         }  # fmt: skip
         argv = [program, *(text for name, value in options.items() for text in (f"--{name}", str(value)))]
-        with run_process(argv, home, port):
+        with run_process(argv, home, port, port + 1):
             yield Database(home, {"host": "127.0.0.1", "port": port, "username": "default", "password": _PASSWORD})
 
 
@@ -149,9 +140,9 @@ def influxdb() -> Iterator[Database]:
             # InfluxDB sends the status before it runs the query, and aborts the query if the client disconnects.
             with urlopen(f"http://127.0.0.1:{port}/query", urlencode({"q": create_admin}).encode()) as response:
                 assert json.load(response) == {"results": [{"statement_id": 0}]}
-            yield Database(
-                home, {"host": "127.0.0.1", "port": port, "username": "caveau", "password": _PASSWORD, "tls": False}
-            )
+            settings = {"host": "127.0.0.1", "port": port, "username": "caveau", "password": _PASSWORD, "tls": False}
+            # The timeout limits whole requests, which hash passwords. Its default is too short for a busy machine.
+            yield Database(home, settings | {"connect_timeout": 120})
 
 
 @contextlib.contextmanager

@@ -15,12 +15,12 @@ import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
-from urllib.error import HTTPError, URLError
+from urllib.error import HTTPError
 
 import caveau
 from caveau.tests.databases import run_process
 from caveau.tests.docs.test_manifests import manifests
-from caveau.tests.peers import free_port
+from caveau.tests.peers import START_TIMEOUT_SECONDS, free_port
 from caveau.tests.rsa_keys import RSA
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.waiting import until
@@ -46,7 +46,7 @@ class Cluster:
         headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(self.address + path, data, headers, method=method)
-        with urllib.request.urlopen(request, timeout=30, context=self._context) as response:
+        with urllib.request.urlopen(request, timeout=120, context=self._context) as response:
             content: bytes = response.read()
         return content
 
@@ -67,7 +67,7 @@ class Cluster:
     def is_ready(self) -> bool:
         try:
             return self._request("GET", "/readyz", None, _ADMIN_TOKEN) == b"ok"
-        except URLError:
+        except OSError:  # also an error status, a timeout or a reset connection
             return False
 
 
@@ -100,7 +100,7 @@ def kube_apiserver() -> Iterator[Cluster]:
             service_account_key_file=account_key, service_account_signing_key_file=account_key,
         )  # fmt: skip
         cluster = Cluster(f"https://127.0.0.1:{port}", (home / "ca.pem").read_text())
-        until(cluster.is_ready, problem=lambda: (home / "kube-apiserver" / "log").read_text()[-2000:])
+        until(cluster.is_ready, START_TIMEOUT_SECONDS, lambda: (home / "kube-apiserver" / "log").read_text()[-2000:])
         (home / "kubeconfig").write_text(json.dumps({
             "clusters": [
                 {"name": "x", "cluster": {"server": cluster.address, "certificate-authority": f"{home}/ca.pem"}}
@@ -115,6 +115,9 @@ def kube_apiserver() -> Iterator[Cluster]:
             kubeconfig=home / "kubeconfig", controllers="garbage-collector-controller", leader_elect="false",
         )  # fmt: skip
         _create_resources(cluster)
+        # The API server authorizes requests from a cache, which learns of the new role and binding a moment later.
+        token = cluster.token("caveau", "caveau")
+        until(lambda: cluster.status("/api/v1/namespaces/shop", token) == 200)
         yield cluster
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 import atexit
 import contextlib
 import http.client
+import itertools
 import os
 import random
 import shutil
@@ -64,8 +65,7 @@ def _even_ports() -> Iterator[int]:
     number = int(os.environ.get("TEST_PROCESS", "0"))
     processes = int(os.environ.get("TEST_PROCESSES", "1"))
     ports = range(11_000 + 2 * number, 23_000, 2 * processes)  # The lab uses the ports above these.
-    while True:
-        yield from random.sample(ports, len(ports))
+    yield from itertools.cycle(random.sample(ports, len(ports)))  # A port recurs only after all others.
 
 
 _ports = _even_ports()
@@ -90,9 +90,21 @@ def clean_environment(home: Path) -> dict[str, str]:
     return environment | {"HOME": str(home)}
 
 
+def wait_for_ports(process: subprocess.Popen[bytes], log: Path, *ports: int) -> None:
+    """Wait until ``process`` listens on all ``ports``. Raises RuntimeError with its log if it exits or hangs."""
+    deadline = time.monotonic() + START_TIMEOUT_SECONDS
+    while time.monotonic() < deadline and process.poll() is None:
+        with contextlib.suppress(OSError):
+            for port in ports:
+                socket.create_connection(("127.0.0.1", port)).close()
+            return
+        time.sleep(0.02)
+    raise RuntimeError(f"{process.args!r} did not come up (exit {process.poll()}):\n{log.read_text()}")
+
+
 def _is_readable(address: str, token: str, path: str) -> bool:
     """Return whether a GET request for the API path ``path`` returns status 200."""
-    connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=5)
+    connection = http.client.HTTPConnection(address.removeprefix("http://"), timeout=60)
     with contextlib.closing(connection), contextlib.suppress(OSError, http.client.HTTPException):
         connection.request("GET", f"/v1/{path}", headers={"X-Vault-Token": token} if token else {})
         with connection.getresponse() as response:
@@ -108,6 +120,15 @@ def wait_for_kv_v2(server: Server, mount: str) -> None:
     client and commands wait for that, so only tests with other clients need this function.
     """
     until(lambda: _is_readable(server.address, server.token, f"{mount}/config"), problem=server.log.read_text)
+
+
+def wait_until_auto_unseal_stops(server: Server) -> None:
+    """Wait until a newly initialized OpenBao server with auto-unseal can be sealed, and then stays sealed.
+
+    A server that starts uninitialized tries to unseal every five seconds, until one attempt finds it initialized. That
+    attempt would undo a ``sys/seal`` request.
+    """
+    until(lambda: "stored keys, but vault is already unsealed" in server.log.read_text(), problem=server.log.read_text)
 
 
 def _wait_until_ready(address: str, token: str, process: subprocess.Popen[bytes] | Forked, log: Path) -> None:

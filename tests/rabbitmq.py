@@ -17,7 +17,7 @@ from typing import Any
 from urllib.error import HTTPError, URLError
 from urllib.parse import quote
 
-from caveau.tests.peers import START_TIMEOUT_SECONDS, clean_environment, free_port
+from caveau.tests.peers import START_TIMEOUT_SECONDS, clean_environment, free_port, wait_for_ports
 
 ROOT, PASSWORD = "admin", "first"
 
@@ -92,7 +92,10 @@ def rabbitmq_node() -> Iterator[RabbitMq]:
             "detached": "true",  # The script then execs the server instead of waiting for it.
         }
         log = home / "out"
-        stack.enter_context(_run_process([epmd, "-address", "127.0.0.1", "-port", str(internal)], log, environment))
+        port_mapper = stack.enter_context(
+            _run_process([epmd, "-address", "127.0.0.1", "-port", str(internal)], log, environment)
+        )
+        wait_for_ports(port_mapper, log, internal)  # Otherwise Erlang starts its own, which outlives the tests.
         process = stack.enter_context(_run_process([str(program)], log, environment))
         node = RabbitMq(f"http://127.0.0.1:{api}")
         _wait_until_ready(node, process, log)

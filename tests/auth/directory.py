@@ -17,13 +17,12 @@ import socketserver
 import ssl
 import subprocess
 import threading
-import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from caveau.tests.peers import START_TIMEOUT_SECONDS, free_port
+from caveau.tests.peers import free_port, wait_for_ports
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -257,20 +256,11 @@ def directory(home: Path) -> Iterator[Directory]:
             stderr=log,
         )
     try:
-        _wait_for_port(process, port, home / "log")
+        wait_for_ports(process, home / "log", port, tls_port)
         yield server
     finally:
         process.terminate()
         process.wait()
-
-
-def _wait_for_port(process: subprocess.Popen[bytes], port: int, log: Path) -> None:
-    deadline = time.monotonic() + START_TIMEOUT_SECONDS
-    while time.monotonic() < deadline and process.poll() is None:
-        with contextlib.suppress(OSError), socket.create_connection(("127.0.0.1", port), 1):
-            return
-        time.sleep(0.02)
-    raise RuntimeError(f"slapd did not come up:\n{log.read_text()}")
 
 
 @contextlib.contextmanager

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import CAVEAU, Server, bao_binary, clean_environment, server_at
+from caveau.tests.peers import CAVEAU, Server, bao_binary, clean_environment, server_at, wait_until_auto_unseal_stops
 
 from .test_auto_unseal import wait_until_active
 
@@ -120,6 +120,7 @@ def test_operator_commands_match_openbao(tmp_path):
         same("operator generate-root -status")
         learn("operator generate-root -format=json -nonce={nonce} -", "{shares[0]}", encoded="encoded_token")
         same("operator generate-root -decode={encoded} -otp={otp}")
+        wait_until_auto_unseal_stops(bao)
         same("operator seal")
         same("status")
         same("operator unseal {shares[0]}")

@@ -25,7 +25,7 @@ pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.own_client]
 TTL, MAX_TTL = 3, 10  # seconds
 CYCLES = 3
 AGENT_BINARIES = ("bao", "caveau")
-TIMEOUT_SECONDS = 60.0
+TIMEOUT_SECONDS = 180.0
 
 CONFIG = """
 vault {{

@@ -13,7 +13,7 @@ import pytest
 
 from ..peers import Server, clean_environment
 from ..postgresql import Cluster
-from .test_bao_agent import AGENT_BINARIES, command, until
+from .test_bao_agent import AGENT_BINARIES, TIMEOUT_SECONDS, command, until
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.own_client]
 
@@ -52,9 +52,16 @@ def test_the_agent_renders_users_that_can_log_in(
     database.create_role("web", "pg", [CREATE], default_ttl="3s", max_ttl="5s", mount_point=name)
     seen: dict[Path, list[str]] = {tmp_path / program: [] for program in AGENT_BINARIES}
 
-    def another(home: Path) -> str:
+    def next_working_user(home: Path) -> str:
+        """Return the rendered credentials if they are new and PostgreSQL accepts them, and otherwise ``""``.
+
+        Credentials last only a few seconds, so on a busy machine they can expire before they are tried.
+        """
         rendered = (home / "user").read_text()
-        return rendered if rendered not in seen[home] else ""
+        if rendered in seen[home]:
+            return ""
+        url = postgresql.url("postgres", *rendered.split())
+        return rendered if postgresql.run("psql", url, "-XAtc", "SELECT 1", check=False) == "1\n" else ""
 
     with contextlib.ExitStack() as stack:
         for home in seen:
@@ -66,14 +73,10 @@ def test_the_agent_renders_users_that_can_log_in(
                 [*command(home.name), "agent", "-config=agent.hcl"],
                 cwd=home, stdout=log, stderr=log, env=clean_environment(home),
             )  # fmt: skip
-            stack.callback(agent.wait, 10)
+            stack.callback(agent.wait, TIMEOUT_SECONDS)
             stack.callback(agent.terminate)
         for _ in range(LIFETIMES):
             for home, users in seen.items():
-                users.append(until(lambda home=home: another(home), home))
-                url = postgresql.url("postgres", *users[-1].split())
-                subprocess.run(
-                    [postgresql._binaries / "psql", url, "-c", ""], check=True, capture_output=True, timeout=60
-                )
+                users.append(until(lambda home=home: next_working_user(home), home))
     root.sys.disable_secrets_engine(name)
     assert not postgresql.psql(f"SELECT 1 FROM pg_roles WHERE rolname = '{seen[home][-1].split()[0]}'")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack
+from contextlib import AbstractContextManager, ExitStack, suppress
 from pathlib import Path
 
 import hvac
@@ -66,6 +66,12 @@ def run_bao_snapshot(server: Server, token: str, home: Path, *arguments: str) ->
     )  # fmt: skip
 
 
+def is_restored(client: hvac.Client) -> bool:
+    with suppress(hvac.exceptions.VaultError):
+        return bool(client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "before"})
+    return False
+
+
 @pytest.mark.parametrize("kind", SERVERS)
 def test_save_and_restore(connect: Connect, kind: str, tmp_path: Path) -> None:
     start: Callable[[], AbstractContextManager[Server]] = SERVERS[kind]
@@ -84,6 +90,8 @@ def test_save_and_restore(connect: Connect, kind: str, tmp_path: Path) -> None:
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "after"}
         result = run_bao_snapshot(server, token, tmp_path, "restore", str(file))
         assert (result.returncode, result.stderr) == (0, "")
+        if kind == "bao-raft":  # OpenBao responds first, and restores the snapshot in the background.
+            until(lambda: is_restored(client), problem=server.log.read_text)
         assert client.secrets.kv.v1.read_secret("app", mount_point="kv")["data"] == {"v": "before"}
     with start() as other:
         theirs = connect(other).sys.initialize(1, 1)

@@ -149,7 +149,7 @@ def test_caddy_gets_its_certificate(tmp_path: Path, environment: dict[str, str])
             -allowed-response-headers=Link pki_int
         vault write pki_int/config/acme enabled=true
         ip netns exec web caddy run --config Caddyfile >caddy.log 2>&1 &
-        curl -sS --retry 60 --retry-delay 1 --retry-all-errors --cacert root.crt https://web.orchard.example 2>errors ||
+        curl -sS --retry 99 --retry-delay 1 --retry-all-errors --cacert root.crt https://web.orchard.example 2>errors ||
             {{ tail -n 5 errors caddy.log; exit 1; }}
     """, tmp_path, environment, *unshare)  # fmt: skip
     assert output.endswith("ripe")

@@ -31,7 +31,7 @@ class TransitClient:
     """A client for one server's transit engine. Calling it sends a request and returns the response's data."""
 
     def __init__(self, server: Server) -> None:
-        self._connection = http.client.HTTPConnection(server.netloc, timeout=60)
+        self._connection = http.client.HTTPConnection(server.netloc, timeout=300)  # RSA keys take long
         self._token = server.token
         self("POST", "/v1/sys/mounts/transit", type="transit")
 

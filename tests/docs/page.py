@@ -34,7 +34,7 @@ from typing import Self
 
 from caveau.tests.forked import Forked
 
-TIMEOUT_SECONDS = 120
+TIMEOUT_SECONDS = 300  # One step can be a function with dozens of commands.
 DEV_STARTED = "Development mode should NOT"
 _END_MARKER = "-- done"
 _DIRECTIVE_OR_BLOCK = re.compile(

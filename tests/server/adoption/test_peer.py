@@ -185,9 +185,13 @@ async def test_tokens_look_the_same(old: SourceSnapshot, server: Server) -> None
         ours, theirs = await fetch(server, old, path, name), dict(old.responses[path, name])
         theirs["ttl"] = pytest.approx(theirs["ttl"], abs=300)  # Time passes between the two lookups.
         for time_ in ("expire_time", "issue_time", "last_renewal"):
-            if theirs.get(time_):  # The source server records some timestamps twice, slightly apart.
-                ours[time_] = parse_rfc3339(ours[time_])
-                theirs[time_] = pytest.approx(parse_rfc3339(theirs[time_]), abs=1)
+            if theirs.get(time_):
+                expected = parse_rfc3339(theirs[time_])
+                # The source server issues the lease some time after it has created the token. Caveau has one timestamp
+                # for both, which stays within the second of ``creation_time``.
+                if time_ == "issue_time":
+                    expected = min(expected, theirs["creation_time"] + 1)
+                ours[time_], theirs[time_] = parse_rfc3339(ours[time_]), pytest.approx(expected, abs=1)
         assert ours == theirs, name
 
 

@@ -119,12 +119,15 @@ def test_a_raft_directory_after_a_crash_with_auto_unseal(tmp_path: Path) -> None
 
 
 def test_postgresql(tmp_path: Path, postgresql: Cluster) -> None:
-    url = postgresql.url(postgresql.create_database())
+    database = postgresql.create_database()
+    url = postgresql.url(database)
     text = f'{LISTENER}{SEAL}\nstorage "postgresql" {{\n  connection_url = "{url}"\n}}\n'
     with run_openbao(tmp_path, text) as (client, _):
         client.sys.create_or_update_policy("app", 'path "first" {}')
         with pytest.raises(Unreadable, match="a server still uses the old database: stop the old server first"):
             migrate(tmp_path, config(sqlite(tmp_path)))
+    # A session stays listed until its PostgreSQL process has noticed that the client is gone.
+    until(lambda: not postgresql.psql(f"SELECT 1 FROM pg_stat_activity WHERE datname = '{database}'"))
     new = config(sqlite(tmp_path), *load([str(tmp_path / "server.hcl")], {}).seals)
     migrate(tmp_path, new)
     assert read_policy(new, "app") == 'path "first" {}'

@@ -3,19 +3,15 @@
 from __future__ import annotations
 
 import json
-import subprocess
-import sys
-import time
-import urllib.error
-import urllib.request
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
-import openbao_cli
 import pytest
 from caveau.server.anomalies.access import parse
-from caveau.tests.peers import free_port
+from caveau.tests.peers import Server, bao_server, caveau_server
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
@@ -63,48 +59,19 @@ OPENBAO_ONLY = {
 }  # fmt: skip
 
 
-def collect_audit_log(command: list[str], tmp_path: Path, port: int) -> list[dict[str, Any]]:
-    """Start a dev server with ``command``, send it ``REQUESTS``, and return the resulting audit entries."""
-    tmp_path.mkdir()
-    log = tmp_path / "audit.log"
-    (tmp_path / "c.hcl").write_text(f'audit "file" "main" {{\n options {{ file_path = "{log}" }}\n}}\n')
-    arguments = ["-dev", "-dev-root-token-id=root", f"-dev-listen-address=127.0.0.1:{port}", "-dev-no-store-token"]
-    with (tmp_path / "out").open("wb") as out:
-        server = subprocess.Popen(
-            [*command, "server", *arguments, f"-config={tmp_path / 'c.hcl'}"], stdout=out, stderr=out, cwd=tmp_path
-        )
-        try:
-            deadline = time.monotonic() + 120
-            while send(port, "GET", "", "sys/health", None, {}) != 200 or not is_ready(port):
-                assert time.monotonic() < deadline, (tmp_path / "out").read_text()
-                time.sleep(0.1)
-            before = len(log.read_text().splitlines())
-            for verb, token, path, body, headers in REQUESTS:
-                send(port, verb, token, path, body, headers)
-            return [json.loads(line) for line in log.read_text().splitlines()[before:]]
-        finally:
-            server.terminate()
-            server.wait(20)
-
-
-def is_ready(port: int) -> bool:
-    """Return whether ``secret/`` is mounted. Dev servers mount it only after they have started serving."""
-    return send(port, "GET", "root", "secret/config", None, {}) == 200
-
-
-def send(port: int, verb: str, token: str, path: str, body: object, headers: dict[str, str]) -> int:
-    """Send a request and return its status, or 0 if the connection fails."""
-    raw = None if body is None else json.dumps(body).encode()
-    all_headers = headers | ({"X-Vault-Token": token} if token else {})
-    try:
-        request = urllib.request.Request(f"http://127.0.0.1:{port}/v1/{path}", raw, all_headers, method=verb)
-        with urllib.request.urlopen(request, timeout=10) as response:
-            return int(response.status)
-    except urllib.error.HTTPError as error:
-        with error:
-            return error.code
-    except OSError:
-        return 0
+def collect_audit_log(start: Callable[[str], AbstractContextManager[Server]], directory: Path) -> list[dict[str, Any]]:
+    """Start a dev server with ``start``, send it ``REQUESTS``, and return the resulting audit entries."""
+    directory.mkdir()
+    log = directory / "audit.log"
+    (directory / "c.hcl").write_text(f'audit "file" "main" {{\n options {{ file_path = "{log}" }}\n}}\n')
+    with start(f"-config={directory / 'c.hcl'}") as server:
+        before = len(log.read_text().splitlines())
+        for verb, token, path, body, headers in REQUESTS:
+            with closing(HTTPConnection(server.netloc, timeout=120)) as connection:
+                all_headers = headers | ({"X-Vault-Token": token} if token else {})
+                connection.request(verb, f"/v1/{path}", None if body is None else json.dumps(body), all_headers)
+                connection.getresponse().read()
+        return [json.loads(line) for line in log.read_text().splitlines()[before:]]
 
 
 def shape(value: Any, field_path: str = "") -> Iterator[str]:
@@ -140,8 +107,8 @@ def report_fields(entry: dict[str, Any]) -> tuple[Any, ...] | None:
 
 
 def test_entries_have_openbao_s_shape(tmp_path: Path) -> None:
-    ours = collect_audit_log([sys.executable, "-m", "caveau"], tmp_path / "caveau", free_port())
-    theirs = collect_audit_log([openbao_cli.get_binary_path()], tmp_path / "bao", free_port())
+    ours = collect_audit_log(caveau_server, tmp_path / "caveau")
+    theirs = collect_audit_log(bao_server, tmp_path / "bao")
     assert [(e["type"], e["request"]["path"], e["request"]["operation"]) for e in ours] == [
         (e["type"], e["request"]["path"], e["request"]["operation"]) for e in theirs
     ]

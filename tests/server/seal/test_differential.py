@@ -21,7 +21,7 @@ from caveau.storage import shamir
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 
-from ...peers import BAO_CONFIG, Server, bao_server_sealed
+from ...peers import BAO_CONFIG, Server, bao_server_sealed, wait_until_auto_unseal_stops
 from .conftest import FakeAutoSeal, Node, PgpUser, damaged
 
 pytestmark = pytest.mark.peer
@@ -31,7 +31,7 @@ StatusAndBody = tuple[int, Any]
 
 class Bao:
     def __init__(self, server: Server) -> None:
-        self._netloc = server.netloc
+        self.server = server
         self.token = ""
 
     async def __call__(self, method: str, path: str, **body: Any) -> StatusAndBody:
@@ -42,7 +42,7 @@ class Bao:
         return status, response
 
     def _request(self, method: str, path: str, body: str) -> tuple[int, bytes]:
-        with contextlib.closing(http.client.HTTPConnection(self._netloc, timeout=20)) as connection:
+        with contextlib.closing(http.client.HTTPConnection(self.server.netloc, timeout=120)) as connection:
             connection.request(method, "/v1/sys/" + path, body, {"X-Vault-Token": self.token})
             with connection.getresponse() as response:
                 return response.status, response.read()
@@ -348,6 +348,7 @@ async def _generate_root(call: Pair, key: SharePair) -> None:
     await call("DELETE", "generate-root/attempt")
 
 
+@pytest.mark.slow
 async def test_auto_unseal(static_bao: Bao) -> None:
     bao = static_bao
     call = Pair(bao, Caveau(Node(InmemStore(), FakeAutoSeal())))
@@ -374,6 +375,7 @@ async def test_auto_unseal(static_bao: Bao) -> None:
     await call("PUT", "generate-root/update", key=keys[0], nonce=nonce)
     await call("PUT", "generate-root/update", key=keys[1], nonce=nonce)
     await call("POST", "rotate/root")
+    await asyncio.to_thread(wait_until_auto_unseal_stops, bao.server)
     await call("PUT", "seal")
     await call("PUT", "unseal", key=keys[0])
     await call("PUT", "unseal", key=both_damaged(keys[1]))

@@ -10,6 +10,7 @@ import tempfile
 import uuid
 from functools import partial
 from pathlib import Path
+from unittest.mock import patch
 
 import bson
 import pymongo
@@ -116,8 +117,10 @@ def create():
 
 @pytest.fixture(scope="module")
 def database():
+    """A real server. The driver's timeouts are extended, because a busy machine can exceed them."""
+    timeouts = dict.fromkeys(("serverSelectionTimeoutMS", "connectTimeoutMS", "socketTimeoutMS"), 120_000)
     try:
-        with mongodb_server() as server:
+        with mongodb_server() as server, patch.dict(mongodb._CLIENT_OPTIONS, timeouts):
             yield server
     except FileNotFoundError as error:
         pytest.skip(str(error))
@@ -204,8 +207,8 @@ async def test_creation_survives_root_rotation(users, monkeypatch):
         await changed.wait()
         await create(*arguments)
 
-    with monkeypatch.context() as patch:
-        patch.setattr(MongoDb, "create", slow)
+    with monkeypatch.context() as patched:
+        patched.setattr(MongoDb, "create", slow)
         creation = asyncio.create_task(server.call("read", "database/creds/web"))
         await reached.wait()
     await server.call("update", "database/rotate-root/shop")

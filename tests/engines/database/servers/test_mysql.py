@@ -176,13 +176,21 @@ async def test_a_root_user_without_a_password_gets_one(database, monkeypatch):
 
 
 async def test_a_statement_that_takes_too_long_has_no_effect_later(database, server, monkeypatch):
-    monkeypatch.setattr(mysql, "_RESPONSE_TIMEOUT_SECONDS", 1)
+    execute = mysql._execute
+
+    def execute_impatiently(cursor, statement):
+        """Shorten the timeout only for the statements that the lock blocks. All others must succeed."""
+        if re.match("(ALTER|CREATE) USER", statement):
+            cursor.connection._read_timeout = 1
+        execute(cursor, statement)
+
     await server.create([CREATE], "slow", Credential("first"), time.time() + HOUR)
     backup = await asyncio.to_thread(database.connect)
     await asyncio.to_thread(backup.query, "FLUSH TABLES WITH READ LOCK")
-    with pytest.raises(DatabaseFailed):
+    monkeypatch.setattr(mysql, "_execute", execute_impatiently)
+    with pytest.raises(DatabaseFailed, match="timed out"):
         await complete_rotation(DatabaseAccount(server, "slow"), "second", "first")
-    with pytest.raises(DatabaseFailed):
+    with pytest.raises(DatabaseFailed, match="timed out"):
         await server.create([CREATE], "late", Credential("first"), time.time() + HOUR)
     await asyncio.to_thread(backup.query, "UNLOCK TABLES")
     await asyncio.to_thread(backup.query, "FLUSH TABLES WITH READ LOCK")  # waits for all statements

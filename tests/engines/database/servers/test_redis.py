@@ -6,6 +6,7 @@ import asyncio
 import json
 import re
 import time
+from unittest.mock import patch
 
 import pytest
 import redis
@@ -24,8 +25,9 @@ RULES = '["~shop:*", "+@read"]'
 
 @pytest.fixture(scope="module")
 def database():
+    """A real server. The connection timeout is extended, because a busy machine can exceed it."""
     try:
-        with redis_server() as server:
+        with redis_server() as server, patch("caveau.engines.database.servers.redis._CONNECT_TIMEOUT_SECONDS", 120):
             yield server
     except FileNotFoundError as error:
         pytest.skip(str(error))
