@@ -11,7 +11,7 @@ recovery protocol of Viewstamped Replication (Liskov and Cowling, 2012, §4.3):
    any follower. It votes as if it had the most up-to-date log, and does not campaign until it really has such a log.
 
 A quorum of responses would not be enough. A candidate that is not among them could still hold this node's forgotten
-vote, and win with it later.
+vote, and win with it later. One round of requests is not enough either; see ``handle_recovery_response``.
 
 A marker on the disk records that the log is incomplete, so a restart repeats the recovery from the beginning.
 """
@@ -175,14 +175,17 @@ class LogRecovery:
             return  # a sole voter commits alone, so no other node needs to have what it has lost
         if not (self._is_covered(latest) and self._is_covered(previous)):
             return
-        if len(intact) < len(self._responses) and not self._is_second_round:
-            # Another node has lost its log too. It may have won an election with this node's forgotten vote, after the
-            # remaining members of its quorum had responded. A second round reaches them after that election.
-            self._start_round(is_second=True)
-            return
         # A learner's log can be ahead of every possible leader's, but only with entries that are not committed.
         voters = {server.id for server in (*latest.voters, *previous.voters)}
-        self._start_catching_up(max(map(_log_position, (intact[peer] for peer in voters & intact.keys()))))
+        self._adopt_responses(max(map(_log_position, (intact[peer] for peer in voters & intact.keys()))))
+        if self._is_second_round:
+            self.is_querying = False
+        else:
+            # The peers have responded at different times. After the first ones did, another peer may have completed a
+            # quorum with this node's forgotten acknowledgement or vote, and may have lost the result before it
+            # responded. That needs no second damaged disk: a leader can commit an entry before its own flush, and then
+            # lose power. A second round reaches the other members of that quorum after the commit or the election.
+            self._start_round(is_second=True)
 
     def _is_covered(self, configuration: Configuration) -> bool:
         """Return whether the responses include an intact member of every quorum to which this node has belonged."""
@@ -196,7 +199,7 @@ class LogRecovery:
         incomplete = 1 + sum(self._responses[peer].log_incomplete for peer in others)
         return incomplete == 1 or 2 * incomplete < len(voters)
 
-    def _start_catching_up(self, min_log: tuple[int, int]) -> None:
+    def _adopt_responses(self, min_log: tuple[int, int]) -> None:
         """Adopt the highest term, use up the vote in it, and require candidates to reach ``min_log``."""
         election, log = self._election, self._log
         term = max(election.term, *(response.term for response in self._responses.values()))
@@ -204,7 +207,6 @@ class LogRecovery:
             election.become_follower(term)
         self._adapter.request_vote(self._node_id, RequestVote(term, log.last_index, log.last_term))
         election.min_candidate_log = max(election.min_candidate_log, min_log)
-        self.is_querying = False
 
 
 def _log_position(response: RecoveryResponse) -> tuple[int, int]:

@@ -44,9 +44,15 @@ class RecoveringNode(Node):
                 peer, RecoveryResponse(self.request_id, term, last_index, last_term, incomplete, latest, previous)
             )
 
+    def start_second_round(self, **first_responses):
+        self.random /= 2  # for a new request ID
+        self.receive_positions([server.id for server in self.configuration.servers[1:]], **first_responses)
+        self.request_id = self.last_request_id()
+
 
 def test_it_neither_votes_nor_acknowledges_until_all_other_voters_have_responded():
     node = RecoveringNode(make_configuration("abcde"))
+    node.start_second_round()
     node.receive_positions("bcd")
     assert not node.grants_vote(term=9, last_term=8, last_index=99)
     node.receive_append(entry(3), prev=2, prev_term=1, term=3)
@@ -59,6 +65,7 @@ def test_it_neither_votes_nor_acknowledges_until_all_other_voters_have_responded
 
 def test_it_does_not_help_a_deposed_leader_or_vote_again_in_the_highest_term():
     node = RecoveringNode()
+    node.start_second_round(term=2)
     node.receive_positions("b", term=2)
     node.receive_positions("c", term=5)
     node.receive_append(entry(3), prev=2, prev_term=1, term=2)
@@ -68,21 +75,40 @@ def test_it_does_not_help_a_deposed_leader_or_vote_again_in_the_highest_term():
 
 
 def test_it_votes_only_for_a_log_that_reaches_the_most_up_to_date_one():
+    """Entry 9 may be committed although it is in no response of the first round: the leader c has counted this node's
+    forgotten acknowledgement and a later one from b, and has then lost power before its own flush."""
     node = RecoveringNode()
+    node.start_second_round(last_index=4)
+    assert not node.grants_vote("c", term=4, last_index=4)
     node.receive_positions("b", last_index=9)
     node.receive_positions("c", last_index=4)
     assert not node.grants_vote("c", term=4, last_index=8)
     assert node.grants_vote("b", term=4, last_index=9)
 
 
+def test_the_first_round_still_counts_if_a_peer_loses_its_log_before_the_second():
+    node = RecoveringNode(make_configuration("abcde"))
+    node.random /= 2
+    node.receive_positions("bcd")
+    node.receive_positions("e", term=5, last_index=9)
+    node.request_id = node.last_request_id()
+    node.receive_positions("bcd")
+    node.receive_positions("e", incomplete=True)
+    assert not node.grants_vote("b", term=5, last_index=9)
+    assert not node.grants_vote("b", term=6, last_index=8)
+    assert node.grants_vote("b", term=6, last_index=9)
+
+
 def test_it_campaigns_only_after_it_has_caught_up_even_across_a_restart():
     node = RecoveringNode()
+    node.start_second_round()
     node.receive_positions("bc")
     node.receive_append(entry(3, 2), prev=2, prev_term=1, term=3)
     node.step("b", TimeoutNow(3))
     assert message_types(node.advance_time(9) + node.advance_time(9)) & {PreVote} == set()
     assert node.raft.term == 3
     node.reconnect()
+    node.start_second_round()
     node.receive_positions("bc")
     node.receive_append(entry(4, 2), prev=3, prev_term=2, term=3)
     assert PreVote in message_types(node.run_cycle() + node.advance_time(9))
@@ -94,7 +120,9 @@ def test_a_response_to_a_request_from_before_a_restart_is_ignored():
     old_request_id, node.random = node.request_id, 0.25
     node.reconnect()
     node.request_id = old_request_id
-    node.receive_positions("bc")
+    node.random = 0.5  # so that a second round would have the old ID too
+    for _ in range(2):
+        node.receive_positions("bc")
     assert node.raft.recovery.is_querying
 
 
@@ -129,7 +157,8 @@ def test_two_of_five_nodes_recover_after_a_second_round():
 def test_whether_one_response_is_enough_depends_on_the_configuration(latest, previous, recovers):
     node = RecoveringNode(make_configuration("ab"))
     node.configuration = latest
-    node.receive_positions("b", previous=previous)
+    for _ in range(2):  # both rounds have the same request ID here
+        node.receive_positions("b", previous=previous)
     assert node.raft.recovery.is_querying is not recovers
 
 
