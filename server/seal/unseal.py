@@ -12,7 +12,7 @@ from uuid import uuid4
 from ... import __version__
 from ...framework import tasks
 from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest, Sealed, StorageDamaged, StoreError, Unavailable
+from ...framework.errors import AlreadyInitialized, InvalidRequest, Sealed, StorageDamaged, StoreError, Unavailable
 from ...framework.records import dataclass
 from ...framework.storage import Physical, SharedDatabase
 from ...storage.barrier import Barrier, WrongRootKey
@@ -221,6 +221,14 @@ class SealCore:
         if self._shared_database is not None and not self.sealed:
             return True  # health checks must not wait for the database
         return self.pending_join is not None or await self.barrier.initialized()
+
+    async def check_clients_may_initialize(self) -> None:
+        """Raise AlreadyInitialized or Unavailable if this server initializes itself. Call this in every route that lets
+        a client without a token fill an empty store."""
+        if self.initializes_itself:
+            if await self.initialized():
+                raise AlreadyInitialized
+            raise Unavailable("this server initializes itself from the initialize blocks in its configuration")
 
     async def seal(self) -> None:
         """Seal the server, as for ``sys/seal``. Does nothing if it is already sealed."""

@@ -293,10 +293,11 @@ class ServerSnapshots:
         it.
 
         This is for a request that arrived while the server was sealed. Its token was not checked, so it must fail even
-        if the server has been unsealed since.
+        if the server has been unsealed since. Raises Unavailable if the server is about to initialize itself.
         """
         if await self._seal.initialized():
             raise Sealed
+        await self._seal.check_clients_may_initialize()
 
 
 async def _check_seal(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awaitable[bool]], message: str) -> None:

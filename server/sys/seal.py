@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.errors import AlreadyInitialized, Unavailable
+from ...framework.errors import Unavailable
 from ...framework.wire import BOOL, INT, SECONDS
 from ..requests.request import CoreRequest
 from ..seal.generate_root import decode_token, to_openbao_format
@@ -99,10 +99,7 @@ class SealRoutes(SystemRoutes):
     @update("init", auth=False, sealed=True, writes=False, node="this")
     async def init(self, req: CoreRequest, p: InitParams) -> Response:
         """Initialize the server: create its keys and the first root token."""
-        if self.server.seal.initializes_itself:
-            if await self.server.seal.initialized():
-                raise AlreadyInitialized
-            raise Unavailable("this server initializes itself from the initialize blocks in its configuration")
+        await self.server.seal.check_clients_may_initialize()
         return Response(data=await initialize(self.server.seal, **supplied_params(p)), bare=True)
 
     @read("seal-status", auth=False, sealed=True, in_namespaces=True, node="this")

@@ -20,6 +20,7 @@ from caveau.framework.errors import (
     RequestTooLarge,
     Sealed,
     StoreError,
+    Unavailable,
     UnsupportedPath,
 )
 from caveau.server.config import ServerConfig
@@ -221,6 +222,17 @@ async def test_a_new_server_accepts_a_snapshot_without_a_token(server: Server, t
         await other.seal()
         with pytest.raises(Sealed):
             await restore(other, content, force=True, token="")
+
+
+async def test_a_server_that_initializes_itself_accepts_no_snapshot_without_a_token(
+    server: Server, tmp_path: Path
+) -> None:
+    content = await save(server)
+    async with on_disk("sqlite", tmp_path / "other", start=False) as other:
+        other.core.seal.initializes_itself = True
+        with pytest.raises(Unavailable, match="initializes itself"):
+            await restore(other, content, force=True, token="")
+        assert not await other.core.seal.initialized()
 
 
 async def test_a_request_that_arrives_during_the_unseal_cannot_restore_without_a_token(
