@@ -9,7 +9,7 @@ from ...storage.barrier import Barrier, CorruptEntry
 from ...storage.bit_flips import single_bit_variants, text_variants
 from ...storage.repair.salvage import Salvage, is_text
 from ..process.migration import MARKER_KEY
-from ..seal.root_key import UNENCRYPTED_KEYS
+from ..seal.root_key import SHAMIR_KEY, UNENCRYPTED_KEYS
 from .outcome import Fate, Outcome
 from .revoked_tokens import is_token_without_lease, revoked_in_log
 from .snapshots import FallbackSnapshot, is_same_write
@@ -18,11 +18,11 @@ PLACEHOLDER = b"lost in a repair"
 """The value of a lost entry that must not look absent. It does not decrypt, so requests that depend on it fail."""
 _DENYING = re.compile(
     r"namespaces/[^/]+/(sys/policy/|identity/(?!mfa/method/|oidc/|invitation/|refresh-)"
-    r"|auth/[^/]+/(crls?|denied|instance)/)"
+    rf"|auth/[^/]+/(crls?|denied|instance)/)|{SHAMIR_KEY}$"
 )
 """Entries that restrict access. An older version could grant too much, and so could their absence: a policy may contain
 a deny rule, and an entity may be disabled. ``denied`` and ``instance`` are the deny list and the access list of the AWS
-auth method."""
+auth method. An unseal key from before a rekey would wrap the next root key, and so make the old shares valid again."""
 _WITHHELD = re.compile(
     r"namespaces/[^/]+/(sys/token/id/|sys/cubbyhole/|auth/|core/auth/|identity/(oidc|invitation|refresh-grant)/"
     r"|logical/[^/]+/(otp|acme/eab)/)|core/(raft/(node|join-token)/|webhooks/|deletions/|first-start)"

@@ -165,10 +165,14 @@ class KeyRecovery:
         copies = {ROOT: barrier.keyring.root_key} | ({SHAMIR_KEY: _combine(shares)} if shares else {})
         for key, plaintext in copies.items():
             with suppress(CorruptEntry):
-                if barrier.decrypt(key, self._salvage.get(key) or b"") == plaintext:
+                if barrier.decrypt(key, stored := self._salvage.get(key) or b"") == plaintext:
+                    self._salvage.put(key, stored)  # discards conflicting versions, which may predate a rekey
                     continue
             self._use(key, (barrier.encrypt(key, plaintext), Fate.REPAIRED))
-        if shares or self._salvage.get(RECOVERY_KEY) is None:
+        if shares:
+            return
+        self._salvage.deleted.add(SHAMIR_KEY)  # a snapshot from before a seal migration still has it
+        if self._salvage.get(RECOVERY_KEY) is None:
             return
         for version in self._versions(RECOVERY_KEY, flips=seal.type in LOCAL_SEAL_TYPES):
             try:

@@ -5,6 +5,7 @@ from dataclasses import replace
 import pytest
 from caveau.server.repair.entries import PLACEHOLDER
 from caveau.server.repair.outcome import Fate
+from caveau.server.seal.root_key import SHAMIR_KEY
 from caveau.tests.storage.repair.stores import overwrite
 
 from .conftest import write_snapshot
@@ -35,3 +36,20 @@ def test_an_entry_comes_from_a_snapshot_only_if_that_cannot_widen_access(history
     overwrite(location.database, new, bytes(len(new)))
     assert history.repair(location, snapshot=tmp_path / "old.snap").fates == {key: fate}
     assert history.stored(location).get(key) == {Fate.FROM_SNAPSHOT: old, Fate.DENIED: PLACEHOLDER}.get(fate)
+
+
+@pytest.mark.parametrize("has_keys", [True, False])
+def test_the_unseal_key_from_before_a_rekey_does_not_come_back(history, files, tmp_path, has_keys):
+    """It would wrap the next root key, so that the replaced key shares would unseal the server again."""
+
+    async def encrypt(server):
+        return server.core.seal.barrier.encrypt(SHAMIR_KEY, bytes(32))
+
+    write_snapshot(tmp_path / "old.snap", [(SHAMIR_KEY.encode(), history.run(files("sqlite"), encrypt))])
+    location = replace(history, batches=[history.entries]).write("sqlite", tmp_path / "damaged")
+    overwrite(location.database, history.entries[SHAMIR_KEY], bytes(len(history.entries[SHAMIR_KEY])))
+    outcome = history.repair(location, snapshot=tmp_path / "old.snap", keys=None if has_keys else [])
+    assert outcome.fates == {SHAMIR_KEY: Fate.REPAIRED if has_keys else Fate.DENIED}
+    if not has_keys:
+        assert history.repair(location).fates == {SHAMIR_KEY: Fate.REPAIRED}
+    history.run(location, lambda server: server.call("update", "sys/rotate/root"))
