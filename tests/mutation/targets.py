@@ -43,6 +43,10 @@ TARGETS = {
             " test_log_recovery",
         ),
     ),
+    "recovery": Target(
+        _files("storage/raft/consensus", "log_recovery damage"),
+        _files("storage/raft/consensus", "test_log_recovery test_recovery_rounds test_damage_reports test_replication"),
+    ),
     "tokens": Target(
         _files("server/tokens", "entry tokens token_trees accessors"),
         _files(

@@ -71,6 +71,15 @@ def test_a_changed_report_is_sent_immediately_but_a_reconnection_does_not_cause_
     assert reports(node.run_cycle()) == []
 
 
+def test_a_peer_that_connects_for_the_first_time_gets_the_report_immediately():
+    node = Node()
+    node.raft.on_connection_change("c", False)
+    node.raft.damage.found_in_state = True
+    assert reports(node.run_cycle()) == [("b", WANTS_SNAPSHOT)]
+    node.raft.on_connection_change("c", True)
+    assert reports(node.run_cycle()) == [("c", WANTS_SNAPSHOT)]
+
+
 def test_the_driver_is_notified_once_when_damage_appears_and_once_when_it_is_repaired():
     node, changes = Node(), []
     damage = node.raft.damage
