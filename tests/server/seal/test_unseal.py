@@ -9,7 +9,7 @@ import re
 
 import pytest
 from caveau import __version__
-from caveau.framework.errors import InvalidRequest, Sealed, StoreError
+from caveau.framework.errors import AlreadyInitialized, InvalidRequest, Sealed, StoreError, Unavailable
 from caveau.server.seal import unseal
 from caveau.server.seal.root_key import SEAL_CONFIG, STORED_ROOT
 from caveau.storage.inmem import InmemStore
@@ -34,8 +34,14 @@ async def test_status_before_and_after(node: Node) -> None:
     }  # fmt: skip
 
 
-def test_clients_may_initialize_the_server_by_default(node: Node) -> None:
-    assert node.core.initializes_itself is False
+async def test_clients_may_initialize_the_server_unless_it_initializes_itself(node: Node) -> None:
+    await node.core.check_clients_may_initialize()
+    node.core.initializes_itself = True
+    with pytest.raises(Unavailable, match="initializes itself"):
+        await node.core.check_clients_may_initialize()
+    await node.init()
+    with pytest.raises(AlreadyInitialized):
+        await node.core.check_clients_may_initialize()
 
 
 async def test_any_threshold_of_shares_unseals(node: Node) -> None:
