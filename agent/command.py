@@ -25,7 +25,7 @@ _FLAGS = (
     Flag(
         "exit-after-auth",
         "bool",
-        "Log in once, write the configured token sinks and any agent templates, and then exit with code 0.",
+        "Log in once, write the token sinks, and exit with code 0. An agent also renders its templates first.",
     ),
     Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", env="LOG_LEVEL"),
     Flag("log-format", "string", "Log format: standard or json.", env="LOG_FORMAT"),

@@ -157,8 +157,9 @@ REPAIR = Command(
     "repair",
     repair,
     "Repairs the damaged raft or sqlite storage of a stopped single node. The command salvages everything that is\n"
-    "readable, fills gaps from the newest local snapshot, and reports what was lost or is now older. It keeps the\n"
-    "damaged files. It never restores tokens, policies or logins from a snapshot.\n\n"
+    "readable, and takes lost entries from the newest local snapshot. It reports which entries were lost or were\n"
+    "replaced with an older version, and it keeps the damaged files. It never restores an older version of a token,\n"
+    "a policy, an auth method or a user.\n\n"
     "    $ caveau operator repair -config=/etc/caveau/caveau.hcl\n\n"
     "You can specify the data directory instead of the configuration. However, the command needs the configuration\n"
     "or the unseal keys to find damage inside entries:\n\n"
@@ -180,7 +181,7 @@ REPAIR = Command(
         Flag(
             "snapshot",
             "string",
-            "Snapshot from which to fill gaps. Defaults to the newest usable one of the local snapshot schedules.",
+            "Snapshot from which to restore lost entries. Defaults to the newest usable automatic snapshot on disk.",
             placeholder="file",
         ),
         Flag(

@@ -138,7 +138,9 @@ HEALTH_CHECK = Command(
         Flag("default-disabled", "bool", "Run only the checks that are enabled in -health-config."),
         Flag("health-config", "string", "JSON file with settings of the checks."),
         Flag("list", "bool", "List the checks and their settings without running them."),
-        Flag("return-indicator", "string", "Lowest severity that causes a nonzero exit code: informational, warning,\n"
-                                           'critical or permission. "default" means informational.', default="default"),
+        Flag("return-indicator", "string",
+             'Lowest result that causes a nonzero exit code: "informational" (also called "default"), "warning" or\n'
+             '"critical". With "permission", the exit code is nonzero only if a check could not run (codes 5 and 6).',
+             default="default"),
     ),
 )  # fmt: skip

@@ -55,7 +55,9 @@ async def update_roles(
                 raise
         else:
             return
-    raise InvalidRequest(f"the policy of {resource.name[:256]} keeps being modified concurrently: try again later")
+    raise InvalidRequest(
+        f"the Google Cloud IAM policy of {resource.name[:256]} keeps being modified concurrently: try again later"
+    )
 
 
 async def _read_policy(google: GoogleClient, resource: Resource) -> dict[str, Any]:

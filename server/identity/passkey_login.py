@@ -60,7 +60,8 @@ class PasskeyLoginRoutes(Engine):
         for origin, host in hosts.items():
             if host != rp_id and not ("." in rp_id and host.endswith(f".{rp_id}")):
                 raise InvalidRequest(
-                    f"{origin} is not in the domain {rp_id}; set rp_id to a domain that contains every origin"
+                    f"{origin} is not in the domain {rp_id}; set rp_id (the WebAuthn relying party ID) to a domain"
+                    " that every address in the origins parameter belongs to"
                 )
         req.tenant.identity.passkeys.config.put(req.root, CONFIG_NAME, RelyingParty(rp_id, tuple(hosts)))
         if old is not None and old.rp_id != rp_id:

@@ -271,7 +271,7 @@ class DevControl:
         seconds = body.get("seconds") if isinstance(body, dict) else None
         if not isinstance(seconds, int | float) or not 0 <= seconds <= _MAX_CLOCK_OFFSET_SECONDS - self._clock.ahead:
             raise InvalidRequest(
-                "seconds must be a non-negative number, and the total offset must not exceed 100 years"
+                "'seconds' must be a non-negative number, and the clock cannot be advanced by over 100 years in total"
             )
         self._clock.ahead += seconds
         while self._core.namespaces is not None and await self._core.namespaces.reaper.reap():

@@ -155,7 +155,7 @@ def test_time_passes(caveau, client):
     assert len(accessors()) == len(before) + 1
     caveau.advance(1800)
     assert accessors() == before
-    with pytest.raises(RuntimeError, match="seconds must be a non-negative number"):
+    with pytest.raises(RuntimeError, match="'seconds' must be a non-negative number"):
         caveau.advance(-1)
     assert client.sys.read_health_status(method="GET")["server_time_utc"] >= start + 3599
     caveau.reset()

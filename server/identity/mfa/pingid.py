@@ -63,7 +63,7 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
     except InvalidRequest:
         key = b""
     if len(key) < _MIN_KEY_BYTES:
-        raise MfaFailed("the PingID settings have no use_base64_key of 256 bits or more")
+        raise MfaFailed("use_base64_key in the PingID settings must be a base64-encoded key of at least 256 bits")
     header = {"org_alias": settings.org_alias, "token": settings.token}
     payload = {
         "reqHeader": {

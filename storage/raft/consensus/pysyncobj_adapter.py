@@ -231,8 +231,8 @@ def _self_check() -> None:
         """Raise ValueError unless the adapter is in this state."""
         if (adapter.role, adapter.term, adapter.commit_index) != (role, term, commit_index):
             raise ValueError(
-                f"{adapter.role} in term {adapter.term} with {adapter.commit_index},"
-                f" not {role} in {term} with {commit_index}"
+                f"PySyncObj failed its self-check: expected {role} in term {term} with commit index {commit_index},"
+                f" but got {adapter.role} in term {adapter.term} with commit index {adapter.commit_index}"
             )
 
     adapter.set_voters("bc")

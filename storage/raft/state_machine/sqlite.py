@@ -102,7 +102,9 @@ class SqliteStateMachine:
             if copy is not None:
                 path, own = self._writer.path, self.configuration
                 if own != copy.configuration and (own.index == copy.configuration.index or not own.servers):
-                    raise DamagedFile(path, f"{path} was missing, or its list of cluster members is damaged")
+                    raise DamagedFile(
+                        path, f"{path} has a wrong or empty list of cluster members: the file was damaged or deleted"
+                    )
                 if key := copy.find_damaged_key(read_rows(self._writer.connection, self._critical_keys)):
                     _log.warning("%s: the entry %r was damaged, and is repaired from its second copy", path, key)
                     self._writer.write({key: copy.rows[key]}, (self.index, self.term))

@@ -292,7 +292,7 @@ async def test_pingid_denies(server, provider, responses, why):
 async def test_pingid_requires_https_and_a_valid_key(server, provider, old, new):
     file = base64.b64encode(FILE.replace(old, new).encode()).decode()
     await enforce_method(server, "pingid", settings_file_base64=file)
-    assert "the PingID settings have no" in await denial_message(server)
+    assert "the PingID settings" in await denial_message(server)
     assert not provider.requests
 
 

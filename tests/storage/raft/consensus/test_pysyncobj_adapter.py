@@ -18,17 +18,17 @@ def test_the_installed_library_passes_the_self_check():
 
 def test_the_self_check_detects_a_library_that_starts_no_election(monkeypatch):
     monkeypatch.setattr(pysyncobj.SyncObj, "doTick", lambda *arguments: None)
-    with pytest.raises(ValueError, match="follower in term 0 with 1, not candidate in 1 with 1"):
+    with pytest.raises(ValueError, match=r"expected candidate in term 1 .*, but got follower in term 0"):
         pysyncobj_adapter._self_check()
 
 
 @pytest.mark.parametrize(
     ("ignored", "problem"),
     [
-        ({"type": "response_vote"}, "not leader in 1"),
-        ({"type": "append_entries", "term": 1}, "leader in term 1 with 1, not follower in 1 with 1"),
-        ({"term": 5}, "follower in term 1 with 1, not follower in 5 with 1"),
-        ({"commit_index": 2}, "not follower in 6"),
+        ({"type": "response_vote"}, "expected leader in term 1"),
+        ({"type": "append_entries", "term": 1}, "expected follower in term 1 .*, but got leader in term 1"),
+        ({"term": 5}, "expected follower in term 5 .*, but got follower in term 1"),
+        ({"commit_index": 2}, "expected follower in term 6"),
     ],
     ids=["vote", "step down", "later term", "commit index"],
 )
