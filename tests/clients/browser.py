@@ -31,6 +31,11 @@ FIND_USABLE_ELEMENTS_JS = """
     return all.filter((each) => isShown(each) && (!dialog || dialog.contains(each)));
 """
 
+# WebDriver reports no error for a click on a disabled button, such as one whose previous action is still running.
+_FIND_ENABLED_ELEMENT_JS = f"""
+    const element = (() => {{ {FIND_USABLE_ELEMENTS_JS} }})()[arguments[1] - 1];
+    return element && !element.matches(":disabled") ? element : null;
+"""
 _CENTER_ELEMENT_JS = f"""
     const usable = (() => {{ {FIND_USABLE_ELEMENTS_JS} }})();
     usable[arguments[1] - 1]?.scrollIntoView({{ block: "center" }});
@@ -161,17 +166,17 @@ class Browser:
     def _send_element_command(self, command: str, body: Any, xpath: str, position: int = 1) -> None:
         """Send a WebDriver command to the visible element at ``position`` (from 1) among those that match ``xpath``.
 
-        Waits for the element, and retries if it has just been re-rendered or is still covered by another element.
+        Waits until the element is enabled, and retries if it has just been re-rendered or is still covered by another.
         """
-        problem = "there is none"
+        problem = "there is none, or it is disabled"
 
         def try_command() -> bool:
             nonlocal problem
-            script = {"script": FIND_USABLE_ELEMENTS_JS, "args": [xpath]}
-            elements = _webdriver_request("POST", f"{self._session}/execute/sync", script)
-            if len(elements) < position:
+            script = {"script": _FIND_ENABLED_ELEMENT_JS, "args": [xpath, position]}
+            reference = _webdriver_request("POST", f"{self._session}/execute/sync", script)
+            if reference is None:
                 return False
-            element = next(iter(elements[position - 1].values()))
+            (element,) = reference.values()
             try:
                 _webdriver_request("POST", f"{self._session}/element/{element}/{command}", body)
             except AssertionError as error:
