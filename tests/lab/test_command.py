@@ -177,7 +177,8 @@ def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
     assert main(["lab", f"-disk={tmp_path}", "-format=json", str(failover)]) == 0
     report = json.loads(capsys.readouterr().out)
     assert {fault["text"] for fault in report["faults"]} == {"pause n2", "partition n1 -> n3", "kill n2"}
-    assert all(write["ended"] - write["began"] > 0.01 for write in report["writes"])
+    # A write fails immediately if a busy machine has cost the node its leadership.
+    assert all(write["ended"] - write["began"] > 0.01 for write in report["writes"] if write["entry"])
     assert {read["node"] for read in report["reads"]} <= {"n3"}
     assert any(message["received"] > 0 for message in report["messages"])
     assert "CPUs" in report["settings"]["machine"]

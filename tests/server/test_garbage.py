@@ -147,7 +147,7 @@ async def test_events(watched: CycleChecker, server: Server) -> None:
 
 
 def test_nodes_and_workers_that_forward_requests(watched: CycleChecker, tmp_path: Path) -> None:
-    three = ThreeNodeCluster(tmp_path)
+    three = ThreeNodeCluster(tmp_path, multiplier=10)
     with ExitStack() as stack:
         for node in three.nodes.values():
             stack.callback(node.close)

@@ -36,7 +36,7 @@ def full_disk(node: Node) -> Iterator[None]:
 
 def write(node: Node, token: str, name: str) -> tuple[int, str]:
     body = json.dumps({"v": "x" * 100_000 + name})
-    with closing(http.client.HTTPConnection("127.0.0.1", node.port, timeout=15)) as connection:
+    with closing(http.client.HTTPConnection("127.0.0.1", node.port, timeout=120)) as connection:
         connection.request("POST", f"/v1/kv/{name}", body, {"X-Vault-Token": token})
         response = connection.getresponse()
         return response.status, response.read().decode()

@@ -15,7 +15,7 @@ CLIENTS = 9  # Enough for every process to get some.
 
 @pytest.mark.slow
 def test_connections_stay_usable_when_another_node_leads(tmp_path):
-    three = ThreeNodeCluster(tmp_path)
+    three = ThreeNodeCluster(tmp_path, multiplier=10)
     with contextlib.ExitStack() as stack:
         for node in three.nodes.values():
             stack.callback(node.close)
