@@ -11,7 +11,7 @@ from ...storage.repair.salvage import Salvage, is_text
 from ..process.migration import MARKER_KEY
 from ..seal.root_key import SHAMIR_KEY, UNENCRYPTED_KEYS
 from .outcome import Fate, Outcome
-from .revoked_tokens import is_token_without_lease, revoked_in_log
+from .revoked_tokens import check_leases, revoked_in_log
 from .snapshots import FallbackSnapshot, is_same_write
 
 PLACEHOLDER = b"lost in a repair"
@@ -63,16 +63,17 @@ class EntryRecovery:
             for key in sorted(known_keys - _UNVERIFIABLE_KEYS - self._outcome.fates.keys()):
                 if salvage.may_be_missing(key) and salvage.earlier_versions(key)[:1] != [None]:
                     self._recover(key, None)
-        for key in (*revoked_tokens, *self._tokens_without_lease()):
+        for key in revoked_tokens:
             salvage.put(key, None)
             self._outcome.fates[key] = Fate.WITHHELD
+        if self._barrier is not None:
+            may_be_outdated = bool(revoked_tokens or salvage.lost_writes) or self._has_outdated_pages()
+            check_leases(salvage, self._barrier, self._outcome.fates, may_be_outdated=may_be_outdated)
 
-    def _tokens_without_lease(self) -> list[str]:
-        """Return the storage keys of the tokens that lack their lease. Call this after all entries are recovered."""
-        salvage, barrier = self._salvage, self._barrier
-        if barrier is None:
-            return []
-        return [key for key, value in salvage.entries() if is_token_without_lease(salvage, barrier, key, value)]
+    def _has_outdated_pages(self) -> bool:
+        salvage = self._salvage
+        is_out_of_order = salvage.is_out_of_order and not self.has_corrected_key
+        return is_out_of_order or salvage.has_unreachable_entries or self.has_dropped_writes()
 
     def has_dropped_writes(self) -> bool:
         """Return whether the state file had an intact value that the Raft log shows to be from another time."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 
 from ...storage.barrier import Barrier, CorruptEntry
 from ...storage.repair.salvage import Salvage
@@ -11,6 +12,7 @@ from ..expiry.lease_index import leases_prefix
 from ..mounts.layout import NAMESPACES, ROOT_NAMESPACE_ID, token_namespace_prefix
 from ..tokens.entry import TokenEntry, lease_id
 from ..tokens.tokens import BACKDATING_DIVISOR, EXPIRY_KIND
+from .outcome import Fate
 
 _TOKEN_KEY = re.compile(r"namespaces/([^/]+)/sys/token/id/([^/]+)")
 
@@ -23,23 +25,50 @@ def revoked_in_log(salvage: Salvage) -> list[str]:
     return [key for key in salvage.logged_deletions if _TOKEN_KEY.fullmatch(key) and salvage.get(key) is not None]
 
 
-def is_token_without_lease(salvage: Salvage, barrier: Barrier, key: str, value: bytes) -> bool:
-    """Return whether an entry is a token that lacks its lease.
+def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], *, may_be_outdated: bool) -> None:
+    """Delete each token that lacks its lease, or write the lease again if it was the damage that removed it.
 
-    One commit deletes a token and its lease, which are on different pages unless the store is very small. If it was the
-    damage that removed the lease, the token must not survive either, because it would escape revocation by prefix.
+    One commit deletes a token and its lease, which are on different pages unless the store is very small. A token must
+    not stay without a lease, because it would escape revocation by prefix. ``may_be_outdated`` means that there are
+    signs of dropped writes. Call this after all entries are recovered.
     """
-    if not (match := _TOKEN_KEY.fullmatch(key)):
-        return False
-    namespace, token_key = match.groups()
-    if namespace != ROOT_NAMESPACE_ID and salvage.get(NAMESPACES + namespace) is None:
-        return False  # the data of a deleted namespace is removed in the background, leases first
-    try:
-        token = TokenEntry.load(token_key, barrier.decrypt(key, value))
-    except (CorruptEntry, ValueError, TypeError):  # the server cannot use this token either
-        return False
-    prefix = token_namespace_prefix(token_key)
-    if not (id_ := lease_id(token)) or salvage.get(leases_prefix(prefix) + id_) is not None:
-        return False
-    # ``TokenStore.prepare_to_expire`` replaces the lease of an expired token with this entry.
-    return salvage.get(entry_key(prefix, token.expire_time / BACKDATING_DIVISOR, EXPIRY_KIND, token_key)) is None
+
+    def is_lost(key: str) -> bool:
+        return fates.get(key) is Fate.LOST or salvage.may_be_missing(key)
+
+    for key, token in _tokens(salvage, barrier):
+        if not (id_ := lease_id(token)):
+            continue
+        prefix = token_namespace_prefix(token.key)
+        lease_key = leases_prefix(prefix) + id_
+        # An ambiguous lease is in the Raft log but not in the state file, so a lost log entry may have deleted it.
+        if salvage.get(lease_key) is not None and fates.get(lease_key) is not Fate.AMBIGUOUS:
+            continue
+        if salvage.get(entry_key(prefix, token.expire_time / BACKDATING_DIVISOR, EXPIRY_KIND, token.key)) is not None:
+            continue  # ``TokenStore.prepare_to_expire`` has replaced the lease with this entry
+        # A lease on a damaged page is no sign of a revocation. To delete its token would lock out a valid client, and
+        # would leave the child tokens and the leases of that token without an owner. A revocation also deletes the
+        # token's entry in the expiry index, so that entry is checked instead.
+        expiry_key = entry_key(prefix, token.expire_time, EXPIRY_KIND, token.key)
+        lacks_expiry = token.expire_time and salvage.get(expiry_key) is None and not is_lost(expiry_key)
+        if is_lost(lease_key) and not (may_be_outdated or lacks_expiry):
+            salvage.put(lease_key, barrier.encrypt(lease_key, token.key.encode() if token.lease else b""))
+            fates[lease_key] = Fate.REPAIRED
+        else:
+            salvage.put(key, None)
+            fates[key] = Fate.WITHHELD
+
+
+def _tokens(salvage: Salvage, barrier: Barrier) -> Iterator[tuple[str, TokenEntry]]:
+    """Yield the storage key and the entry of each token that the server could use."""
+    for key, value in salvage.entries():
+        if not (match := _TOKEN_KEY.fullmatch(key)):
+            continue
+        namespace, token_key = match.groups()
+        if namespace != ROOT_NAMESPACE_ID and salvage.get(NAMESPACES + namespace) is None:
+            continue  # the data of a deleted namespace is removed in the background, leases first
+        try:
+            token = TokenEntry.load(token_key, barrier.decrypt(key, value))
+        except (CorruptEntry, ValueError, TypeError):
+            continue
+        yield key, token

@@ -9,6 +9,7 @@ from caveau.server.repair.outcome import Fate
 from caveau.storage.raft.log.segment import RECORD_HEADER_BYTES
 from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.location import Location
+from caveau.storage.repair.pages import INDEX_LEAF, PageFile
 from caveau.storage.sqlite_wal import PAGE_BYTES
 from caveau.tests.storage.repair.stores import overwrite, write_raft
 
@@ -98,3 +99,66 @@ def test_valid_tokens_and_tokens_that_are_being_expired_are_not_damage(history, 
 
     entries = history.run(files("sqlite"), create_tokens)
     assert not history.repair(replace(history, batches=[entries]).write("sqlite", tmp_path / "intact")).has_damage
+
+
+@pytest.fixture
+def many_tokens(history, files):
+    """Return the history with 80 more tokens, whose leases fill several pages, and the values of those tokens."""
+
+    async def create_tokens(server):
+        return [await server.token(["kept"], ttl="500h") for _ in range(80)], server.store.copy()
+
+    tokens, entries = history.run(files("sqlite"), create_tokens)
+    return replace(history, batches=[entries], entries=entries), tokens
+
+
+def zero_page_of_leases(location):
+    """Zero the last leaf that has only the leases of tokens, and return their storage keys."""
+    with closing(PageFile(location.database, [])) as file:
+        pages = {number: page for number in file.numbers if (page := file.page(number)) and page.type == INDEX_LEAF}
+        leaves = {number: [file.row(cell)[0] for cell in page.cells] for number, page in pages.items()}
+    keys, number = max((keys, number) for number, keys in leaves.items() if all("/lease/id/" in key for key in keys))
+    overwrite(location.database, (number - 1) * PAGE_BYTES, bytes(PAGE_BYTES))
+    return keys
+
+
+@pytest.mark.parametrize("damage", ["value", "page"])
+def test_a_valid_token_whose_lease_is_damaged_gets_a_new_lease(many_tokens, tmp_path, damage):
+    history, tokens = many_tokens
+    location = history.write("sqlite", tmp_path / "damaged")
+    if damage == "page":
+        leases = zero_page_of_leases(location)
+    else:
+        leases = [min(key for key in history.entries if "/lease/id/" in key)]
+        put_back(location, {leases[0]: b"damaged" * 5})
+    fates = history.repair(location).fates
+
+    async def count_before_and_after_revocation(server):
+        before = sum([await server.alive(token) for token in tokens])
+        await server.call("update", "sys/leases/revoke-prefix/auth/token/create")
+        return before, sum([await server.alive(token) for token in tokens])
+
+    assert history.run(location, count_before_and_after_revocation) == (len(tokens), 0)
+    assert fates == dict.fromkeys(leases, Fate.REPAIRED)
+
+
+def test_a_revoked_token_whose_lease_would_be_in_a_gap_does_not_survive(many_tokens, tmp_path):
+    """The revocations have reached the expiry index, but not the pages with the tokens."""
+    history, _ = many_tokens
+    revoked = {key: value for key, value in history.entries.items() if "/sys/expire/" not in key}
+    location = replace(history, batches=[revoked]).write("sqlite", tmp_path / "damaged")
+    token_key = zero_page_of_leases(location)[0][-32:]
+    assert history.repair(location).fates[history.key(f"/token/id/{token_key}")] is Fate.WITHHELD
+
+
+def test_a_lease_that_only_the_log_has_does_not_keep_its_token_alive(history, files, revocation, tmp_path):
+    """The revocation was in the lost end of the log, and has reached all pages except that of the token."""
+    (key, entries), secret = revocation, history.key("/late-11")
+
+    async def encrypt(server):
+        return [{secret: server.core.seal.barrier.encrypt(secret, b"{}")} for _ in range(2)]
+
+    old, new = history.run(files("sqlite"), encrypt)  # these show that some pages are outdated
+    location = write_node_whose_log_ends_early(history, tmp_path, [old, {key: entries[key]}], [entries | old, new])
+    history.repair(location)
+    assert_revoked(history, location)
