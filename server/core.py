@@ -165,6 +165,7 @@ class Core:
         self.snapshots = ServerSnapshots(self, self.seal, lambda: self.role.is_leader)
         self.schedules = Schedules(self.snapshots, self.seal, self.metrics)
         self.storage_monitor = StorageMonitor(self, self.seal, self.metrics, scheduled=role is Role)
+        self.snapshots.on_data_replaced = self.storage_monitor.seal_check.forget
         self._requests = self.metrics.timing("core.handle_request")
         self._logins = self.metrics.timing("core.handle_login_request")
         self._observed = 0  # requests since the metrics were last aggregated

@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from ...framework.errors import CorruptEntry, InvalidRequest, StoreError
 from ...storage.health import Finding
+from ...storage.seals.shamir import ShamirSeal
 from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
 from ..seal.unseal import SealCore
 from .seal_config import parse_seal_config
@@ -44,6 +45,10 @@ class SealCheck:
             if entries == await self._read():
                 self._intact = entries
 
+    def forget(self) -> None:
+        """Discard the remembered entries, because a snapshot replaces the stored ones."""
+        self._intact = None
+
     async def run(self) -> None:
         """Report the damaged entries to the storage health, and clear the findings about the others."""
         with suppress(StoreError):  # the seal is unreachable, or needs a damaged entry; both are reported elsewhere
@@ -78,11 +83,13 @@ class SealCheck:
         """Return the keys of the damaged entries. Raises StoreError if the seal cannot be used."""
         if self._intact_config(entries) not in (None, entries.config):
             return {SEAL_CONFIG}
-        if await asyncio.to_thread(parse_seal_config, entries.config) is None:  # it may search for a seal plugin
+        config = await asyncio.to_thread(parse_seal_config, entries.config)  # it may search for a seal plugin
+        if config is None:
             return {SEAL_CONFIG}
         if not await self._unwraps(entries.config, entries.stored_root):
             return {STORED_ROOT}
-        if entries.recovery_key and not await self._unwraps(entries.config, entries.recovery_key):
+        uses_recovery_key = entries.recovery_key and config["type"] != ShamirSeal.type
+        if uses_recovery_key and not await self._unwraps(entries.config, entries.recovery_key):
             return {RECOVERY_KEY}
         return set()
 
@@ -94,4 +101,4 @@ class SealCheck:
     def _on_change(self, finding: Finding, is_present: bool) -> None:
         # If a snapshot has replaced the configuration, the remembered one may have been the damaged one.
         if finding.subject == SEAL_CONFIG and not is_present:
-            self._intact = None
+            self.forget()

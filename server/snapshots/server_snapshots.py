@@ -69,6 +69,7 @@ class ServerSnapshots:
 
     def __init__(self, server: _Server, seal: SealCore, is_leader: Callable[[], bool]) -> None:
         self._server, self._seal, self._is_leader = server, seal, is_leader
+        self.on_data_replaced: Callable[[], None] = lambda: None
 
     @property
     def store(self) -> Snapshots:
@@ -236,6 +237,7 @@ class ServerSnapshots:
         await self._server.suspend()
         try:
             await switch()
+            self.on_data_replaced()
         finally:
             try:
                 await seal.barrier.reload()

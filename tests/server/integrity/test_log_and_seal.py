@@ -15,7 +15,7 @@ from caveau.storage.raft.log.wal import Entry, Wal, segment_name
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
 from caveau.tests.server.harness import Server
-from caveau.tests.server.snapshots.snapshotting import on_disk, put, value
+from caveau.tests.server.snapshots.snapshotting import on_disk, put, restore, save, value
 from caveau.tests.storage.repair.stores import contents, flip, overwrite
 
 from .test_damaged_entries import data, repair, verify
@@ -165,3 +165,20 @@ async def test_a_damaged_recovery_key_is_found():
         assert damaged_keys(server) == [RECOVERY_KEY]
     finally:
         await server.seal()
+
+
+async def test_a_shamir_seal_ignores_a_leftover_recovery_key(server):
+    """An offline repair can take it from a snapshot from before a seal migration. Nothing could replace it."""
+    await server.store.commit({RECOVERY_KEY: await StaticSeal("a", {"a": bytes(32)}).wrap(bytes(32))})
+    assert await verify(server) == []
+
+
+async def test_a_restore_that_corrects_the_seal_configuration_is_not_damage(tmp_path):
+    async with on_disk("sqlite", tmp_path / "caveau.sqlite3") as server:
+        snapshot, intact = await save(server), await server.store.get(SEAL_CONFIG)
+        await server.seal()
+        await server.store.commit({SEAL_CONFIG: intact.replace(b'"version":1', b'"version":3')})
+        await server.unseal()  # the server takes the damaged configuration as intact
+        await restore(server, snapshot)
+        assert await verify(server) == []
+        assert await server.store.get(SEAL_CONFIG) == intact
