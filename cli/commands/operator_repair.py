@@ -74,7 +74,11 @@ def _build_request(run: Invocation) -> Request:
     seals = [make_seal(config), make_disabled_seals(config)] if config else []
     return Request(
         location=location,
-        credentials=Credentials([seal for seal in seals if isinstance(seal, SealGroup)], partial(_read_shares, run)),
+        credentials=Credentials(
+            [seal for seal in seals if isinstance(seal, SealGroup)],
+            partial(_read_shares, run, "unseal", "every entry can be verified"),
+            partial(_read_shares, run, "recovery", "the lost recovery key can be recreated"),
+        ),
         should_revoke_tokens=partial(_report_and_offer_revocation, run),
         node=ConfiguredNode(
             storage.options.get("node_id", "") if storage else "",
@@ -86,8 +90,8 @@ def _build_request(run: Invocation) -> Request:
     )
 
 
-def _read_shares(run: Invocation, threshold: int) -> list[str]:
-    """Read the unseal keys from ``-keys-file``, or prompt for them on a terminal until the input is empty."""
+def _read_shares(run: Invocation, kind: str, purpose: str, threshold: int) -> list[str]:
+    """Read unseal or recovery keys from ``-keys-file``, or prompt for them on a terminal until the input is empty."""
     if source := run.flags.get_string("keys-file"):
         try:
             return list(dict.fromkeys(filter(None, map(str.strip, files.read_text(source).splitlines()))))
@@ -95,9 +99,10 @@ def _read_shares(run: Invocation, threshold: int) -> list[str]:
             raise CommandError(str(error), 1) from error
     shares: list[str] = []
     if sys.stdin.isatty():
-        needed = f"{threshold} of the unseal keys" if threshold else "the unseal keys"
-        print(f"Enter {needed}, so that every entry can be verified. Finish with an empty line.", file=sys.stderr)
-        while share := run.prompt(f"Unseal Key {len(shares) + 1} (will be hidden): ", lambda reason: reason).strip():
+        needed = f"{threshold} of the {kind} keys" if threshold else f"the {kind} keys"
+        print(f"Enter {needed}, so that {purpose}. Finish with an empty line.", file=sys.stderr)
+        label = f"{kind.title()} Key"
+        while share := run.prompt(f"{label} {len(shares) + 1} (will be hidden): ", lambda reason: reason).strip():
             shares.append(share)
     return shares
 
@@ -124,6 +129,7 @@ def _report_and_offer_revocation(run: Invocation, outcome: Outcome) -> bool:
 def _conclusion(outcome: Outcome) -> list[str]:
     """Return the paragraphs that follow the report."""
     from ...server.lost_writes import ACKNOWLEDGE_COMMAND
+    from ...server.repair.outcome import REKEY_ADVICE, REKEY_WARNING
     from ...storage.repair.replacement import REPORT_FILE_NAME
 
     paragraphs = []
@@ -150,6 +156,8 @@ def _conclusion(outcome: Outcome) -> list[str]:
             'command installed the server. "caveau setup -restore" goes back to a snapshot completely.'
         )
         paragraphs.append(f"The server warns about lost writes until you run: {ACKNOWLEDGE_COMMAND}")
+    if outcome.needs_rekey:  # repeated, because a long report has scrolled off the screen
+        paragraphs.append(" ".join((f"{REKEY_WARNING}.", *REKEY_ADVICE)))
     return paragraphs
 
 
@@ -174,7 +182,8 @@ REPAIR = Command(
         Flag(
             "keys-file",
             "string",
-            'File with the unseal keys, one per line, or "-" for standard input. Not needed with auto-unseal.',
+            'File with the unseal keys, one per line, or "-" for standard input. With auto-unseal, the file has '
+            "the recovery keys, and is needed only if the stored recovery key is lost.",
             placeholder="file",
         ),
         Flag("revoke-tokens", "bool", "Revoke all tokens when the server is next unsealed, without prompting."),

@@ -6,6 +6,7 @@ import asyncio
 import base64
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -37,7 +38,12 @@ _ACTIONS = {
     "revoked": "Revoked",
     "restored": "Restored to its value in the snapshot",
     "discarded": "Deleted",
+    "withheld": "Not restored",
 }
+_WITHHELD_NOTE = (
+    "Some entries were not restored, because their older versions could give back access that you have revoked. Write "
+    "them again, or restore them anyway by adding -allow-older=NAME for each entry."
+)
 _REPAIR_FILES_ADVICE = (
     "To repair the files of a single node, stop the server and run `caveau operator repair`. "
     "A node of a cluster gets intact data from its peers."
@@ -60,6 +66,8 @@ def verify(run: Invocation) -> int:
     flags = run.flags
     if not flags.get_bool("repair") and (flags.get_string("snapshot") or flags.get_bool("discard")):
         raise CommandError("-snapshot and -discard require -repair", 1)
+    if flags.get_strings("allow-older") and not flags.get_string("snapshot"):
+        raise CommandError("-allow-older requires -repair and -snapshot", 1)
     if run.args and flags.get_bool("repair"):
         raise CommandError("-repair needs a running server. For a stopped one, run `caveau operator repair`.", 1)
     if not run.args and (flags.get_strings("config") or flags.get_string("keys-file")):
@@ -95,16 +103,37 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
     if status["last_error"]:
         report["notes"].append(f"The verification was not completed: {status['last_error']}")
     damaged = [problem["subject"] for problem in status["problems"] if problem["kind"] == "entry"]
+    allow_older = _keys_of_named_entries(run.flags.get_strings("allow-older"), status["problems"])
     if damaged and run.flags.get_bool("repair"):
         snapshot = run.flags.get_string("snapshot")
         body = {
             "entries": _read_entries(snapshot, damaged) if snapshot else {},
+            "allow_older": allow_older,
             "discard": run.flags.get_bool("discard"),
         }
         with run.on_error("Error repairing the storage"):
             report["repairs"] = run.client.request_data("POST", _REPAIR_PATH, body=body)["entries"]
             status = run.client.request_data("GET", _VERIFY_PATH)
+        if any(repair["action"] == "withheld" for repair in report["repairs"]):
+            report["notes"].append(_WITHHELD_NOTE)
     return report | {"problems": status["problems"]}
+
+
+def _keys_of_named_entries(names: Sequence[str], problems: list[dict[str, str]]) -> list[str]:
+    """Return the storage keys of the damaged entries that have these names or keys. Raises CommandError."""
+    keys = []
+    for name in names:
+        matches = [
+            problem["subject"]
+            for problem in problems
+            if problem["kind"] == "entry" and name in (problem["name"], problem["subject"])
+        ]
+        if not matches:
+            raise CommandError(f'-allow-older: no damaged entry is named "{name}"')
+        if len(matches) > 1:
+            raise CommandError(f'-allow-older: "{name}" is ambiguous. Use one of these keys: {", ".join(matches)}')
+        keys += matches
+    return keys
 
 
 def _read_entries(snapshot: str, keys: list[str]) -> dict[str, str]:
@@ -209,6 +238,13 @@ VERIFY = Command(
             "entries. Also revoke damaged tokens.",
         ),
         Flag("snapshot", "string", "With -repair, restore entries from this snapshot file if they cannot be rebuilt."),
+        Flag(
+            "allow-older",
+            "strings",
+            "With -snapshot, restore an older version of this policy, user or other entry that controls access. Name "
+            'the entry as the report does, such as "policy kids". May be repeated.',
+            placeholder="name",
+        ),
         Flag(
             "discard",
             "bool",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING, Literal
 
 from ...framework.errors import CorruptEntry, StoreError
@@ -15,6 +15,8 @@ from ...storage.seals.shamir import ShamirSeal
 from ...storage.store import Transaction
 from ..seal.root_key import SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ..seal.unseal import SealCore
+from ..tokens.tokens import BATCH_GENERATION_KEY, new_batch_generation
+from .older_versions import controls_access, denies_access, is_same_write
 from .seal_check import SealCheck
 
 if TYPE_CHECKING:
@@ -22,8 +24,8 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-Action = Literal["repaired", "revoked", "restored", "discarded"]
-"""What was done to an entry. Only ``repaired`` is sure to have lost nothing."""
+Action = Literal["repaired", "revoked", "restored", "discarded", "withheld"]
+"""What was done to an entry. Only ``repaired`` is sure to have lost nothing. A ``withheld`` entry is still damaged."""
 
 _TOKEN_KEY = re.compile(r"namespaces/[^/]+/sys/token/id/([^/]+)")
 _MARKER_KEY = re.compile(r"namespaces/[^/]+/(sys/expire|sys/token/(parent|visited)|identity/group-member)/.+")
@@ -31,12 +33,19 @@ _MARKER_KEY = re.compile(r"namespaces/[^/]+/(sys/expire|sys/token/(parent|visite
 
 
 async def repair_entries(
-    seal: SealCore, seal_check: SealCheck, namespaces: Namespaces, older_entries: Mapping[str, bytes], *, discard: bool
+    seal: SealCore,
+    seal_check: SealCheck,
+    namespaces: Namespaces,
+    older_entries: Mapping[str, bytes],
+    *,
+    allow_older: Collection[str],
+    discard: bool,
 ) -> dict[str, Action]:
     """Repair the entries that are known to be damaged, and return what was done to each, by storage key.
 
     An entry whose value is lost is replaced by its ciphertext in ``older_entries``, which come from a snapshot. If that
-    has none that decrypts, the entry is deleted with ``discard``, and stays damaged otherwise.
+    has none that decrypts, the entry is deleted with ``discard``, and stays damaged otherwise. An older version of
+    an entry that controls access is withheld, unless its key is in ``allow_older``.
     """
     barrier, actions = seal.barrier, dict[str, Action]()
     damaged = {finding.subject for finding in barrier.health.findings("entry")}
@@ -50,14 +59,16 @@ async def repair_entries(
         may_discard, older = discard and key != SHAMIR_KEY, older_entries.get(key)
         if key == SHAMIR_KEY and not await _is_current_unseal_key(barrier, older or b""):
             older = None
-        if action := await namespaces.store.run(_repair_entry, 3, namespaces, key, older, may_discard):
+        may_be_older = key == SHAMIR_KEY or not controls_access(key) or key in allow_older
+        if action := await namespaces.store.run(_repair_entry, 3, namespaces, key, older, may_be_older, may_discard):
             actions[key] = action
     if STORED_ROOT in damaged:
         async with seal.lock:
             await seal.root_key.replace()
         actions[STORED_ROOT] = "repaired"
     for key, action in actions.items():
-        _log.warning("the damaged entry at %r was %s", key, action)
+        if action != "withheld":
+            _log.warning("the damaged entry at %r was %s", key, action)
     return actions
 
 
@@ -75,9 +86,9 @@ async def _is_current_unseal_key(barrier: Barrier, entry: bytes) -> bool:
 
 
 async def _repair_entry(
-    txn: Transaction, namespaces: Namespaces, key: str, older: bytes | None, discard: bool
+    txn: Transaction, namespaces: Namespaces, key: str, older: bytes | None, may_be_older: bool, discard: bool
 ) -> Action | None:
-    """Repair one entry in the way that loses least. Returns None if it was left as it is."""
+    """Repair one entry in the way that loses least. Returns None if there is nothing to replace it with."""
     barrier = namespaces.barrier
     txn.replacing = key
     await txn.get(key)  # so that a concurrent write to the entry is not overwritten
@@ -96,10 +107,20 @@ async def _repair_entry(
         await namespaces.tokens.trees.revoke(txn, token[1])
         return "revoked"
     try:
-        txn.put(key, barrier.decrypt(key, older or b""))
+        value = barrier.decrypt(key, older or b"")
     except CorruptEntry:
-        if not discard:
-            return None
-        txn.delete(key)
-        return "discarded"
-    return "restored"
+        value = None
+    is_current = value is not None and is_same_write(stored, older or b"")
+    if key == BATCH_GENERATION_KEY and not is_current:  # an older or missing value would revive revoked batch tokens
+        txn.put(key, new_batch_generation())
+        return "revoked"
+    if value is not None and (is_current or may_be_older):
+        txn.put(key, value)
+        return "restored"
+    # An operator who passes a snapshot that has a policy expects to get the policy back, not to lose its deny rules.
+    if value is not None and (denies_access(key) or not discard):
+        return "withheld"
+    if not discard:
+        return None
+    txn.delete(key)
+    return "discarded"

@@ -46,6 +46,8 @@ _NAMESPACE_NAMES: Final = {
     "sys/password/": "password policy {}",
     "sys/token/id/": "a token",
     "sys/token/role/": "token role {}",
+    "sys/token/batch-generation": "the current generation of batch tokens",
+    "sys/token/batch-keys": "the keys of migrated batch tokens",
     "sys/token/": "an index entry of the token store",
     "sys/cubbyhole/": "an entry in a token's cubbyhole",
     "sys/lease/id/": "a lease",

@@ -2,33 +2,21 @@
 
 from __future__ import annotations
 
-import re
 from contextlib import suppress
 
 from ...storage.barrier import Barrier, CorruptEntry
 from ...storage.bit_flips import single_bit_variants, text_variants
 from ...storage.repair.salvage import Salvage, is_text
+from ..integrity.older_versions import controls_access, denies_access, is_same_write
 from ..process.migration import MARKER_KEY
-from ..seal.root_key import SHAMIR_KEY, UNENCRYPTED_KEYS
+from ..seal.root_key import UNENCRYPTED_KEYS
+from ..tokens.tokens import BATCH_GENERATION_KEY, new_batch_generation
 from .outcome import Fate, Outcome
 from .revoked_tokens import check_leases, revoked_in_log
-from .snapshots import FallbackSnapshot, is_same_write
+from .snapshots import FallbackSnapshot
 
 PLACEHOLDER = b"lost in a repair"
 """The value of a lost entry that must not look absent. It does not decrypt, so requests that depend on it fail."""
-_DENYING = re.compile(
-    r"namespaces/[^/]+/(sys/policy/|identity/(?!mfa/method/|oidc/|invitation/|refresh-)"
-    rf"|auth/[^/]+/(crls?|denied|instance)/)|{SHAMIR_KEY}$"
-)
-"""Entries that restrict access. An older version could grant too much, and so could their absence: a policy may contain
-a deny rule, and an entity may be disabled. ``denied`` and ``instance`` are the deny list and the access list of the AWS
-auth method. An unseal key from before a rekey would wrap the next root key, and so make the old shares valid again."""
-_WITHHELD = re.compile(
-    r"namespaces/[^/]+/(sys/token/id/|sys/cubbyhole/|auth/|core/auth/|identity/(oidc|invitation|refresh-grant)/"
-    r"|logical/[^/]+/(otp|acme/eab)/)|core/(raft/(node|join-token)/|webhooks/|deletions/|first-start)"
-)
-"""Entries that grant access or trigger an action. An older version could undo a revocation, or make a one-time
-credential valid again. Token roles are under ``auth/``."""
 _UNVERIFIABLE_KEYS = {*UNENCRYPTED_KEYS, MARKER_KEY}
 _MAX_SEARCHED_BITS = 2_000_000
 """Limits the search for flipped bits in one repair. So many damaged entries have another cause."""
@@ -60,6 +48,7 @@ class EntryRecovery:
             salvage.gaps = sorted({*salvage.gaps, *salvage.possible_gaps})
         if salvage.gaps or salvage.vanished:
             known_keys = {*salvage.earlier_keys(), *(key for gap in salvage.gaps for key in self._snapshot.keys(gap))}
+            known_keys.add(BATCH_GENERATION_KEY)  # it may have been written for the first time after the snapshot
             for key in sorted(known_keys - _UNVERIFIABLE_KEYS - self._outcome.fates.keys()):
                 if salvage.may_be_missing(key) and salvage.earlier_versions(key)[:1] != [None]:
                     self._recover(key, None)
@@ -69,6 +58,13 @@ class EntryRecovery:
         if self._barrier is not None:
             may_be_outdated = bool(revoked_tokens or salvage.lost_writes) or self._has_outdated_pages()
             check_leases(salvage, self._barrier, self._outcome.fates, may_be_outdated=may_be_outdated)
+        self._replace_lost_batch_generation()
+
+    def _replace_lost_batch_generation(self) -> None:
+        """Start a new generation of batch tokens if this repair, or an earlier one without keys, found it lost."""
+        if self._barrier is not None and self._salvage.get(BATCH_GENERATION_KEY) == PLACEHOLDER:
+            self._salvage.put(BATCH_GENERATION_KEY, self._barrier.encrypt(BATCH_GENERATION_KEY, new_batch_generation()))
+            self._outcome.fates[BATCH_GENERATION_KEY] = Fate.NEW_GENERATION
 
     def _has_outdated_pages(self) -> bool:
         salvage = self._salvage
@@ -117,9 +113,9 @@ class EntryRecovery:
             return
         # Ciphertexts do not show which one is newer, so no version of access data is safe. Of any other entry, the
         # version that the snapshot lacks is probably the newer one. If it is not, the snapshot still has the other.
-        if _DENYING.match(key):
+        if denies_access(key):
             value, fate = PLACEHOLDER, Fate.DENIED
-        elif _WITHHELD.match(key):
+        elif controls_access(key):
             value, fate = None, Fate.WITHHELD
         else:
             # That the state file lacks an entry is no evidence of a deletion, because a page from another time can hide
@@ -178,8 +174,8 @@ class EntryRecovery:
         for value, _ in intact:
             if damaged is not None and is_same_write(damaged, value):
                 return value, Fate.REPAIRED
-        if _DENYING.match(key):
+        if denies_access(key):
             return PLACEHOLDER, Fate.DENIED
         if not intact:
             return None, Fate.LOST
-        return (None, Fate.WITHHELD) if _WITHHELD.match(key) else intact[0]
+        return (None, Fate.WITHHELD) if controls_access(key) else intact[0]

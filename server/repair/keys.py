@@ -15,6 +15,7 @@ from ...storage import shamir
 from ...storage.barrier import KEYRING, ROOT, Barrier, CorruptEntry, WrongRootKey
 from ...storage.bit_flips import single_bit_variants, text_variants
 from ...storage.inmem import InmemStore
+from ...storage.keyring import KEY_SIZE
 from ...storage.repair.salvage import Salvage
 from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
 from ...storage.seals.group import ServerSeal
@@ -37,10 +38,12 @@ class KeysDoNotFit(InvalidRequest):
 @dataclass(frozen=True, slots=True)
 class Credentials:
     """The configured auto-unseal seals, and a function that returns the unseal keys when given the threshold. It
-    returns none if the operator has not provided them."""
+    returns none if the operator has not provided them. ``read_recovery_shares`` does the same for the recovery keys,
+    and is called only if the stored recovery key is lost."""
 
     seals: Sequence[ServerSeal]
     read_shares: Callable[[int], Sequence[str]]
+    read_recovery_shares: Callable[[int], Sequence[str]] = lambda threshold: ()
 
 
 class KeyRecovery:
@@ -65,12 +68,16 @@ class KeyRecovery:
             shares = [*map(decode_share, credentials.read_shares(config["threshold"] if config else 0))]
             seals = [ShamirSeal(_combine(shares))] if shares else []
         if not seals:
+            if self._lacks_recovery_key(config):
+                self._withhold_recovery_key()
             self._store_seal_config(config)
             return None
         with self._runner:
             try:
                 barrier, seal = self._unseal(seals)
-                self._repair_copies(barrier, seal, shares)
+                self._repair_copies(barrier, shares)
+                if not shares and (self._is_recovery_key_damaged(seal) or self._lacks_recovery_key(config)):
+                    shares = self._recreate_recovery_key(seal, credentials, config)
             finally:
                 for configured in credentials.seals:
                     self._runner.run(configured.close())
@@ -96,7 +103,7 @@ class KeyRecovery:
             if (value := salvage.get(damaged_key)) is not None:
                 salvage.put(damaged_key, None)
                 self._use(key, (salvage.get(key) or value, Fate.REPAIRED))
-        if salvage.get(key) is not None:
+        if salvage.get(key) is not None or key == RECOVERY_KEY:
             return
         is_lost = key in REQUIRED_KEYS or key in salvage.unreadable or salvage.may_be_missing(key)
         if is_lost and (version := next(self._versions(key), None)):
@@ -160,8 +167,8 @@ class KeyRecovery:
             return self._runner.run(_open_barrier(self._salvage.get(KEYRING) or b"", root_key))
         return None
 
-    def _repair_copies(self, barrier: Barrier, seal: ServerSeal, shares: Sequence[bytes]) -> None:
-        """Write the encrypted copies of the root key and the unseal key again, and check the recovery key."""
+    def _repair_copies(self, barrier: Barrier, shares: Sequence[bytes]) -> None:
+        """Write the encrypted copies of the root key and the unseal key again."""
         copies = {ROOT: barrier.keyring.root_key} | ({SHAMIR_KEY: _combine(shares)} if shares else {})
         for key, plaintext in copies.items():
             with suppress(CorruptEntry):
@@ -169,22 +176,57 @@ class KeyRecovery:
                     self._salvage.put(key, stored)  # discards conflicting versions, which may predate a rekey
                     continue
             self._use(key, (barrier.encrypt(key, plaintext), Fate.REPAIRED))
-        if shares:
-            return
-        self._salvage.deleted.add(SHAMIR_KEY)  # a snapshot from before a seal migration still has it
+        if not shares:
+            self._salvage.deleted.add(SHAMIR_KEY)  # a snapshot from before a seal migration still has it
+
+    def _is_recovery_key_damaged(self, seal: ServerSeal) -> bool:
+        """Correct a flipped bit in the stored recovery key, and return whether the seal still cannot unwrap it.
+
+        An older version is never used. The server unseals without this key, and shares from before a rekey could
+        generate a root token.
+        """
         if self._salvage.get(RECOVERY_KEY) is None:
-            return
+            return False
         for version in self._versions(RECOVERY_KEY, flips=seal.type in LOCAL_SEAL_TYPES):
+            if version[1] not in (None, Fate.REPAIRED):
+                break
             try:
                 self._runner.run(seal.unwrap(version[0]))
             except (CaveauError, ValueError, KeyError, TypeError) as error:
                 if seal.type in LOCAL_SEAL_TYPES or isinstance(error, WrongSealKey):
                     continue
-                return  # the seal may only be unreachable, which is no reason to bring back an older key
+                return False  # the seal may only be unreachable
             self._use(RECOVERY_KEY, version)
-            return
+            return False
+        return True
+
+    def _lacks_recovery_key(self, config: dict[str, Any] | None) -> bool:
+        """Return whether the seal configuration describes recovery shares, but no recovery key is stored."""
+        has_shares = config is not None and config["type"] != ShamirSeal.type and config["shares"] > 0
+        return has_shares and self._salvage.get(RECOVERY_KEY) is None
+
+    def _withhold_recovery_key(self) -> None:
         self._salvage.put(RECOVERY_KEY, None)
-        self._outcome.fates[RECOVERY_KEY] = Fate.LOST
+        self._outcome.fates[RECOVERY_KEY] = Fate.NEEDS_RECOVERY_SHARES
+
+    def _recreate_recovery_key(
+        self, seal: ServerSeal, credentials: Credentials, config: dict[str, Any] | None
+    ) -> list[bytes]:
+        """Store the recovery key that the operator's shares produce, and return the shares. Raises KeysDoNotFit.
+
+        Nothing is left to verify them against. That grants nothing, because the operator can already decrypt all data.
+        """
+        # A configuration from a snapshot may have the threshold from before a rekey.
+        is_current = self._outcome.fates.get(SEAL_CONFIG) in (None, Fate.REPAIRED)
+        threshold = config["threshold"] if config and is_current else 0
+        shares = [*map(decode_share, credentials.read_recovery_shares(threshold))]
+        if not shares:
+            self._withhold_recovery_key()
+        elif len(shares) < threshold or len(secret := _combine(shares)) != KEY_SIZE:
+            raise KeysDoNotFit("the recovery key is lost, and too few recovery keys were provided to recreate it")
+        else:
+            self._use(RECOVERY_KEY, (self._runner.run(seal.wrap(secret)), Fate.FROM_RECOVERY_SHARES))
+        return shares
 
 
 async def _open_barrier(keyring: bytes, root_key: bytes) -> Barrier | None:

@@ -11,6 +11,13 @@ from pathlib import Path
 from ...framework.records import dataclass
 from ...storage.repair.btree import KeyRange
 from ..mounts.entry_names import EntryNames
+from ..seal.root_key import STORED_ROOT
+
+REKEY_WARNING = "WARNING: Unseal keys or a root key that you have replaced may be valid again"
+REKEY_ADVICE = (
+    "Only an older copy of the sealed root key could decrypt the data.",
+    'As soon as the server is unsealed, run "caveau operator rekey".',
+)
 
 
 class Fate(StrEnum):
@@ -22,6 +29,9 @@ class Fate(StrEnum):
     FROM_SNAPSHOT = "Restored from the snapshot, and possibly out of date"
     DENIED = "Lost, and denying access until you write them again or delete them"
     WITHHELD = "Lost, and not restored, because they may have been revoked or deleted on purpose"
+    NEW_GENERATION = "Possibly lost, and replaced, which revokes all batch tokens"
+    FROM_RECOVERY_SHARES = "Lost, and recreated from the recovery keys that you provided, which could not be verified"
+    NEEDS_RECOVERY_SHARES = "Lost until you run this command with -config, and with your recovery keys in -keys-file"
     LOST = "Lost"
 
 
@@ -49,9 +59,15 @@ class Outcome:
     def has_damage(self) -> bool:
         return bool(self.problems or self.fates or self.has_loss)
 
+    @property
+    def needs_rekey(self) -> bool:
+        """Whether the sealed root key may be from before a rekey."""
+        return self.fates.get(STORED_ROOT) in (Fate.OLDER, Fate.FROM_SNAPSHOT)
+
     def sections(self) -> Iterator[tuple[str, list[str]]]:
         """Yield the heading and the lines of each part of the report that is not empty."""
-        sections = {"Damaged files": self.problems, "Snapshots that could not be used": self.skipped_snapshots}
+        sections = {REKEY_WARNING: [*REKEY_ADVICE]} if self.needs_rekey else {}
+        sections |= {"Damaged files": self.problems, "Snapshots that could not be used": self.skipped_snapshots}
         sections["Snapshot"] = [self.snapshot] if self.snapshot else []
         for fate in Fate:
             names = Counter(self.names.describe(key) for key in sorted(self.fates) if self.fates[key] is fate)

@@ -14,18 +14,13 @@ from ...storage.repair.salvage import Salvage
 from ...storage.snapshots import unpack
 from ...storage.snapshots.state import EntryReader
 from ..installation import CLUSTER_KEY
+from ..integrity.older_versions import TAG, is_same_write
 from ..mounts.layout import TOKEN_SALT_KEY
 from ..snapshots.local_directories import known_directories
 from .outcome import Outcome
 
-_NONCE, _TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
 _IDENTIFYING_KEYS = (TOKEN_SALT_KEY, CLUSTER_KEY)
 """These are written only once, so their ciphertext identifies a server without any need for keys."""
-
-
-def is_same_write(damaged: bytes, intact: bytes) -> bool:
-    """Return whether two ciphertexts come from the same write. Each write has its own random nonce and its own tag."""
-    return len(intact) > _NONCE.stop and any(damaged[part] == intact[part] for part in (_NONCE, _TAG))
 
 
 class FallbackSnapshot:
@@ -79,7 +74,7 @@ class FallbackSnapshot:
         archive = unpack(file, self._directory)
         reader = EntryReader(archive.state)
         pairs = [(self._salvage.get(key), reader.get(key)) for key in _IDENTIFYING_KEYS]
-        matches = [is_same_write(own, other) for own, other in pairs if own and other and any(own[_TAG])]
+        matches = [is_same_write(own, other) for own, other in pairs if own and other and any(own[TAG])]
         if matches and not any(matches):
             reader.close()
             raise InvalidRequest("this snapshot was taken from a different server")

@@ -25,6 +25,9 @@ class RepairParams(Params):
     entries: Annotated[
         dict[str, str], Field("Encrypted entries from a snapshot that replace damaged ones, in base64 by key.", PAIRS)
     ] = field(default_factory=dict)
+    allow_older: Annotated[
+        list[str], Field("Keys of entries that control access, and that may be replaced with an older version anyway.")
+    ] = field(default_factory=list)
     discard: Annotated[bool, Field("If true, damaged entries that cannot be repaired or replaced are deleted.")] = False
 
 
@@ -85,8 +88,10 @@ class StorageHealthRoutes(SystemRoutes):
             raise InvalidRequest("the values of entries must be in base64") from None
         names = await EntryNames.load(req.root)
         seal_check = server.storage_monitor.seal_check
-        actions = await repair_entries(server.seal, seal_check, namespaces, older_entries, discard=p.discard)
-        if actions:
+        actions = await repair_entries(
+            server.seal, seal_check, namespaces, older_entries, allow_older=p.allow_older, discard=p.discard
+        )
+        if set(actions.values()) - {"withheld"}:
             await self._reload()
         return {
             "entries": [

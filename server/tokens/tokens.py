@@ -54,7 +54,7 @@ _ID_LENGTH = 24
 _MAX_DESCENDANTS_ON_EXPIRY = 8
 BACKDATING_DIVISOR = 1000  # maps the current time to January 1970
 _BATCH_KEY = "sys/token/batch"  # associated data for encrypting batch tokens
-_BATCH_GENERATION_KEY = f"{ROOT.prefix}sys/token/batch-generation"
+BATCH_GENERATION_KEY = f"{ROOT.prefix}sys/token/batch-generation"
 """A random suffix for ``_BATCH_KEY``. It exists only if all batch tokens have been revoked at some time."""
 _MIN_NAMESPACE_DOT_INDEX = len(SERVICE_PREFIX)  # minimum length of the text before the dot and the namespace's id
 
@@ -65,6 +65,11 @@ def random_id(length: int = _ID_LENGTH) -> str:
     while len(text) < length:  # twice the required bytes, since one in 32 is dropped
         text += os.urandom(2 * length).translate(_BASE_62, _BIASED)
     return text[:length].decode()
+
+
+def new_batch_generation() -> bytes:
+    """Return a new value for ``BATCH_GENERATION_KEY``. Storing it invalidates the batch tokens of this server."""
+    return random_id().encode()
 
 
 Cleanup = Callable[[View, Sequence[TokenEntry]], Awaitable[None]]
@@ -111,10 +116,10 @@ class TokenStore:
 
         Existing tokens no longer decrypt. A cutoff time would not work on a machine that starts with a wrong clock.
         """
-        generation, migrated_keys = random_id(), [*map(adopted.batch_keys, prefixes)]
+        generation, migrated_keys = new_batch_generation(), [*map(adopted.batch_keys, prefixes)]
 
         async def start_generation(txn: Transaction) -> None:
-            txn.put(_BATCH_GENERATION_KEY, generation.encode())
+            txn.put(BATCH_GENERATION_KEY, generation)
             for key in migrated_keys:
                 txn.delete(key)
 
@@ -397,7 +402,7 @@ class TokenStore:
 
 async def _batch_associated_data(view: ReadView) -> str:
     """Return the associated data with which the batch tokens of the current generation are encrypted."""
-    return _BATCH_KEY + (await view.get(_BATCH_GENERATION_KEY) or b"").decode()
+    return _BATCH_KEY + (await view.get(BATCH_GENERATION_KEY) or b"").decode()
 
 
 @lru_cache(256)

@@ -118,3 +118,12 @@ def test_a_running_server_is_verified_and_repaired_from_a_snapshot(caveau, tmp_p
         assert (repaired.code, repaired.out.splitlines()[0]) == (0, "Restored to its value in the snapshot: kv/wifi")
         assert caveau("kv", "get", "-field=password", "kv/wifi").out == "1"
         assert "Storage Damaged" not in caveau("status").out
+
+        with closing(sqlite3.connect(tmp_path / "data/caveau.sqlite3", isolation_level=None)) as database:
+            database.execute("UPDATE kv SET v = zeroblob(50) WHERE k LIKE '%/policy/default'")
+        repair = "operator", "verify", "-repair", "-snapshot=complete.snap"
+        withheld = caveau(*repair)
+        assert (withheld.code, withheld.out.splitlines()[0]) == (2, "Not restored: policy default")
+        assert "-allow-older=NAME" in "".join(withheld.out.split())
+        assert "no damaged entry is named" in caveau(*repair, "-allow-older=policy other").err
+        assert caveau(*repair, "-allow-older=policy default").code == 0

@@ -19,6 +19,7 @@ MOUNT, AUTH = "namespaces/root/logical/1234/", "namespaces/root/auth/1234/"
         (f"{MOUNT}otp/consumed", Fate.WITHHELD),
         (f"{MOUNT}acme/eab/consumed", Fate.WITHHELD),
         (f"{MOUNT}v1/otp/secret", Fate.FROM_SNAPSHOT),
+        ("namespaces/root/sys/token/batch-keys", Fate.WITHHELD),
         ("namespaces/root/identity/refresh-grant/entity/rotated", Fate.WITHHELD),
         ("namespaces/root/identity/refresh-session/token", Fate.FROM_SNAPSHOT),
         ("namespaces/root/identity/mfa/enforcement/admins", Fate.DENIED),
