@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import re
 import shutil
 import tempfile
 import urllib.error
@@ -40,7 +41,13 @@ _CENTER_ELEMENT_JS = f"""
     const usable = (() => {{ {FIND_USABLE_ELEMENTS_JS} }})();
     usable[arguments[1] - 1]?.scrollIntoView({{ block: "center" }});
 """
+_RUN_SCRIPT_JS = """
+    (async function () { SCRIPT })(...arguments)
+        .then((result) => ({ result }), (error) => ({ thrown: String(error) }))
+        .then(arguments[arguments.length - 1]);
+"""
 
+_MISSING_ELEMENT_ERROR = re.compile(r"TypeError: Cannot (read|set) properties of (null|undefined)")
 _TRANSIENT_ERRORS = ("stale element", "element click intercepted", "element not interactable")
 
 
@@ -60,13 +67,25 @@ class Browser:
         _webdriver_request("POST", f"{self._session}/url", {"url": address})
 
     def delete_cookies(self) -> None:
-        """Delete the cookies of the current site."""
-        _webdriver_request("DELETE", f"{self._session}/cookie")
+        """Delete the cookies of all sites."""
+        self._send_cdp_command("Network.clearBrowserCookies", {})
 
     def run(self, script: str, *arguments: Any) -> Any:
-        """Run JavaScript in the page and return its result, awaiting it if it is a promise."""
-        wrapped = f"(async function () {{ {script} }})(...arguments).then(arguments[arguments.length - 1])"
-        return _webdriver_request("POST", f"{self._session}/execute/async", {"script": wrapped, "args": arguments})
+        """Run JavaScript in the page and return its result, awaiting it if it is a promise.
+
+        Like the other methods, this waits for elements: a script that uses one that is not there yet runs again.
+        """
+        request = {"script": _RUN_SCRIPT_JS.replace("SCRIPT", script), "args": arguments}
+        outcome: dict[str, Any] = {}
+
+        def try_script() -> bool:
+            nonlocal outcome
+            outcome = _webdriver_request("POST", f"{self._session}/execute/async", request)
+            return not _MISSING_ELEMENT_ERROR.match(outcome.get("thrown", ""))
+
+        until(try_script, problem=lambda: f"{script}: {outcome['thrown']}:\n{self.text}")
+        assert "thrown" not in outcome, f"{script}: {outcome['thrown']}"
+        return outcome.get("result")
 
     @property
     def text(self) -> str:

@@ -94,7 +94,6 @@ def test_the_browser_returns_to_the_command(dev_server, root, mount, callback, c
 def test_device_flow(dev_server, mount, chromium, tmp_path):
     with running_login(dev_server, mount, tmp_path, role="tv", callbackmode="device") as (instructions, auth_results):
         url = re.search(r"http://\S+", instructions)[0]
-        chromium.open(url)
         chromium.delete_cookies()  # Start a new session at the provider.
         chromium.open(url)
         chromium.wait_for_text(re.search(r"type (\S+)", instructions)[1])

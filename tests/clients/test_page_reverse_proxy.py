@@ -27,7 +27,6 @@ def server():
 @pytest.fixture
 def browser(chromium, server):
     """The browser without cookies, which all ports of a host share."""
-    chromium.open(f"{server.address}/v1/sys/health")
     chromium.delete_cookies()
     yield chromium
     chromium.delete_cookies()
