@@ -77,7 +77,8 @@ def _build_request(run: Invocation) -> Request:
         credentials=Credentials(
             [seal for seal in seals if isinstance(seal, SealGroup)],
             partial(_read_shares, run, "unseal", "every entry can be verified"),
-            partial(_read_shares, run, "recovery", "the lost recovery key can be recreated"),
+            partial(_read_shares, run, "recovery", "the stored recovery key can be recreated"),
+            replaces_recovery_key=run.flags.get_bool("replace-recovery-key"),
         ),
         should_revoke_tokens=partial(_report_and_offer_revocation, run),
         node=ConfiguredNode(
@@ -185,6 +186,12 @@ REPAIR = Command(
             'File with the unseal keys, one per line, or "-" for standard input. With auto-unseal, the file has '
             "the recovery keys, and is needed only if the stored recovery key is lost.",
             placeholder="file",
+        ),
+        Flag(
+            "replace-recovery-key",
+            "bool",
+            "With auto-unseal, recreate the stored recovery key from your recovery keys, even if it is not damaged. "
+            "Use this flag if you provided a wrong recovery key in an earlier repair.",
         ),
         Flag("revoke-tokens", "bool", "Revoke all tokens when the server is next unsealed, without prompting."),
         Flag(

@@ -39,11 +39,12 @@ class KeysDoNotFit(InvalidRequest):
 class Credentials:
     """The configured auto-unseal seals, and a function that returns the unseal keys when given the threshold. It
     returns none if the operator has not provided them. ``read_recovery_shares`` does the same for the recovery keys,
-    and is called only if the stored recovery key is lost."""
+    and is called only if the stored recovery key is lost, or with ``replaces_recovery_key``."""
 
     seals: Sequence[ServerSeal]
     read_shares: Callable[[int], Sequence[str]]
     read_recovery_shares: Callable[[int], Sequence[str]] = lambda threshold: ()
+    replaces_recovery_key: bool = False
 
 
 class KeyRecovery:
@@ -76,7 +77,11 @@ class KeyRecovery:
             try:
                 barrier, seal = self._unseal(seals)
                 self._repair_copies(barrier, shares)
-                if not shares and (self._is_recovery_key_damaged(seal) or self._lacks_recovery_key(config)):
+                if not shares and (
+                    credentials.replaces_recovery_key
+                    or self._is_recovery_key_damaged(seal)
+                    or self._lacks_recovery_key(config)
+                ):
                     shares = self._recreate_recovery_key(seal, credentials, config)
             finally:
                 for configured in credentials.seals:
@@ -220,10 +225,10 @@ class KeyRecovery:
         is_current = self._outcome.fates.get(SEAL_CONFIG) in (None, Fate.REPAIRED)
         threshold = config["threshold"] if config and is_current else 0
         shares = [*map(decode_share, credentials.read_recovery_shares(threshold))]
-        if not shares:
+        if not (shares or credentials.replaces_recovery_key):
             self._withhold_recovery_key()
-        elif len(shares) < threshold or len(secret := _combine(shares)) != KEY_SIZE:
-            raise KeysDoNotFit("the recovery key is lost, and too few recovery keys were provided to recreate it")
+        elif len(shares) < max(threshold, 1) or len(secret := _combine(shares)) != KEY_SIZE:
+            raise KeysDoNotFit("too few recovery keys were provided to recreate the stored recovery key")
         else:
             self._use(RECOVERY_KEY, (self._runner.run(seal.wrap(secret)), Fate.FROM_RECOVERY_SHARES))
         return shares
