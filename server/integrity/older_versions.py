@@ -6,6 +6,7 @@ import re
 
 from ..seal.root_key import SHAMIR_KEY
 from ..tokens.tokens import BATCH_GENERATION_KEY
+from .revocation_markers import is_revocation_marker
 
 _NONCE, TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
 _DENYING = re.compile(
@@ -25,8 +26,9 @@ def denies_access(key: str) -> bool:
     A policy may contain a deny rule, and an entity may be disabled. ``denied`` and ``instance`` are the deny list and
     the access list of the AWS auth method. An unseal key from before a rekey would wrap the next root key, and so make
     the old shares valid again. An older or missing generation of batch tokens makes revoked batch tokens valid again.
+    Without the marker of an unfinished revocation, the tokens that remain are valid again.
     """
-    return key in (SHAMIR_KEY, BATCH_GENERATION_KEY) or _DENYING.match(key) is not None
+    return key in (SHAMIR_KEY, BATCH_GENERATION_KEY) or is_revocation_marker(key) or _DENYING.match(key) is not None
 
 
 def controls_access(key: str) -> bool:

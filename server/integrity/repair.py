@@ -17,6 +17,7 @@ from ..seal.root_key import SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KE
 from ..seal.unseal import SealCore
 from ..tokens.tokens import BATCH_GENERATION_KEY, new_batch_generation
 from .older_versions import controls_access, denies_access, is_same_write
+from .revocation_markers import is_revocation_marker, restart_revocation
 from .seal_check import SealCheck
 
 if TYPE_CHECKING:
@@ -113,6 +114,10 @@ async def _repair_entry(
     is_current = value is not None and is_same_write(stored, older or b"")
     if key == BATCH_GENERATION_KEY and not is_current:  # an older or missing value would revive revoked batch tokens
         txn.put(key, new_batch_generation())
+        return "revoked"
+    if is_revocation_marker(key) and not is_current:
+        for new_key, new_value in restart_revocation(key, namespaces.clock.time()).items():
+            txn.put(new_key, new_value)
         return "revoked"
     if value is not None and (is_current or may_be_older):
         txn.put(key, value)

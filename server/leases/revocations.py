@@ -42,7 +42,7 @@ from .lease import (
 from .leases import LEASE_KIND, Leases, token_leases_prefix
 
 _log = logging.getLogger("caveau.server.revocations")
-_TOKEN_LEASES_KIND, _PREFIX_LEASES_KIND = "leases-of", "leases-under"  # kinds of entries in the expiry index
+_TOKEN_LEASES_KIND, PREFIX_LEASES_KIND = "leases-of", "leases-under"  # kinds of entries in the expiry index
 _MAX_SYNC_REVOCATIONS = 500  # tokens of a disabled mount that are deleted before the response is sent
 _MAX_CONCURRENT_REVOCATIONS = 8  # per request
 _MAX_TRACKED_EARLY_REVOCATIONS = 10_000  # bounded, because a million revoked leases may be waiting for a database
@@ -91,7 +91,7 @@ class Revocations:
             lane=self._lane,
         )
         expiry.register(_TOKEN_LEASES_KIND, job=self._expire_token_leases)
-        expiry.register(_PREFIX_LEASES_KIND, job=self._expire_under_prefix)
+        expiry.register(PREFIX_LEASES_KIND, job=self._expire_under_prefix)
 
     # On request
 
@@ -247,8 +247,8 @@ class Revocations:
         Returns a function that runs the revocation immediately.
         """
         now, name = until or self._clock.time(), escape(prefix)
-        self._expiry.add(view, now, _PREFIX_LEASES_KIND, name)
-        due = DueEntry(self._expiry.key(now, _PREFIX_LEASES_KIND, name), _PREFIX_LEASES_KIND, name, now)
+        self._expiry.add(view, now, PREFIX_LEASES_KIND, name)
+        due = DueEntry(self._expiry.key(now, PREFIX_LEASES_KIND, name), PREFIX_LEASES_KIND, name, now)
         return partial(self._expire_under_prefix, due)
 
     # Expiry handlers

@@ -48,6 +48,8 @@ _NAMESPACE_NAMES: Final = {
     "sys/token/role/": "token role {}",
     "sys/token/batch-generation": "the current generation of batch tokens",
     "sys/token/batch-keys": "the keys of migrated batch tokens",
+    "sys/token/ending/": "the marker of a revoked token whose children remain",
+    "sys/token/disabled/": "the marker of a disabled auth method whose tokens remain",
     "sys/token/": "an index entry of the token store",
     "sys/cubbyhole/": "an entry in a token's cubbyhole",
     "sys/lease/id/": "a lease",

@@ -30,6 +30,7 @@ class Fate(StrEnum):
     DENIED = "Lost, and denying access until you write them again or delete them"
     WITHHELD = "Lost, and not restored, because they may have been revoked or deleted on purpose"
     NEW_GENERATION = "Possibly lost, and replaced, which revokes all batch tokens"
+    REVOCATION_RESTARTED = "Lost, and replaced, so that an unfinished revocation of tokens continues"
     FROM_RECOVERY_SHARES = "Lost, and recreated from the recovery keys that you provided, which could not be verified"
     NEEDS_RECOVERY_SHARES = "Lost until you run this command with -config, and with your recovery keys in -keys-file"
     LOST = "Lost"

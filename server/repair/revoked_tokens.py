@@ -1,4 +1,4 @@
-"""Finds the tokens that were revoked, but whose entries are still on a page that the disk failed to overwrite."""
+"""Finds the tokens that were revoked, but that the damage would make valid again."""
 
 from __future__ import annotations
 
@@ -9,8 +9,10 @@ from ...storage.barrier import Barrier, CorruptEntry
 from ...storage.repair.salvage import Salvage
 from ..expiry.expiry_index import entry_key
 from ..expiry.lease_index import leases_prefix
+from ..integrity.revocation_markers import restart_revocation
 from ..mounts.layout import NAMESPACES, ROOT_NAMESPACE_ID, token_namespace_prefix
 from ..tokens.entry import TokenEntry, lease_id
+from ..tokens.token_trees import FRONTIER_PREFIX
 from ..tokens.tokens import BACKDATING_DIVISOR, EXPIRY_KIND
 from .outcome import Fate
 
@@ -57,6 +59,24 @@ def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], *, 
         else:
             salvage.put(key, None)
             fates[key] = Fate.WITHHELD
+
+
+def restart_revocations(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], lost_markers: set[str]) -> None:
+    """Replace the lost markers of unfinished revocations, including those inferred from a token's deleted parent."""
+    if not (lost_markers or salvage.gaps or salvage.vanished):
+        return
+    markers, newest_token_time = set(lost_markers), 0.0  # this machine's clock may be wrong
+    for _, token in _tokens(salvage, barrier):
+        newest_token_time = max(newest_token_time, token.creation_time)
+        if token.parent and salvage.may_be_missing(FRONTIER_PREFIX + token.parent):
+            # A parent that the damage has removed is no sign of a revocation.
+            parent_key = f"{token_namespace_prefix(token.parent)}sys/token/id/{token.parent}"
+            if salvage.get(parent_key) is None and not (parent_key in fates or salvage.may_be_missing(parent_key)):
+                markers.add(FRONTIER_PREFIX + token.parent)
+    for marker in markers:
+        for key, value in restart_revocation(marker, newest_token_time).items():
+            salvage.put(key, barrier.encrypt(key, value))
+        fates[marker] = Fate.REVOCATION_RESTARTED
 
 
 def _tokens(salvage: Salvage, barrier: Barrier) -> Iterator[tuple[str, TokenEntry]]:
