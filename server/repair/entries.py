@@ -13,7 +13,7 @@ from ..process.migration import MARKER_KEY
 from ..seal.root_key import UNENCRYPTED_KEYS
 from ..tokens.tokens import BATCH_GENERATION_KEY, new_batch_generation
 from .outcome import Fate, Outcome
-from .revoked_tokens import check_leases, restart_revocations, revoked_in_log
+from .revoked_tokens import check_leases, relink_children, restart_revocations, revoked_in_log
 from .snapshots import FallbackSnapshot
 
 PLACEHOLDER = b"lost in a repair"
@@ -59,6 +59,7 @@ class EntryRecovery:
         if self._barrier is not None:
             may_be_outdated = bool(revoked_tokens or salvage.lost_writes) or self._has_outdated_pages()
             check_leases(salvage, self._barrier, self._outcome.fates, may_be_outdated=may_be_outdated)
+            relink_children(salvage, self._barrier, self._outcome.fates)
             markers = {key for key, value in salvage.entries() if value == PLACEHOLDER and is_revocation_marker(key)}
             restart_revocations(salvage, self._barrier, self._outcome.fates, markers)
         self._replace_lost_batch_generation()

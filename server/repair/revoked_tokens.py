@@ -61,6 +61,18 @@ def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], *, 
             fates[key] = Fate.WITHHELD
 
 
+def relink_children(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate]) -> None:
+    """Write each lost pointer from a parent to its child again, or revoking the parent would miss the child."""
+    if not (fates or salvage.gaps or salvage.vanished):
+        return
+    for _, token in _tokens(salvage, barrier):
+        if token.parent:
+            pointer = f"{token_namespace_prefix(token.parent)}sys/token/parent/{token.parent}/{token.key}"
+            if fates.get(pointer) is Fate.LOST or salvage.may_be_missing(pointer):
+                salvage.put(pointer, barrier.encrypt(pointer, b""))
+                fates[pointer] = Fate.REPAIRED
+
+
 def restart_revocations(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], lost_markers: set[str]) -> None:
     """Replace the lost markers of unfinished revocations, including those inferred from a token's deleted parent."""
     if not (lost_markers or salvage.gaps or salvage.vanished):

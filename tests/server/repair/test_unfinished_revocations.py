@@ -85,3 +85,25 @@ def test_a_marker_on_a_lost_page_is_inferred_from_a_token_without_its_parent(his
     zero_page_of(location, entries[marker])
     history.repair(location)
     history.run(location, lambda server: assert_revocation_finishes(server, token))
+
+
+@pytest.mark.slow
+def test_a_child_is_revoked_with_its_parent_after_the_page_with_their_link_was_lost(history, files, tmp_path):
+    async def create(server):
+        tokens, store = server.tenant.tokens, server.tenant.store
+        entry = TokenEntry("", ("default",), "auth/old/login", server.clock.time())._replace(creation_ttl=3600)
+        parent, _ = await store.run(lambda txn: tokens.create(txn, entry))
+        child, token = await store.run(lambda txn: tokens.create(txn, entry._replace(parent=parent.key)))
+        return parent.key, tokens.children(parent.key) + child.key, token, server.store.copy()
+
+    async def check(server):
+        assert await server.alive(token)
+        await server.tenant.store.run(lambda txn: server.tenant.tokens.trees.revoke(txn, parent_key))
+        assert not await server.alive(token)
+
+    parent_key, pointer, token, entries = history.run(files("sqlite"), create)
+    padding = {f"{ROOT.prefix}sys/token/{name}/{number:03}": bytes(200) for name in "pq" for number in range(100)}
+    location = replace(history, batches=[entries | padding]).write("sqlite", tmp_path / "damaged")
+    zero_page_of(location, entries[pointer])
+    history.repair(location)
+    history.run(location, check)
