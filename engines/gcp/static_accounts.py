@@ -156,8 +156,8 @@ async def require_service_account(google: GoogleClient, email: str) -> ServiceAc
     except ApiError as error:
         if error.upstream_status in (403, 404):
             raise InvalidRequest(
-                f"the service account {email[:256]!r} should exist, and the credentials in config need"
-                f" iam.serviceAccounts.get for it: {error}"
+                f"cannot look up the account in GCP: service account {email[:256]!r} should exist, and the configured"
+                f" credentials need the iam.serviceAccounts.get permission on it: {error}"
             ) from None
         raise
 

@@ -97,7 +97,9 @@ class UserRoutes(Engine):
         mount = _choose_mount([mount for mount, _ in logins], p.mount)
         username = next(alias.name.lower() for candidate, alias in logins if candidate is mount)
         if not _USERNAME_PATTERN.fullmatch(username):  # an alias can have any name, and this one becomes part of paths
-            raise InvalidRequest(f"the entity's alias at {mount.point} is not a valid user name")
+            raise InvalidRequest(
+                f"the name of the entity's alias on the auth mount {mount.point} is not a valid username"
+            )
         policy = await _own_account_policy(subrequests, mount)
         if policy not in entity.policies:
             policies = [*display_policies(entity), policy]

@@ -159,7 +159,10 @@ class Intents(Folder[IntentEntry]):
         """Recover an intent now. Raises RecoveryFailed, and InvalidRequest if there is none that can be recovered."""
         entry = await self.get(self._store, id_)
         if entry is None or self._is_in_flight(entry):
-            raise InvalidRequest(f"no recoverable intent with ID {id_[:64]!r}")
+            raise InvalidRequest(
+                f"cannot recover {id_[:64]!r}: sys/intents has no entry with this ID, "
+                "or its request may still be running"
+            )
         await self._try_recover(id_, fail=True)
 
     async def discard(self, view: View, id_: str) -> None:

@@ -109,7 +109,9 @@ class StaticSeal:
         """Return the cipher for the key ``name``. Raises WrongSealKey if it is not configured."""
         if name not in self._keys:
             configured = " and ".join(map(repr, self._keys))
-            raise WrongSealKey(f"the store was sealed with the key {name!r}, but the configuration has {configured}")
+            raise WrongSealKey(
+                f"the storage is encrypted with the seal key {name!r}, but the seal is configured with {configured}"
+            )
         return self._keys[name]
 
 

@@ -390,7 +390,7 @@ async def test_unsettled_intents_are_retried_and_listed(world):
     await world.check()
     with pytest.raises(NotFound):
         await world.server.call("list", "sys/intents")
-    assert "no recoverable intent" in await _error(world, "update", f"sys/intents/{id_}/recover")
+    assert "has no entry with this ID" in await _error(world, "update", f"sys/intents/{id_}/recover")
     metrics = world.server.core.metrics
     assert any("rollback.attempt.db-" in timing.key.name for timing in metrics._timings.values())
 

@@ -25,7 +25,7 @@ async def test_only_the_same_key_unwraps():
     assert await seal().unwrap(wrapped) == ROOT
     with pytest.raises(WrongSealKey, match=r"configured key '.*' is not the key that sealed the store"):
         await seal(OTHER).unwrap(wrapped)
-    with pytest.raises(WrongSealKey, match="sealed with the key '2026', but the configuration has '2027'"):
+    with pytest.raises(WrongSealKey, match="seal key '2026', but the seal is configured with '2027'"):
         await seal(OTHER, "2027").unwrap(wrapped)
 
 
@@ -98,7 +98,7 @@ async def test_the_environment_also_overrides_the_previous_key(monkeypatch):
     monkeypatch.setenv("VAULT_STATIC_SEAL_PREVIOUS_KEY_ID", "2026")
     after = seal(OTHER, "2027", previous_key_id="wrong", previous_key=OTHER.hex())
     assert await after.unwrap(wrapped) == ROOT
-    with pytest.raises(WrongSealKey, match=r"the configuration has '2027' and '2026'$"):
+    with pytest.raises(WrongSealKey, match=r"the seal is configured with '2027' and '2026'$"):
         await after.unwrap(await seal(name="2025").wrap(ROOT))
 
 
@@ -125,7 +125,7 @@ async def test_the_id_of_a_key_has_at_most_255_bytes():
 
 @pytest.mark.parametrize("wrapped", [b"\x01\x01\xff" + bytes(40), b"\x01\x04"], ids=["not UTF-8", "truncated"])
 async def test_a_damaged_key_id_is_an_unknown_key(wrapped):
-    with pytest.raises(WrongSealKey, match="the store was sealed with the key"):
+    with pytest.raises(WrongSealKey, match="the storage is encrypted with the seal key"):
         await seal().unwrap(wrapped)
 
 
