@@ -24,6 +24,7 @@ from ....framework.errors import DamagedFile, StorageDamaged, StoreError
 from ....framework.files import sync_data, sync_path
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database, remove_gradually
+from ...sqlite_wal import has_wal
 from ...table import Table, connect, sqlite_store_error
 from ..interface import Configuration
 from ..log import commands
@@ -82,6 +83,11 @@ class SqliteStateMachine:
             for leftover in self._path.glob("*.part*"):
                 leftover.unlink()
             if not state_paths:
+                # SQLite would apply this WAL to the new file, which would then have the position of the old one, but
+                # only some of its pages.
+                for wal in self._path.glob("state-*.sqlite3-wal"):
+                    if has_wal(missing := wal.with_suffix(".sqlite3")):
+                        raise DamagedFile(missing, f"{missing} is missing, although its write-ahead log exists")
                 partial_path = self._path / "state.part"
                 state_file.create(partial_path, INITIAL_INDEX)
                 state_paths = [self._generation_path(1)]

@@ -312,6 +312,16 @@ async def test_a_missing_state_file_is_rebuilt_from_the_log(tmp_path: Path) -> N
     await node.close()
 
 
+async def test_the_wal_of_a_missing_state_file_is_not_applied_to_a_new_file(tmp_path: Path) -> None:
+    async with opened(tmp_path) as node:
+        await node.propose({"k": b"v"})
+    wal = tmp_path / "state-0000000000000001.sqlite3-wal"
+    await asyncio.to_thread(wal.write_bytes, b"frames")
+    await asyncio.to_thread(wal.with_suffix(".sqlite3").unlink)
+    with pytest.raises(StoreError, match="is missing, although its write-ahead log exists"):
+        await Driver("a", tmp_path).open()
+
+
 @pytest.mark.slow
 async def test_the_log_stays_bounded(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("caveau.storage.raft.consensus.compaction._MAX_TRAILING_BYTES", 1 << 20)
