@@ -15,6 +15,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from .bit_flips import single_bit_variants
+
 PAGE_BYTES = 4096
 """SQLite's default, which every store uses."""
 _WAL_HEADER_BYTES = 32
@@ -104,10 +106,24 @@ def read_wal(database: Path) -> WalContents:
             else:
                 content = data[_FRAME_HEADER.size :]
                 intact = frame_salt == salt and _checksum(data[:8] + content, previous) == tuple(stored)
+                if not intact:
+                    page, database_pages = _correct_frame_header(data, previous) or (page, database_pages)
                 frames.append(Frame(page, database_pages, offset, intact))
                 committed = len(frames) if database_pages else committed
             previous = stored[0], stored[1]
     return WalContents(frames[:committed], header_is_intact)
+
+
+def _correct_frame_header(frame: bytes, previous: Checksum) -> tuple[int, int] | None:
+    """Return a frame's page number and database size if undoing a flipped bit in them makes its checksum match.
+
+    With a wrong page number, a repair would use the previous version of the page.
+    """
+    stored, content = _FRAME_HEADER.unpack_from(frame)[3:], frame[_FRAME_HEADER.size :]
+    for numbers in single_bit_variants(frame[:8]):
+        if _checksum(numbers + content, previous) == stored:
+            return int.from_bytes(numbers[:4]), int.from_bytes(numbers[4:])
+    return None
 
 
 def _checksum(data: bytes, previous: Checksum) -> Checksum:

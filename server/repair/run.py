@@ -20,6 +20,7 @@ from ...storage.raft.log.wal import INCOMPLETE_MARKER
 from ...storage.raft.node_storage import REMOVED_MARKER
 from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY
 from ...storage.repair.alarm import ALARM_FILE_NAME, Alarm
+from ...storage.repair.btree import KeyRange
 from ...storage.repair.check import check_location
 from ...storage.repair.header import reject_later_version
 from ...storage.repair.location import Location, file_errors
@@ -82,6 +83,8 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path) ->
     if not (salvage.gaps or salvage.vanished or salvage.unreadable or any(salvage.entries())):
         raise NoData(f"the server in {location.directory} is not initialized, so it has no data to repair")
     with closing(FallbackSnapshot(location, request.snapshot, salvage, work, outcome)) as snapshot:
+        if snapshot.is_newer_than_salvage():  # a missing entry may then be lost, rather than deleted
+            salvage.gaps = [KeyRange()]
         barrier = KeyRecovery(salvage, snapshot, outcome).run(request.credentials)
         recovery = EntryRecovery(salvage, snapshot, barrier, outcome)
         recovery.run()

@@ -44,6 +44,13 @@ class FallbackSnapshot:
         """Return whether the snapshot was taken after an entry of the Raft log."""
         return self._reader is not None and self._index >= log_index
 
+    def is_newer_than_salvage(self) -> bool:
+        """Return whether ``sqlite`` storage has gone back to a time before the snapshot."""
+        if not (self._salvage.lost_writes and self._salvage.commit_count) or self._reader is None:
+            return False
+        store, commits = self._salvage.commit_count
+        return self._reader.commits_of(store) > commits
+
     def close(self) -> None:
         """Delete the unpacked snapshot."""
         if reader := vars(self).get("_reader"):

@@ -70,6 +70,8 @@ class Salvage:
         self.lost_writes: list[str] = []
         """The evidence that writes are lost whose keys are unknown."""
         self.is_out_of_order = False
+        self.commit_count: tuple[int, int] | None = None
+        """The ID of an ``sqlite`` store and the number of commits that its files still have, if they are readable."""
         self.configuration: Configuration | None = None
         """The members of the Raft cluster, if they are known."""
         self.voted_for = ""
@@ -200,6 +202,9 @@ class Salvage:
         if not all(frame.intact for frame in wal.frames):
             self.lost_writes.append(f"{wal_path(database).name} was damaged")
         for row in other_rows:
+            match row:
+                case [int(store), int(commits)]:
+                    self.commit_count = store, commits
             if recorded and len(row) == 2 and (lost := recorded.commits_since(tuple(row))):
                 self.lost_writes.append(f"the last {lost} commits were missing")
         if (alarm := Alarm.load(self._location)) and alarm.cause:  # the server has started since, and reset the counter

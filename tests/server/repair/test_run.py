@@ -25,7 +25,7 @@ from caveau.storage.sqlite_wal import read_wal
 from caveau.tests.server import harness
 from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft, write_sqlite
 
-from .conftest import write_snapshot
+from .conftest import archive_state, write_snapshot
 
 both_kinds = pytest.mark.parametrize("kind", ["raft", "sqlite"])
 
@@ -190,6 +190,34 @@ def test_commits_after_damage_in_sqlites_wal_are_kept(history, files):
     flip(Path(f"{location.path}-wal"), history.entries[history.key("/late-11")], 20)
     history.repair(location)
     assert history.stored(location) == history.entries
+
+
+def test_a_flipped_bit_in_a_page_number_of_sqlites_wal_loses_nothing(history, files):
+    location = files("sqlite", crashed=True)
+    wal, value = Path(f"{location.path}-wal"), history.entries[history.key("/late-11")]
+    position = wal.read_bytes().rindex(value)
+    frame = next(frame for frame in read_wal(location.path).frames if frame.offset <= position < frame.offset + 4096)
+    overwrite(wal, frame.offset - 24, b"\x01")  # the first byte of the frame's header
+    history.repair(location)
+    assert history.stored(location) == history.entries
+
+
+@pytest.mark.parametrize("is_snapshot_newer", [True, False])
+def test_a_snapshot_fills_in_for_lost_commits_only_if_it_has_some_of_them(history, tmp_path, is_snapshot_newer):
+    directory, state, snapshot = tmp_path / "data", tmp_path / "state", tmp_path / "daily.snap"
+    key = history.key("/001")
+    # The entry is either written by a commit that is lost, or deleted on purpose after the snapshot.
+    before, between = ({key: None}, {key: history.entries[key]})[:: 1 if is_snapshot_newer else -1]
+    location = Location.find(asyncio.run(write_sqlite(directory, [history.entries | before])))
+    earlier = location.database.read_bytes()
+    asyncio.run(write_sqlite(directory, [between]))
+    later = location.database.read_bytes()
+    asyncio.run(write_sqlite(directory, [{history.key("/002"): None}]))
+    state.write_bytes(later if is_snapshot_newer else earlier)
+    archive_state(snapshot, state)
+    location.database.write_bytes(earlier if is_snapshot_newer else later)
+    assert history.repair(location, snapshot=snapshot).lost_writes
+    assert (key in history.stored(location)) == is_snapshot_newer
 
 
 def test_all_tokens_are_revoked_once_and_the_alarm_lasts_until_it_is_acknowledged(history, files):
