@@ -54,6 +54,14 @@ class StoredRows:
         """Return whether rows may be missing. This reads the whole file."""
         return bool(_page_problem(self.reader))
 
+    def commit_counter(self) -> dict[str, int]:
+        """Return the number of commits by store ID. Only ``sqlite`` storage counts them, to detect lost commits."""
+        with suppress(sqlite3.DatabaseError):
+            match self.reader.execute("SELECT store, count FROM commits").fetchone():
+                case [int(store), int(count)]:
+                    return {str(store): count}
+        return {}
+
     def _large_value(self, row_id: int) -> bytes:
         """Return a value from the table ``large``. A lost value is empty, so that its entry is damaged, not absent."""
         row = self._fetch_one("SELECT CAST(v AS BLOB) FROM large WHERE id = ?", row_id)

@@ -31,6 +31,7 @@ class FallbackSnapshot:
         self._location, self._named, self._salvage, self._outcome = location, named, salvage, outcome
         self._directory = work / "snapshot"
         self._index = 0
+        self._commits: dict[str, object] = {}  # by store ID
         if named is not None:
             _ = self._reader
 
@@ -49,7 +50,7 @@ class FallbackSnapshot:
         if not (self._salvage.lost_writes and self._salvage.commit_count) or self._reader is None:
             return False
         store, commits = self._salvage.commit_count
-        return self._reader.commits_of(store) > commits
+        return isinstance(in_snapshot := self._commits.get(str(store)), int) and in_snapshot > commits
 
     def close(self) -> None:
         """Delete the unpacked snapshot."""
@@ -87,4 +88,5 @@ class FallbackSnapshot:
             raise InvalidRequest("this snapshot was taken from a different server")
         self._outcome.snapshot = f"{file}, taken at {archive.meta.get('time')}"
         self._index = index if isinstance(index := archive.meta.get("index"), int) else 0
+        self._commits = commits if isinstance(commits := archive.meta.get("commits"), dict) else {}
         return reader

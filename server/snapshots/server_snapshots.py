@@ -102,11 +102,11 @@ class ServerSnapshots:
                 raise CorruptEntry(key)
         rows = await self._open_rows()
 
-        def verify() -> tuple[Survey, bool]:
-            return survey(rows, barrier.decrypt, UNENCRYPTED_KEYS), rows.has_damaged_pages()
+        def verify() -> tuple[Survey, bool, dict[str, int]]:
+            return survey(rows, barrier.decrypt, UNENCRYPTED_KEYS), rows.has_damaged_pages(), rows.commit_counter()
 
         try:
-            contents, damaged_pages = await _run_to_end(verify)
+            contents, damaged_pages, commits = await _run_to_end(verify)
             for key in contents.damaged[:MAX_FINDINGS_PER_KIND]:
                 with suppress(DamagedFile):
                     await barrier.check_entry(key)
@@ -122,6 +122,8 @@ class ServerSnapshots:
             "caveau": __version__,
             "cluster_id": seal.hooks.cluster()["cluster_id"],
         }
+        if commits:  # tells ``operator repair`` whether the snapshot is newer than the files that it salvages
+            meta["commits"] = commits
         if contents.damaged or damaged_pages:
             meta |= {"incomplete": True, "damaged_entries": len(contents.damaged), "damaged_pages": damaged_pages}
             _log.warning("%s; run `caveau operator verify`", incomplete_reason(meta))

@@ -141,14 +141,6 @@ class EntryReader:
     def keys_between(self, after: str, before: str) -> list[str]:
         return [key for (key,) in self._reader.execute("SELECT k FROM kv WHERE k > ? AND k < ?", (after, before))]
 
-    def commits_of(self, store: int) -> int:
-        """Return how many commits of the ``sqlite`` store with this ID the state has, or 0 if it has no such count."""
-        try:
-            row = self._reader.execute("SELECT count FROM commits WHERE store = ?", (store,)).fetchone()
-        except sqlite3.OperationalError:  # the state is from other storage, or from an earlier release
-            return 0
-        return row[0] if row and isinstance(row[0], int) else 0
-
     def close(self) -> None:
         self._reader.close()
 

@@ -120,11 +120,6 @@ def write_snapshot(path, rows):
     state = path.with_name("state")
     state.touch()
     build_state(state, rows)
-    archive_state(path, state)
-
-
-def archive_state(path, state):
-    """Move the SQLite file ``state`` into a new snapshot at ``path``."""
     members = {"state.sqlite3": state.read_bytes()}
     state.unlink()
     meta = {"version": 2, "caveau": "0", "time": "2025-01-01T00:00:00Z", "state_size": len(members["state.sqlite3"])}

@@ -14,6 +14,7 @@ from caveau.server.repair.outcome import Fate, format_sections
 from caveau.server.repair.run import HasPeers
 from caveau.server.snapshots.local_directories import remember_directory
 from caveau.storage.inmem import InmemStore
+from caveau.storage.large_files import copy_database
 from caveau.storage.raft.interface import Server
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Entry
@@ -23,9 +24,10 @@ from caveau.storage.repair.location import Location
 from caveau.storage.repair.raft_files import read_position, write_log
 from caveau.storage.sqlite_wal import read_wal
 from caveau.tests.server import harness
+from caveau.tests.server.snapshots.snapshotting import on_disk, put, save
 from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft, write_sqlite
 
-from .conftest import archive_state, write_snapshot
+from .conftest import write_snapshot
 
 both_kinds = pytest.mark.parametrize("kind", ["raft", "sqlite"])
 
@@ -204,20 +206,29 @@ def test_a_flipped_bit_in_a_page_number_of_sqlites_wal_loses_nothing(history, fi
 
 @pytest.mark.parametrize("is_snapshot_newer", [True, False])
 def test_a_snapshot_fills_in_for_lost_commits_only_if_it_has_some_of_them(history, tmp_path, is_snapshot_newer):
-    directory, state, snapshot = tmp_path / "data", tmp_path / "state", tmp_path / "daily.snap"
-    key = history.key("/001")
-    # The entry is either written by a commit that is lost, or deleted on purpose after the snapshot.
-    before, between = ({key: None}, {key: history.entries[key]})[:: 1 if is_snapshot_newer else -1]
-    location = Location.find(asyncio.run(write_sqlite(directory, [history.entries | before])))
-    earlier = location.database.read_bytes()
-    asyncio.run(write_sqlite(directory, [between]))
-    later = location.database.read_bytes()
-    asyncio.run(write_sqlite(directory, [{history.key("/002"): None}]))
-    state.write_bytes(later if is_snapshot_newer else earlier)
-    archive_state(snapshot, state)
-    location.database.write_bytes(earlier if is_snapshot_newer else later)
-    assert history.repair(location, snapshot=snapshot).lost_writes
-    assert (key in history.stored(location)) == is_snapshot_newer
+    directory, snapshot, copy = tmp_path / "data", tmp_path / "daily.snap", tmp_path / "copy"
+    copy.touch()
+
+    async def write_around_snapshot():
+        async with on_disk("sqlite", directory) as server:
+            database = (await asyncio.to_thread(Location.find, directory)).database
+            if is_snapshot_newer:
+                await asyncio.to_thread(copy_database, database, copy)
+            await put(server, "wifi", "value")
+            content = await save(server)
+            if not is_snapshot_newer:  # The entry is deleted on purpose, and must not come back.
+                await server.call("delete", "kv-v2/metadata/wifi")
+                await asyncio.to_thread(copy_database, database, copy)
+            await put(server, "lost", "value")
+            return server.keys, content
+
+    keys, content = asyncio.run(write_around_snapshot())
+    snapshot.write_bytes(content)
+    location = Location.find(directory)
+    copy.replace(location.database)
+    outcome = history.repair(location, keys=keys, snapshot=snapshot)
+    assert outcome.lost_writes
+    assert (Fate.FROM_SNAPSHOT in outcome.fates.values()) == is_snapshot_newer
 
 
 def test_all_tokens_are_revoked_once_and_the_alarm_lasts_until_it_is_acknowledged(history, files):
