@@ -100,6 +100,12 @@ class NodeStorage:
             _log.warning("%s", error)
         return log
 
+    @property
+    def has_peers(self) -> bool:
+        """Whether another voter could repair this node."""
+        copy = self.state_machine.unseal_copy
+        return copy is not None and self._has_other_voters(copy)
+
     def _has_other_voters(self, copy: UnsealCopy) -> bool:
         """Return whether ``copy`` lists a voter that could repair this node. A copy from a newer version does not
         count, because that version's files only seem damaged."""
@@ -120,12 +126,12 @@ class NodeStorage:
         )
         return self._open_and_recover(disk)
 
-    async def reopen_after_damage(self, failed_log: RaftLog, damage: StoreError) -> RaftLog | None:
-        """Replace the files of a running node with the placeholder, and return the new log. Returns None if no peer
-        could repair the node. Raises StoreError."""
+    async def reopen_after_damage(self, failed_log: RaftLog, damage: StoreError) -> RaftLog:
+        """Replace the files of a running node with the placeholder, and return the new log. The node must have
+        peers. Raises StoreError."""
         disk, copy = self._disk, self.state_machine.unseal_copy
-        if disk is None or copy is None or not self._has_other_voters(copy):
-            return None
+        assert disk is not None
+        assert copy is not None
         await self.close_log(failed_log, ignore_errors=True)
         self.state_machine.copies_allowed.clear()
         for worker in (self.background_worker, self.copy_worker, self.read_worker):

@@ -24,6 +24,7 @@ _log = logging.getLogger("caveau.storage.raft.driver")
 
 _DISK_RETRY_INTERVAL_SECONDS = 2.0
 _DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
+_RECOVERING = "the files of this node are damaged. It resumes in a few seconds, and gets a good copy from its peers"
 
 
 class Supervisor:
@@ -95,8 +96,10 @@ class Supervisor:
                 await self.open_node_loop.run(self.closing)
                 return
             except (StoreError, OSError) as error:
-                can_resume, damage = is_disk_full(error), error if isinstance(error, StorageDamaged) else None
+                can_resume = is_disk_full(error)
                 reason = str(error if isinstance(error, StoreError) else sqlite_store_error(self._path, error))
+                if isinstance(error, StorageDamaged) and self._can_recover_from_peers():
+                    damage, reason = error, _RECOVERING  # the error's own advice is for a single node
                 self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
             except LogDiverged as error:
                 self._fail(str(error))
@@ -117,14 +120,17 @@ class Supervisor:
             if log is None or not await self._resume(log):
                 return
 
+    def _can_recover_from_peers(self) -> bool:
+        return len(self.open_node_loop.raft.log.configuration.servers) > 1 and self._storage.has_peers
+
     async def _reopen_after_damage(self, damage: StorageDamaged) -> RaftLog | None:
-        """Set the damaged files aside and return an empty log, or None if the node cannot be repaired by its peers."""
-        if len(self.open_node_loop.raft.log.configuration.servers) < 2 or not await self._wait_before_retry():
+        """Set the damaged files aside and return an empty log, or None if that fails or the node is being closed."""
+        if not await self._wait_before_retry():
             return None
         try:
             return await self._storage.reopen_after_damage(self.open_node_loop.raft.log, damage)
         except StoreError as error:
-            _log.error("this node cannot resume: %s", error)
+            self._fail(f"{damage}. Failed to set the damaged files aside: {error}")
             return None
 
     async def _resume(self, log: RaftLog) -> bool:

@@ -64,5 +64,8 @@ async def test_a_running_node_that_cannot_write_its_state_file_starts_over(tmp_p
         await asyncio.to_thread(destroy_the_table)
         index = await leader.propose({"k": b"v"})
         await until(lambda: any(event[0] == "failed" for event in three.listeners["c"].events))
+        (reason,) = {event[1] for event in three.listeners["c"].events if event[0] == "failed"}
+        assert "gets a good copy from its peers" in reason
+        assert "operator repair" not in reason  # that advice is for a single node
         await until(lambda: not damaged.status.failure and not damaged.is_damaged and damaged.last_applied >= index)
         assert damaged.table.get("k") == b"v"
