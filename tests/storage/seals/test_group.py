@@ -82,7 +82,7 @@ async def test_a_new_version_of_a_key_is_noticed_if_the_seal_has_versions():
 
 async def test_wrong_key_is_raised_only_if_no_failure_is_transient():
     wrapped = await group("ab").wrap(ROOT)
-    with pytest.raises(WrongSealKey, match=r"a: .* has 'y'; b: .* has 'z'"):
+    with pytest.raises(WrongSealKey, match=r"a: .* configured with 'y'; b: .* configured with 'z'"):
         await group("", a=static("y"), b=static("z")).unwrap(wrapped)
     with pytest.raises(StoreError, match=r"^no seal could unseal this server: a: .*; b: unreachable$"):
         await group("", a=static("y"), b=FailingSeal()).unwrap(wrapped)
