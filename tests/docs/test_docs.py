@@ -86,6 +86,18 @@ def test_links_resolve(text):
             assert not heading or heading in anchors(page), f"{target}#{heading}"
 
 
+@pytest.mark.parametrize(
+    "name",
+    ["apply", "backup", "configuration", "design", "moving", "postgresql-cluster", "storage-damage", "testing",
+     "upgrading"],
+)  # fmt: skip
+def test_a_page_that_a_released_version_names_exists_or_links_to_its_successor(name):
+    page = ROOT / "docs" / f"{name}.md"
+    if moved := re.search(r"This page has moved to \[.+\]\(([\w-]+\.md)", page.read_text()):
+        page = page.with_name(moved[1])
+    assert "\n## " in page.read_text()
+
+
 SOURCE_DIRECTORIES = ("framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts",
            "benchmarks", "helm", "docker")  # fmt: skip
 
