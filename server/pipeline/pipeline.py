@@ -221,74 +221,61 @@ class Pipeline:
         adds to ``after_commit``, which is None without a transaction. Returns Restart before doing anything if a use of
         the token must be counted first. ``handler_view`` replaces ``view`` for the handler.
         """
-        incoming, route, record = call.incoming, call.route, call.incoming.outcome.audit
         req = call.request(handler_view or view, after_commit)
-        started_at = handler_started_at = perf_counter()
+        started_at = perf_counter()
 
         # 5. Token
-        if call.token is not None:  # a use has been counted, but the token may have been revoked since
-            if await call.tenant.tokens.by_key(view, call.token.key) is None:
-                raise PermissionDenied
-            req.client = req.token = call.token
-        elif incoming.token:
-            look_up = authenticate if call.needs_token else authenticate_if_intact
-            req.client = req.token = token = await look_up(call.tenant, view, incoming)
-            if token is not None and token.num_uses and call.needs_token:
-                return Restart.COUNT_TOKEN_USE
+        if await _look_up_token(view, req, call) is Restart.COUNT_TOKEN_USE:
+            return Restart.COUNT_TOKEN_USE
 
         # 6. Policy
-        parsed: tuple[Params, list[str]] | None = None
-        decision: Decision | None = None
+        decision = parsed = None
         if call.needs_token:
-            if req.token is None:
-                raise (
-                    PermissionDenied(hint=key_shares_hint(route)) if route.by_shares else invalid_token_error(incoming)
-                )
-            authenticated_at = perf_counter()
-            await load_policies(req)
-            policies_loaded_at = perf_counter()
-            if route.exists:
-                parsed = await _check_existence(req, call)
-            decision = authorize(req, route)
-            if self.clients.enabled:
-                self.clients.count_token(req.token, local_only=route.node == "this")
-            handler_started_at = perf_counter()
-            self._token_lookup_timing.observe(authenticated_at - started_at)
-            self._fetch_acl_timing.observe(policies_loaded_at - started_at)
-            self._check_token_timing.observe(handler_started_at - started_at)
+            decision, parsed = await self._check_policies(req, call, started_at)
+            started_at = perf_counter()  # the engine's metrics exclude these checks
         else:
-            incoming.outcome.login = call.mount.entry.table == "auth"
+            call.incoming.outcome.login = call.mount.entry.table == "auth"
 
         # 7. Parameters, unless the existence check has already parsed them
-        params, warnings = parsed or call.mount.engine.load(route, call.captures, req.data)
+        params, warnings = parsed or call.mount.engine.load(call.route, call.captures, req.data)
 
         # 8. Audit of the request
-        if record is not None and record.begin_handler(
-            req, decision, changes=after_commit is not None or call.has_external_effects
-        ):
+        record, changes = call.incoming.outcome.audit, after_commit is not None or call.has_external_effects
+        if record is not None and record.begin_handler(req, decision, changes=changes):
             await record.write_and_wait()
-            handler_started_at = perf_counter()  # exclude the audit devices from the engine's metrics
+            started_at = perf_counter()  # and they exclude the audit devices
 
         # 9. Engine
-        result = await self._call_engine(req, call, params, handler_started_at)
-        if route.op == "delete" and isinstance(view, Transaction):
+        result = await self._call_engine(req, call, params, started_at)
+        if call.route.op == "delete" and isinstance(view, Transaction):
             await view.check_deletions()
-        response = result if isinstance(result, Response) else Response(data=result)
-        if call.needs_token and response.status in (0, 200):  # Vault sets it in no other response
-            response.mount_type = call.mount.entry.type
 
         # 10. Token, lease and wrapping
-        if type(response.auth) is Auth:
-            await log_in(req, response)
-        if response.lease is not None:
-            await self._issue_lease(req, call, response.lease, response)
-        if decision is not None and decision.filter_path:
-            await filter_keys(req, decision.filter_path, response)
-        if warnings and (result is not None or req.op != "delete"):
-            response.warnings = [*warnings, *response.warnings]
-        if (incoming.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
-            return await self._wrap(req, call, response)
-        return response
+        return await self._complete_response(req, call, decision, result, warnings)
+
+    async def _check_policies(
+        self, req: CoreRequest, call: Call, started_at: float
+    ) -> tuple[Decision, tuple[Params, list[str]] | None]:
+        """Authorize a request that needs a token, and count its client. Raises PermissionDenied or NeedsApproval.
+
+        Also returns the parameters with their warnings, if the route's existence check had to parse them.
+        """
+        route = call.route
+        if req.token is None:
+            raise (
+                PermissionDenied(hint=key_shares_hint(route)) if route.by_shares else invalid_token_error(call.incoming)
+            )
+        authenticated_at = perf_counter()
+        await load_policies(req)
+        policies_loaded_at = perf_counter()
+        parsed = await _check_existence(req, call) if route.exists else None
+        decision = authorize(req, route)
+        if self.clients.enabled:
+            self.clients.count_token(req.token, local_only=route.node == "this")
+        self._check_token_timing.observe(perf_counter() - started_at)
+        self._token_lookup_timing.observe(authenticated_at - started_at)
+        self._fetch_acl_timing.observe(policies_loaded_at - started_at)
+        return decision, parsed
 
     async def _call_engine(self, req: CoreRequest, call: Call, params: Params, started_at: float) -> Any:
         """Call the route's handler and return its result. Its metric and trace span begin at ``started_at``."""
@@ -313,6 +300,25 @@ class Pipeline:
         """Create the metric ``route.<operation>.<mount>``, and cache it on the mount."""
         name = f"route.{op}.{mount.point.replace('/', '-')}"
         return mount.timings.setdefault(op, self._namespaces.metrics.timing(name))
+
+    async def _complete_response(
+        self, req: CoreRequest, call: Call, decision: Decision | None, result: Any, warnings: list[str]
+    ) -> Response:
+        """Turn a handler's result into the client's response. ``warnings`` are those about the parameters."""
+        response = result if isinstance(result, Response) else Response(data=result)
+        if call.needs_token and response.status in (0, 200):  # Vault sets it in no other response
+            response.mount_type = call.mount.entry.type
+        if type(response.auth) is Auth:
+            await log_in(req, response)
+        if response.lease is not None:
+            await self._issue_lease(req, call, response.lease, response)
+        if decision is not None and decision.filter_path:
+            await filter_keys(req, decision.filter_path, response)
+        if warnings and (result is not None or req.op != "delete"):
+            response.warnings = [*warnings, *response.warnings]
+        if (call.incoming.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
+            return await self._wrap(req, call, response)
+        return response
 
     async def _issue_lease(self, req: CoreRequest, call: Call, lease: Lease, response: Response) -> None:
         """Store the lease that an engine returned, and add its ID and TTL to the response."""
@@ -435,6 +441,20 @@ def _new_call(tenant: Tenant, incoming: LogicalRequest, resolved: ResolvedPath) 
     assert route is not None
     needs_token = mount.engine.needs_token(route)
     return Call(incoming, tenant, mount, resolved.relative, route, resolved.captures, needs_token, resolved.names)
+
+
+async def _look_up_token(view: View, req: CoreRequest, call: Call) -> Restart | None:
+    """Set the token of ``req``, if the client sent a valid one. Returns Restart if its use must be counted first."""
+    if call.token is not None:  # a use has been counted, but the token may have been revoked since
+        if await call.tenant.tokens.by_key(view, call.token.key) is None:
+            raise PermissionDenied
+        req.client = req.token = call.token
+    elif call.incoming.token:
+        look_up = authenticate if call.needs_token else authenticate_if_intact
+        req.client = req.token = token = await look_up(call.tenant, view, call.incoming)
+        if token is not None and token.num_uses and call.needs_token:
+            return Restart.COUNT_TOKEN_USE
+    return None
 
 
 async def _authorize_path(call: Call) -> None:
