@@ -62,7 +62,7 @@ class MapName(Params):
 
 
 class MapParams(MapName):
-    value: Annotated[list[str], Field("Policies.", answered="string")] = field(default_factory=list)
+    value: Annotated[list[str], Field("Policies.", response_type="string")] = field(default_factory=list)
 
 
 class LoginParams(Params):

@@ -62,7 +62,7 @@ class PolicyParams(Name):
 
 class UserParams(PolicyParams):
     groups: Annotated[
-        list[str], Field("Groups of the user, in addition to those from the external service.", answered="any")
+        list[str], Field("Groups of the user, in addition to those from the external service.", response_type="any")
     ] = field(default_factory=list)
 
 

@@ -182,7 +182,9 @@ def _serve(run: Invocation, signals: Signals) -> int:
     if not paths and not dev:
         raise CommandError("Must specify at least one config path using -config, or -dev for a dev server", 1)
     try:
-        config = replace(_with_log_flags(load(paths), flags), asked_again=tuple(flags.get_strings("initialize-again")))
+        config = replace(
+            _with_log_flags(load(paths), flags), initialize_again=tuple(flags.get_strings("initialize-again"))
+        )
         addresses = [listener.address for listener in config.listeners if listener.type == "tcp"]
         if dev:
             address = flags.get_string("dev-listen-address") or _DEV_ADDRESS

@@ -42,7 +42,7 @@ class Caller(Protocol):
     Subrequests go through the same pipeline as external requests. All paths are relative to the mount.
     """
 
-    async def ask(
+    async def send(
         self,
         op: str,
         path: str,
@@ -137,7 +137,7 @@ class Request:
         its policies allow this for the path. If nothing was changed, ``modified`` is ``false``.
         """
 
-    def further(self) -> Caller:
+    def subrequests(self) -> Caller:
         """Return a ``Caller`` for subrequests to other paths of the mount, on behalf of the same client.
 
         A route must use it to read or change data at those paths. Raises TypeError if there is no server, as in an

@@ -77,7 +77,9 @@ def _written_fields(engine: type[Engine]) -> dict[str, _WrittenFields]:
     for shape, by_operation in routes.items():
         if (update := by_operation.get("update")) is not None:
             stores = update.writes and not update.params.open
-            fields = tuple(spec for spec in update.params.specs.values() if stores and spec.field.answered != "null")
+            fields = tuple(
+                spec for spec in update.params.specs.values() if stores and spec.field.response_type != "null"
+            )
             by_shape[shape] = _WrittenFields(fields, alone=len(by_operation) == 1)
     return by_shape
 
@@ -96,8 +98,8 @@ def _describe_response(operation: dict[str, Any], route: Route, fields: Mapping[
 def _response_schema(spec: Spec) -> dict[str, Any]:
     """Return the schema of a field in a response, where durations are seconds, and times are seconds or strings."""
     described = {"description": spec.field.doc}
-    if spec.field.answered:
-        return described if spec.field.answered == "any" else {"type": spec.field.answered, **described}
+    if spec.field.response_type:
+        return described if spec.field.response_type == "any" else {"type": spec.field.response_type, **described}
     if (format_ := spec.wire.schema.get("format")) in ("duration", "date-time"):
         return {"type": "integer", **described} if format_ == "duration" else described
     return {**spec.wire.schema, **described}

@@ -51,7 +51,7 @@ class Field:
     deprecated: bool = False
     path: bool = False  # only part of the path, never of a body, so that policies for paths apply to it
     # its JSON type in responses, if ``wire`` does not imply it; "any" for several, "null" if it is never returned
-    answered: str = ""
+    response_type: str = ""
     to_allow_all: Any = None  # the value of a limit that allows everything, if that is not its default
     # with ``path``, for the optional end of a path: a value in the body is appended to the path before authorization
     completes_path: bool = False
@@ -83,7 +83,7 @@ class Spec:
     def keys(self) -> tuple[str, ...]:
         return (self.key, *self.field.aliases)
 
-    def better(self, key: str, body: Mapping[str, Any]) -> bool:
+    def is_overridden(self, key: str, body: Mapping[str, Any]) -> bool:
         """Return whether a body that has the field as ``key`` also has it under a name with higher priority."""
         return any(name in body for name in self.keys[: self.keys.index(key)])
 
@@ -220,7 +220,7 @@ class Params:
                         replaced.append(key)
                 elif raw is None and field_spec.wire in _DURATIONS and not cls.null_resets:
                     continue  # as in Vault, null does not clear limits such as token_max_ttl
-                elif key == field_spec.key or not field_spec.better(key, body):
+                elif key == field_spec.key or not field_spec.is_overridden(key, body):
                     values[field_spec.name] = (
                         raw if field_spec.plain and type(raw) is str else field_spec.parse(key, raw)
                     )

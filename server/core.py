@@ -215,11 +215,11 @@ class Core:
     def client_counter(self) -> ClientCounter | None:
         return None if self.pipeline is None else self.pipeline.clients
 
-    async def check_sender(self, incoming: LogicalRequest) -> str:
+    async def check_sender(self, request: LogicalRequest) -> str:
         """Run ``Pipeline.check_sender`` with the current tokens and policies. Raises Sealed, among other errors."""
         if self.pipeline is None:
             raise Sealed
-        return await self.pipeline.check_sender(incoming)
+        return await self.pipeline.check_sender(request)
 
     def _publish_anomaly(self, finding: Finding) -> None:
         """Publish an anomaly event, if the server is unsealed."""
@@ -262,16 +262,16 @@ class Core:
         if self.tenant is None and (ops is None or op == "help") and not self.role.is_standby:
             raise Unavailable(self.role.failure) if self.role.failure else Sealed
 
-    async def handle(self, incoming: LogicalRequest) -> Response:
+    async def handle(self, request: LogicalRequest) -> Response:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
-        if self.tracing is not None and incoming.outcome.span is None:
-            return await self._handle_traced(self.tracing, incoming)
-        if self.pipeline is None or (incoming.path in self.sealed_api.operations and self._bypasses_pipeline(incoming)):
-            self.check_available(incoming.op, incoming.path)
-            return await self.sealed_api.handle(incoming)
+        if self.tracing is not None and request.outcome.span is None:
+            return await self._handle_traced(self.tracing, request)
+        if self.pipeline is None or (request.path in self.sealed_api.operations and self._bypasses_pipeline(request)):
+            self.check_available(request.op, request.path)
+            return await self.sealed_api.handle(request)
         began = perf_counter()
         try:
-            return await self.pipeline.handle(incoming)
+            return await self.pipeline.handle(request)
         except (Exception, asyncio.CancelledError) as error:
             task = asyncio.current_task()
             cancelled = task is not None and task.cancelling()
@@ -279,13 +279,13 @@ class Core:
                 raise
             raise Sealed from error  # sealing closed a resource that this request needed
         finally:
-            self.record_duration(perf_counter() - began, login=incoming.outcome.login)
+            self.record_duration(perf_counter() - began, login=request.outcome.login)
 
-    def _bypasses_pipeline(self, incoming: LogicalRequest) -> bool:
+    def _bypasses_pipeline(self, request: LogicalRequest) -> bool:
         """Return whether an unsealed server handles a request as a sealed one does, because the pipeline could not read
         what it needs. Health checks must keep working then.
         """
-        return self._lacks_system_mount or (self.seal.is_disconnected and self.is_public_status(incoming))
+        return self._lacks_system_mount or (self.seal.is_disconnected and self.is_public_status(request))
 
     @property
     def _lacks_system_mount(self) -> bool:
@@ -301,48 +301,48 @@ class Core:
             self._observed = 0
             self.metrics.flush()
 
-    async def _handle_traced(self, tracing: Tracing, incoming: LogicalRequest) -> Response:
+    async def _handle_traced(self, tracing: Tracing, request: LogicalRequest) -> Response:
         """Handle a request inside a tracing span."""
-        span = incoming.outcome.span = tracing.begin(incoming.id, incoming.op, incoming.headers)
+        span = request.outcome.span = tracing.begin(request.id, request.op, request.headers)
         failure: BaseException | None = None
         try:
-            return await self.handle(incoming)
+            return await self.handle(request)
         except BaseException as error:
             failure = error
             raise
         finally:
             span.end(failure)
 
-    def is_public_status(self, incoming: LogicalRequest) -> bool:
+    def is_public_status(self, request: LogicalRequest) -> bool:
         """Return whether the request reads a public path that is available while sealed, as monitoring does
         constantly.
         """
-        return incoming.op == "read" and self.sealed_api.is_public(incoming.path)
+        return request.op == "read" and self.sealed_api.is_public(request.path)
 
-    def normalized_path(self, incoming: LogicalRequest) -> str:
+    def normalized_path(self, request: LogicalRequest) -> str:
         """Return the request path, without the namespace prefix if it is a ``sys/`` path.
 
         Trailing slashes are removed too, except for a list, because ``sys/`` can be tuned to ignore them.
         """
-        path = incoming.path
+        path = request.path
         if "/sys/" in path and self.namespaces is not None:
             with contextlib.suppress(NotFound):
-                path = self.namespaces.of_request(incoming)[1]
-        return path if incoming.op in ("list", "scan") else path.rstrip("/")
+                path = self.namespaces.of_request(request)[1]
+        return path if request.op in ("list", "scan") else path.rstrip("/")
 
-    def is_node_local(self, incoming: LogicalRequest) -> bool:
+    def is_node_local(self, request: LogicalRequest) -> bool:
         """Return whether the receiving node must handle the request itself, regardless of its role in the cluster."""
-        return self.node_local_route(incoming) is not None
+        return self.node_local_route(request) is not None
 
-    def node_local_route(self, incoming: LogicalRequest) -> Route | None:
+    def node_local_route(self, request: LogicalRequest) -> Route | None:
         """Return the request's route if ``is_node_local`` applies to it."""
-        path = self.normalized_path(incoming)
+        path = self.normalized_path(request)
         if not path.startswith("sys/"):
             return None
         from .sys.system import System  # not loaded yet if the server was never unsealed
 
         try:
-            route, _ = System.match(incoming.op, path[4:])
+            route, _ = System.match(request.op, path[4:])
         except (UnsupportedPath, UnsupportedOperation):
             return None
         return route if route.node == "this" else None
@@ -483,9 +483,9 @@ class Core:
         """Write an audit entry for sending the root key to ``node``. Raises AuditFailed."""
         if not self.audit.devices:
             return
-        incoming = LogicalRequest(new_request_id(), "update", "sys/storage/raft/open-member", data={"server_id": node})
+        request = LogicalRequest(new_request_id(), "update", "sys/storage/raft/open-member", data={"server_id": node})
 
-        async def empty_handler(incoming: LogicalRequest) -> Response:
+        async def empty_handler(request: LogicalRequest) -> Response:
             return Response()
 
-        await self.audit.record(empty_handler, self.unsealed(), incoming)
+        await self.audit.record(empty_handler, self.unsealed(), request)

@@ -105,10 +105,10 @@ class LeaseConfig(Settings):
     """``config/lease`` as stored."""
 
     lease: Annotated[
-        int, Field("Lease duration of IAM users. 0 uses the mount's setting.", SECONDS, answered="string")
+        int, Field("Lease duration of IAM users. 0 uses the mount's setting.", SECONDS, response_type="string")
     ] = 0
     lease_max: Annotated[
-        int, Field("Maximum lease duration of IAM users. 0 uses the mount's setting.", SECONDS, answered="string")
+        int, Field("Maximum lease duration of IAM users. 0 uses the mount's setting.", SECONDS, response_type="string")
     ] = 0
 
 

@@ -30,7 +30,7 @@ _REBUILT_WARNING = (
 
 
 class ReadVersion(SecretPath):
-    version: Annotated[int, Field("The version to read; 0 is the latest.", answered="null")] = 0
+    version: Annotated[int, Field("The version to read; 0 is the latest.", response_type="null")] = 0
 
 
 class ReadSubkeys(ReadVersion):
@@ -43,7 +43,7 @@ class WriteData(ReadVersion):
     data: Annotated[dict[str, Any] | None, Field("The fields of the secret.", NULLABLE_MAP, sensitive=True)] = None
     options: Annotated[dict[str, Any] | None, Field(
         "With cas, write only if this is the current version; 0 means that the secret must not exist.",
-        NULLABLE_MAP, answered="null",
+        NULLABLE_MAP, response_type="null",
     )] = None  # fmt: skip
 
 
@@ -95,7 +95,7 @@ class DataRoutes(SecretStore):
         secret with its metadata, which has the same effect.
         """
         try:
-            await req.further().ask("delete", self.metadata_path(p.path), handler=noop_handler)
+            await req.subrequests().send("delete", self.metadata_path(p.path), handler=noop_handler)
         except PermissionDenied:
             raise error from None
         secret = await self.rebuild_secret(req.storage, p.path)

@@ -91,7 +91,9 @@ class DeletedRoutes(SecretTransfer):
             return {"keys": keys}
 
         page = {"after": p.after, "limit": p.limit}
-        return (await req.further().ask("list", self.metadata_path(paths.folder_prefix(p.path)), page, handle)).data
+        return (
+            await req.subrequests().send("list", self.metadata_path(paths.folder_prefix(p.path)), page, handle)
+        ).data
 
     @read("deleted/{path:path}")
     async def read_deleted(self, req: Request, p: SecretPath) -> Any:
@@ -104,7 +106,7 @@ class DeletedRoutes(SecretTransfer):
             until, secret = await self._load_deleted(req.storage, p.path)
             return secret.describe() | {"restorable_until": rfc3339(until)}
 
-        return (await req.further().ask("read", self.metadata_path(p.path), handler=handle)).data
+        return (await req.subrequests().send("read", self.metadata_path(p.path), handler=handle)).data
 
     @update("restore/{path:path}")
     async def restore_secret(self, req: Request, p: SecretPath) -> None:
@@ -113,11 +115,11 @@ class DeletedRoutes(SecretTransfer):
         This also requires the create capability on its path under data/, and under metadata/ if it has settings or
         custom metadata.
         """
-        subrequests = req.further()
+        subrequests = req.subrequests()
         try:
             _, secret = await self._load_deleted(req.storage, p.path)
         except NotFound:  # Report this only to callers who would be allowed to restore it.
-            await subrequests.ask("update", self.data_path(p.path), {"data": {}}, noop_handler)
+            await subrequests.send("update", self.data_path(p.path), {"data": {}}, noop_handler)
             raise
         texts = {number: await req.storage.get(f"{_VERSION_PREFIX}{p.path}/{number}") for number in secret.versions}
         data = {number: text for number, text in texts.items() if text}
@@ -142,7 +144,7 @@ class DeletedRoutes(SecretTransfer):
         async def purge(req: Request, _: Any) -> None:
             await self._purge(req.storage, p.path)
 
-        await req.further().ask("delete", self.metadata_path(p.path), handler=purge)
+        await req.subrequests().send("delete", self.metadata_path(p.path), handler=purge)
 
     async def due(self, storage: View, id: str) -> None:
         """Purge the deleted secret of the scheduled task ``id`` if its retention period has expired."""

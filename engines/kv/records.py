@@ -45,7 +45,7 @@ class Config(Settings):
     cas_required: Annotated[bool, Field("If true, writes of data require the cas option.")] = False
     delete_version_after: Annotated[int, Field(
         "Delete versions automatically after this time. 0 disables this. A negative value also overrides "
-        "the settings of individual secrets.", SIGNED_SECONDS, answered="string",
+        "the settings of individual secrets.", SIGNED_SECONDS, response_type="string",
     )] = 0  # fmt: skip
     max_versions: Annotated[int, Field("How many versions of a secret to keep; 0 keeps 10.", _UINT32)] = 0
     metadata_cas_required: Annotated[bool, Field("If true, writes of metadata require metadata_cas.")] = False
@@ -112,7 +112,7 @@ class Secret:
     custom_metadata: Mapping[str, str] | None = None
     delete_version_after: Annotated[int, Field(
         "Delete versions automatically after this time, at most the mount's setting; 0 uses that setting.", SECONDS,
-        answered="string",
+        response_type="string",
     )] = 0  # fmt: skip
     max_versions: Annotated[int, Field(
         "How many versions to keep; the greater of this and the mount's setting applies.", _UINT32,

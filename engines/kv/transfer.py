@@ -33,16 +33,16 @@ class SecretTransfer(SecretStore):
         """Export a secret with its history, leaving out the versions and settings that the caller may not read."""
         metadata_path = self.metadata_path(name)
         try:
-            await caller.ask("read", self.data_path(name))
+            await caller.send("read", self.data_path(name))
         except NotFound:  # The secret may have metadata but no data.
-            await caller.ask("read", metadata_path)
+            await caller.send("read", metadata_path)
         secret = await self.load_secret(storage, name)
         assert secret is not None
         omitted = list[str]()
         settings = _non_default_settings(secret)
         if settings or secret.created_by:
             if caller.may("read", metadata_path):
-                await caller.ask("read", metadata_path)
+                await caller.send("read", metadata_path)
             else:
                 secret = secret.copy_with(**_DEFAULTS, created_by={}, deleted_by={}, last_updated_by="")
                 omitted += ["its settings"] if settings else []
@@ -78,13 +78,13 @@ class SecretTransfer(SecretStore):
         if deleted:
             if not caller.may("update", undelete_path, undelete_params):
                 return None
-            await caller.ask("update", undelete_path, undelete_params, noop_handler)
+            await caller.send("update", undelete_path, undelete_params, noop_handler)
         response_data = {"data": Fragment(text), "metadata": secret.describe_version(int(number))}
 
         async def handle_read(req: Request, p: Any) -> dict[str, Any]:
             return response_data
 
-        await caller.ask("read", path, read_params, handle_read)
+        await caller.send("read", path, read_params, handle_read)
         return text
 
     async def import_secret(self, name: str, kept: ExportedSecret, caller: Caller) -> tuple[str, ...]:
@@ -111,16 +111,16 @@ class SecretTransfer(SecretStore):
 
         texts = list(history.data.values())
         if not texts:
-            await caller.ask("update", metadata_path, settings, store)
+            await caller.send("update", metadata_path, settings, store)
         elif settings and caller.may("create", metadata_path, settings):
-            await caller.ask("update", metadata_path, settings, check_absent)
+            await caller.send("update", metadata_path, settings, check_absent)
         elif settings:
             secret = secret.copy_with(custom_metadata=None, **_DEFAULTS)
             omitted.append("its custom metadata and settings")
         for remaining, text in zip(reversed(range(len(texts))), texts, strict=True):
             data = {"data": await jsonpieces.loads_stored(text)}
             large = len(text) > jsonpieces.MAX_PIECE_BYTES
-            await caller.ask("update", self.data_path(name), data, check_absent if remaining else store, large=large)
+            await caller.send("update", self.data_path(name), data, check_absent if remaining else store, large=large)
         return tuple(omitted)
 
     async def delete_moved_secret(self, name: str, caller: Caller) -> None:
@@ -130,7 +130,7 @@ class SecretTransfer(SecretStore):
             await self.remove_secret(req.storage, name)
             req.notify("kv-v2/metadata-delete")
 
-        await caller.ask("delete", self.metadata_path(name), handler=remove)
+        await caller.send("delete", self.metadata_path(name), handler=remove)
 
 
 def _limit_version_lifetimes(secret: Secret, config: Config, now: float) -> Secret:

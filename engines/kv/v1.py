@@ -134,7 +134,7 @@ class KvV1(KvBackend):
 
     async def export_secret(self, storage: ReadView, name: str, caller: Caller) -> ExportedSecret:
         """Export a secret as a history with a single version, after authorizing the caller to read it."""
-        await caller.ask("read", name)
+        await caller.send("read", name)
         entry = await storage.get(PREFIX + name)
         assert entry is not None
         time = rfc3339(self.clock.time())  # Version 1 does not record when a secret was written.
@@ -156,12 +156,12 @@ class KvV1(KvBackend):
                 raise InvalidRequest(f"a secret already exists at {req.mount_point}{name}")
             await self.write_secret(req, p)
 
-        await caller.ask("update", name, loads(text), store)
+        await caller.send("update", name, loads(text), store)
         return ("its custom metadata",) if history.secret.custom_metadata else ()
 
     async def delete_moved_secret(self, name: str, caller: Caller) -> None:
         """Delete the source of a move, through a subrequest with the caller's permissions."""
-        await caller.ask("delete", name)
+        await caller.send("delete", name)
 
 
 async def _check_not_upgraded(storage: ReadView) -> None:

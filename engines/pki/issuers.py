@@ -31,9 +31,9 @@ class IssuerFields(PathIssuer):
     manual_chain: Annotated[
         list[str], Field("Names or ids of the issuers in the chain, this issuer first. Empty means automatic.")
     ] = field(default_factory=list)
-    usage: Annotated[list[str], Field(f"What the issuer may be used for: {', '.join(USAGES)}.", answered="string")] = (
-        field(default_factory=lambda: list(USAGES))
-    )
+    usage: Annotated[
+        list[str], Field(f"What the issuer may be used for: {', '.join(USAGES)}.", response_type="string")
+    ] = field(default_factory=lambda: list(USAGES))
     revocation_signature_algorithm: Annotated[
         str, Field("Signature algorithm for CRLs, such as SHA256WithRSAPSS. Empty means the default of the key.")
     ] = ""

@@ -39,7 +39,7 @@ class RevocationRoutes(CrlStore):
         for issuer in (await self.authorities(req.storage)).issuers.values():
             if issuer.certificate == certificate and not issuer.revoked:
                 # This disables the issuer permanently, so permission to revoke leaf certificates is not sufficient.
-                await req.further().ask("update", f"issuer/{issuer.id}/revoke", handler=noop_handler)
+                await req.subrequests().send("update", f"issuer/{issuer.id}/revoke", handler=noop_handler)
         return await self._revoke_and_respond(req, certificate)
 
     @update("revoke-with-key")

@@ -212,7 +212,7 @@ async def _require_decrypt_permission(req: Request, name: str) -> None:
     recover the plaintext of any ciphertext (Bleichenbacher's attack).
     """
     try:
-        await req.further().ask("update", f"decrypt/{name}", handler=noop_handler)
+        await req.subrequests().send("update", f"decrypt/{name}", handler=noop_handler)
     except PermissionDenied as error:
         problem = f"rewrapping from {_PKCS1V15} needs permission to decrypt, because its errors reveal plaintexts"
         raise PermissionDenied(problem, error.hint) from None

@@ -30,16 +30,16 @@ class RequestTally:
 
     def record(self, record: Record) -> None:
         """Count a completed request, classified as a read, a login, a denial or other."""
-        incoming, token, response = record.incoming, record.token, record.response
+        request, token, response = record.request, record.token, record.response
         result = _OTHER
         if response is None:
-            if isinstance(record.error, PermissionDenied) or (token is None and incoming.path.startswith("auth/")):
+            if isinstance(record.error, PermissionDenied) or (token is None and request.path.startswith("auth/")):
                 result = _DENIED
         elif record.issued_token is not None and record.is_login:
             token, result = record.issued_token, _LOGIN
         elif record.op == "read" and (response.data or response.wrap_info) and (response.status or 200) < 400:
             result = _READ
-        key = id(token), record.op, incoming.path[:_MAX_PATH_LENGTH], incoming.remote_address, result
+        key = id(token), record.op, request.path[:_MAX_PATH_LENGTH], request.remote_address, result
         if (count := self._counts.get(key)) is not None:
             self._counts[key] = count + 1
         elif len(self._counts) < _MAX_ENTRIES:

@@ -76,21 +76,21 @@ class Broker(Devices):
         self.closed = True  # nothing is recorded any more, so requests that require it fail
 
     async def record(
-        self, handle: Callable[[LogicalRequest], Awaitable[Response]], tenant: Tenant, incoming: LogicalRequest
+        self, handle: Callable[[LogicalRequest], Awaitable[Response]], tenant: Tenant, request: LogicalRequest
     ) -> Response:
         """Call ``handle``, and return its response or raise its error only after that has been audited.
 
         Raises AuditFailed if no device could record the request.
         """
-        incoming.outcome.audit = record = Record(self, incoming, tenant, incoming.op, tenant.namespace)
+        request.outcome.audit = record = Record(self, request, tenant, request.op, tenant.namespace)
         try:
-            record.response = response = await handle(incoming)
+            record.response = response = await handle(request)
         except (AuditFailed, Conflict):  # after a conflict, the parent request is retried
             raise
         except self.handoff_errors:
             raise
         except CaveauError as error:
-            if incoming.outcome.audit is not None:  # set to None for errors that must not be recorded
+            if request.outcome.audit is not None:  # set to None for errors that must not be recorded
                 record.error = error
                 await self.write_and_wait(record)
             raise
@@ -98,7 +98,7 @@ class Broker(Devices):
             record.mark_aborted()
             raise
         finally:
-            incoming.outcome.audit = None  # the record may be needed for longer, and refers to the request
+            request.outcome.audit = None  # the record may be needed for longer, and refers to the request
         await self.write_and_wait(record)
         return response
 
@@ -113,7 +113,7 @@ class Broker(Devices):
             record.resolve_mount()
             record.lines = await asyncio.to_thread(self._format, record, self._now())
         if self.closed:
-            if record.error is not None or record.incoming.path == "sys/seal":
+            if record.error is not None or record.request.path == "sys/seal":
                 return
             raise Sealed
         batch = self.current_batch()
@@ -134,11 +134,11 @@ class Broker(Devices):
             self._failures[record.ended].add()
             raise
 
-    def record_forwarded(self, tenant: Tenant, incoming: LogicalRequest) -> None:
+    def record_forwarded(self, tenant: Tenant, request: LogicalRequest) -> None:
         """Audit a request that is forwarded to another node. Nothing waits for the write, because that node audits it
         too.
         """
-        Record(self, incoming, tenant, incoming.op, tenant.namespace).mark_aborted()
+        Record(self, request, tenant, request.op, tenant.namespace).mark_aborted()
 
     def write_relayed(self, path: str, salt: str, entries: bytes, on_written: Callable[[str], None]) -> None:
         """Write entries that a worker process formatted to the device at ``path``.

@@ -190,7 +190,7 @@ class Formatter:
         token, decision, mount = record.token, record.decision, record.mount
         mount_key = None if mount is None else (id(mount.entry), mount.version)
         key = (failed if token is None else id(token), id(decision), mount_key, record.op)
-        cacheable = not record.incoming.token if token is None else token.key and not token.num_uses
+        cacheable = not record.request.token if token is None else token.key and not token.num_uses
         frame = self._frames.get(key) if cacheable else None
         if frame is None:
             frame = self._build_frame(record, failed)
@@ -202,7 +202,7 @@ class Formatter:
 
     def _build_frame(self, record: Record, failed: bool) -> Frame:
         """Build the JSON fragments that depend only on the record's token, policy decision, mount and operation."""
-        token, mount, namespace, client_token = record.token, record.mount, record.namespace, record.incoming.token
+        token, mount, namespace, client_token = record.token, record.mount, record.namespace, record.request.token
         auth: Mapping[str, Any] = _DENIED_ANONYMOUS_AUTH if failed else _ALLOWED_ANONYMOUS_AUTH
         fields: dict[str, Any] = {}
         end, keys = b"", (frozenset[str](), frozenset[str]())
@@ -256,25 +256,25 @@ class Formatter:
 
     def _request_json(self, record: Record, frame: Frame) -> bytes:
         """Serialize the ``request`` object of an entry, with its data hashed."""
-        incoming = record.incoming
+        request = record.request
         tail = b"}"
         if headers := self._audited_headers(record):
             tail = b',"headers":%b}' % jsontext.dumps(headers, sort_keys=False)
-        if incoming.wrap_ttl:
-            tail = b',"wrap_ttl":%d%b' % (incoming.wrap_ttl, tail)
-        if incoming.data:
-            data = hash_values(incoming.data, self._hash, frame.plain_request_keys, from_client=True)
+        if request.wrap_ttl:
+            tail = b',"wrap_ttl":%d%b' % (request.wrap_ttl, tail)
+        if request.data:
+            data = hash_values(request.data, self._hash, frame.plain_request_keys, from_client=True)
             tail = b',"data":%b%b' % (jsontext.dumps(data, sort_keys=False), tail)
         return b"".join(
             (
-                b'{"id":', orjson.dumps(incoming.id), frame.request_fields, orjson.dumps(incoming.path),
-                _client_json(incoming.remote_address, incoming.peer), tail,
+                b'{"id":', orjson.dumps(request.id), frame.request_fields, orjson.dumps(request.path),
+                _client_json(request.remote_address, request.peer), tail,
             )
         )  # fmt: skip
 
     def _audited_headers(self, record: Record) -> dict[str, list[str]]:
         """Return the values of the audited request headers, hashed where that is configured."""
-        request_headers = record.incoming.headers
+        request_headers = record.request.headers
         audited = {}
         for name, hashed in record.headers.items():
             if name in request_headers:

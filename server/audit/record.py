@@ -65,7 +65,7 @@ class Record:
     """The audit data of one request. The pipeline fills it in, and the audit entries are formatted from it."""
 
     _broker: Recorder
-    incoming: LogicalRequest
+    request: LogicalRequest
     _tenant: Tenant
     op: str
     namespace: Namespace
@@ -92,7 +92,7 @@ class Record:
 
         No device existed when the request arrived, so only its response is audited.
         """
-        record = cls(broker, req.incoming, req.tenant, req.op, req.tenant.namespace)
+        record = cls(broker, req.logical_request, req.tenant, req.op, req.tenant.namespace)
         record.set_routing(req, req.permissions.allow(req.op, req.acl_path))
         record.request_groups = []
         return record
@@ -114,9 +114,9 @@ class Record:
         if self.request_groups is not None:  # the handler is being retried
             return False
         self.started_at = self._tenant.clock.time()
-        changes = changes and self.incoming.path != "sys/seal"  # sealing must work even if all devices fail
+        changes = changes and self.request.path != "sys/seal"  # sealing must work even if all devices fail
         if not changes and self.op not in _READ_OPERATIONS:
-            if self.incoming.large:  # its entry is formatted in a thread, by ``write_and_wait``
+            if self.request.large:  # its entry is formatted in a thread, by ``write_and_wait``
                 return True
             self._enqueue()
         return changes
@@ -140,10 +140,10 @@ class Record:
         """Resolve the mount and the namespace of a request that failed before it was routed."""
         if self._mount_resolved:
             return
-        incoming, tenant = self.incoming, self._tenant
-        match = None if incoming.namespace else tenant.router.match(incoming.path)
+        request, tenant = self.request, self._tenant
+        match = None if request.namespace else tenant.router.match(request.path)
         self.mount = match[0] if match else None
-        self.namespace = tenant.namespaces.by_path(incoming.namespace) or tenant.namespace
+        self.namespace = tenant.namespaces.by_path(request.namespace) or tenant.namespace
 
     # Data for the entries
 
@@ -152,12 +152,12 @@ class Record:
 
         Small response data is cached in ``data_json`` as a side effect.
         """
-        if self.incoming.large:
+        if self.request.large:
             return True
         data = (
             self.response.data
             if self.response is not None
-            else self.incoming.data
+            else self.request.data
             if self.request_groups is None
             else None
         )

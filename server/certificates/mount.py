@@ -123,7 +123,7 @@ async def _sign(tenant: Tenant, path: str, request: CertificateRequest, key: str
     if issuer_ttl <= 0:
         raise InvalidRequest(f"the default issuer of the PKI mount {mount.point} has expired: create a new issuer")
     csr = request.csr.public_bytes(Encoding.PEM).decode()
-    incoming = LogicalRequest(
+    logical_request = LogicalRequest(
         new_request_id(),
         "update",
         f"{mount.point}sign-verbatim",
@@ -132,7 +132,7 @@ async def _sign(tenant: Tenant, path: str, request: CertificateRequest, key: str
         remote_address="127.0.0.1",
         also_store=lambda view, response: view.put(key, _pair_from_response(request, response).pem),
     )
-    return _pair_from_response(request, await tenant.hooks.handle(incoming))
+    return _pair_from_response(request, await tenant.hooks.handle(logical_request))
 
 
 def _pair_from_response(request: CertificateRequest, response: Response) -> CertificatePair:

@@ -44,7 +44,7 @@ class Cluster(ClusterNode):
     engine: Driver
 
     def __init__(self, store: ClusterStore, config: ServerConfig, clock: Clock) -> None:
-        super().__init__(store.node, store.engine, store.tls, config, clock)
+        super().__init__(store.node, store.driver, store.tls, config, clock)
         self.store = store
         self.port.protocols[ALPN] = store.transport.protocol
         self.autopilot = Autopilot(self)

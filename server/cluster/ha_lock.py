@@ -23,9 +23,9 @@ class _Server(LocalServer, Protocol):
     config: ServerConfig
     clock: Clock
 
-    def is_node_local(self, incoming: LogicalRequest) -> bool: ...
+    def is_node_local(self, request: LogicalRequest) -> bool: ...
 
-    def is_public_status(self, incoming: LogicalRequest) -> bool: ...
+    def is_public_status(self, request: LogicalRequest) -> bool: ...
 
 
 class HaLock(Role):
@@ -50,7 +50,9 @@ class HaLock(Role):
         await self._store.announce(self._server.config.api_addr)
         self.active_since = self._server.clock.time()
 
-    async def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Response:
+    async def handle(
+        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
+    ) -> Response:
         """Handle the request if this server holds the lock or it is a public status request. Otherwise, redirect to the
         active server with a 307.
 
@@ -59,10 +61,10 @@ class HaLock(Role):
         """
         server = self._server
         if self.active_since:
-            return await server.handle(incoming)
-        if server.is_node_local(incoming):
-            if server.is_public_status(incoming):
-                return await server.handle(incoming)
+            return await server.handle(logical_request)
+        if server.is_node_local(logical_request):
+            if server.is_public_status(logical_request):
+                return await server.handle(logical_request)
             raise Unavailable(
                 "this server is waiting for the HA lock, which another server holds: "
                 "unseal this server after it has acquired the lock"

@@ -74,11 +74,11 @@ class _Server(LocalServer, Protocol):
     @property
     def cluster(self) -> Mapping[str, str]: ...
 
-    def is_node_local(self, incoming: LogicalRequest) -> bool: ...
+    def is_node_local(self, request: LogicalRequest) -> bool: ...
 
-    def is_public_status(self, incoming: LogicalRequest) -> bool: ...
+    def is_public_status(self, request: LogicalRequest) -> bool: ...
 
-    def node_local_route(self, incoming: LogicalRequest) -> Route | None: ...
+    def node_local_route(self, request: LogicalRequest) -> Route | None: ...
 
 
 class Leadership(Role):
@@ -234,14 +234,16 @@ class Leadership(Role):
 
     # Requests
 
-    async def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Response:
+    async def handle(
+        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
+    ) -> Response:
         """Handle a request here or forward it to the active node.
 
         If there is no active node, retry for a few seconds, because the first leader found may be transferring
         leadership.
         """
         loop = asyncio.get_running_loop()
-        if self._transfer is not None and not self._server.is_node_local(incoming):
+        if self._transfer is not None and not self._server.is_node_local(logical_request):
             await asyncio.wait({self._transfer})
         now = loop.time()
         # Just after a leadership transfer, other nodes still forward requests to this one. Forward those again instead
@@ -250,12 +252,12 @@ class Leadership(Role):
         deadline = now + _WAIT_TIMEOUT_SECONDS
         while True:
             try:
-                return await self._dispatch(request, incoming, forwarded=forwarded)
+                return await self._dispatch(request, logical_request, forwarded=forwarded)
             except NoActiveNode:
                 if loop.time() > deadline:
                     raise NoActiveNode(self._no_quorum_message()) from None
             except StorageDamaged:  # a read can be repeated once a healthy node leads
-                can_repeat = incoming.op in READ_OPERATIONS and not self._server.is_node_local(incoming)
+                can_repeat = logical_request.op in READ_OPERATIONS and not self._server.is_node_local(logical_request)
                 if not (can_repeat and loop.time() < deadline and self.healer and await self.healer.step_down()):
                     raise
                 forwarded = False
@@ -274,21 +276,21 @@ class Leadership(Role):
         voters = len(self._engine.status.configuration.voters)
         return f"this node cannot reach {len(missing)} of the {voters} voters; see the server log for their names"
 
-    async def _dispatch(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool) -> Response:
+    async def _dispatch(self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool) -> Response:
         """Make one attempt to handle a request where ``_route_request`` directs it, and forward it if it turns out to
         need the leader.
         """
-        match await self._route_request(incoming, forwarded=forwarded):
+        match await self._route_request(logical_request, forwarded=forwarded):
             case _Routing.LOCAL:
                 try:
-                    return await self._server.handle(incoming)
+                    return await self._server.handle(logical_request)
                 except NeedsLeader:
                     message = "only the active node can count token uses or wrap a response"
                     raise InvalidRequest(message) from None
             case _Routing.ACTIVE:
                 self._active_requests += 1
                 try:
-                    return await self._handle_as_active(incoming)
+                    return await self._handle_as_active(logical_request)
                 except NeedsLeader:  # this node has just lost leadership
                     pass
                 finally:
@@ -296,10 +298,10 @@ class Leadership(Role):
             case _Routing.STANDBY:
                 # The active node can be newer while a cluster is upgraded, and its copy of the data may be intact.
                 with suppress(NeedsLeader, StoredByNewer, StorageDamaged):
-                    return await self._handle_as_standby(incoming)
-        return await self._forward(request, incoming)
+                    return await self._handle_as_standby(logical_request)
+        return await self._forward(request, logical_request)
 
-    async def _route_request(self, incoming: LogicalRequest, *, forwarded: bool) -> _Routing:
+    async def _route_request(self, request: LogicalRequest, *, forwarded: bool) -> _Routing:
         """Decide whether to handle a request locally, as the active node or as a standby, or to forward it.
 
         Waits for a pending role change and, on a standby, for read consistency. Raises Unavailable if no node can
@@ -307,12 +309,12 @@ class Leadership(Role):
         """
         if self._server.namespaces is None and not self.failure:
             return _Routing.LOCAL  # the node is sealed
-        if (route := self._server.node_local_route(incoming)) is not None:
+        if (route := self._server.node_local_route(request)) is not None:
             if route.auth:
                 await self._require_current()  # the token may have been revoked
             return _Routing.LOCAL
         if self.failure:
-            if incoming.op in READ_OPERATIONS and self._can_read_after_failure():
+            if request.op in READ_OPERATIONS and self._can_read_after_failure():
                 return _Routing.LOCAL
             raise Unavailable(self.failure)
         await self._switcher.wait_until_ready()
@@ -329,12 +331,12 @@ class Leadership(Role):
             or (self.healer is not None and self.healer.is_damaged)
             or self._reloader.outdated
             or (self._cluster is not None and not self._cluster.receives_changes)
-            or incoming.headers.get(_FORWARD_HEADER) == "active-node"
-            or not await can_standby_handle(namespaces, incoming)
-            or not await self._consistency.wait_for_required_state(incoming.headers, self._server.cluster["cluster_id"])
+            or request.headers.get(_FORWARD_HEADER) == "active-node"
+            or not await can_standby_handle(namespaces, request)
+            or not await self._consistency.wait_for_required_state(request.headers, self._server.cluster["cluster_id"])
         ):
-            if self._audit.devices and not self._server.is_public_status(incoming):
-                self._audit.record_forwarded(namespaces.root, incoming)
+            if self._audit.devices and not self._server.is_public_status(request):
+                self._audit.record_forwarded(namespaces.root, request)
             return _Routing.FORWARD
         await self._switcher.wait_until_ready()
         return _Routing.STANDBY
@@ -349,12 +351,12 @@ class Leadership(Role):
         voters = [server.id for server in status.configuration.voters]
         return namespaces is not None and namespaces.active and not status.removed and voters == [status.node]
 
-    async def _handle_as_active(self, incoming: LogicalRequest) -> Response:
+    async def _handle_as_active(self, request: LogicalRequest) -> Response:
         """Handle a request as the active node: confirm leadership first, and add the index header after a write.
 
         Raises NeedsLeader if leadership cannot be confirmed.
         """
-        reads, engine, epoch = incoming.op in READ_OPERATIONS, self._engine, self._switcher.epoch
+        reads, engine, epoch = request.op in READ_OPERATIONS, self._engine, self._switcher.epoch
         # A deposed leader cannot commit, but many requests that are not reads commit nothing, such as a decryption or
         # a token lookup. They need the lease too, or a leader that wakes from a freeze would accept a revoked token.
         if not (self.is_sole_writer or (engine.can_read_locally if reads else engine.has_lease)):
@@ -362,8 +364,8 @@ class Leadership(Role):
             # Catching up is how such a leader learns that it was replaced. What it loaded as the leader is stale then.
             if not (is_current and engine.is_leader and epoch == self._switcher.epoch):
                 raise NeedsLeader
-        response = await self._server.handle(incoming)
-        if not reads or incoming.outcome.wrote:
+        response = await self._server.handle(request)
+        if not reads or request.outcome.wrote:
             response.headers = {**response.headers, **self.index.header}
         return response
 
@@ -398,38 +400,38 @@ class Leadership(Role):
         except TimeoutError:
             raise Unavailable("this node cannot confirm that its data is current; try again") from None
 
-    async def _handle_as_standby(self, incoming: LogicalRequest) -> Response:
+    async def _handle_as_standby(self, request: LogicalRequest) -> Response:
         """Handle a request as a standby. If an entry cannot be decrypted and this node was behind, retry once after
         catching up.
         """
         applied = self._engine.last_applied
         try:
-            return await self._server.handle(incoming)
+            return await self._server.handle(request)
         except CorruptEntry:  # the entry's encryption key may not have been loaded yet
             was_reloading = self._reloader.is_behind
             await self.catch_up()  # in a shared database, the entry can be newer than the last applied commit
             if not was_reloading and self._engine.last_applied == applied:
                 raise
             await self._switcher.wait_until_ready()
-            return await self._server.handle(incoming)
+            return await self._server.handle(request)
 
-    async def _forward(self, request: HttpRequest, incoming: LogicalRequest) -> Response:
+    async def _forward(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Forward a request to the active node, or redirect the client there with 307 if the client has disabled
         forwarding or the active node cannot receive forwarded requests.
         """
         if self._forwarder is None:
             raise Unavailable("this node is not active and cannot reach the active node; try again")
         cluster = self._cluster
-        if incoming.headers.get(_NO_FORWARDING_HEADER) or (cluster is not None and cluster.must_redirect):
+        if logical_request.headers.get(_NO_FORWARDING_HEADER) or (cluster is not None and cluster.must_redirect):
             address = await self.leader_address()
             if not address or (cluster is not None and cluster.must_redirect and address == cluster.config.api_addr):
                 raise Unavailable("this node is not active and does not know the API address of the active node")
             return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
         leader = self._engine.leader
         try:
-            return await self._forwarder.send(request, incoming)
+            return await self._forwarder.send(request, logical_request)
         except Unavailable as error:
-            if incoming.path != _REMOVE_PEER_PATH or self._engine.leader == leader:
+            if logical_request.path != _REMOVE_PEER_PATH or self._engine.leader == leader:
                 raise
             raise NoActiveNode from error  # the old leader transferred leadership in order to be removed, so retry
 

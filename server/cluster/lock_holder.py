@@ -22,7 +22,7 @@ class ReconnectingStore(Protocol):
 
 
 class _Server(LocalServer, Protocol):
-    def node_local_route(self, incoming: LogicalRequest) -> Route | None: ...
+    def node_local_route(self, request: LogicalRequest) -> Route | None: ...
 
 
 class LockHolder(Role):
@@ -39,8 +39,10 @@ class LockHolder(Role):
         await self._store.wait_until_locked()
         return True
 
-    async def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Response:
-        route = self._server.node_local_route(incoming)
+    async def handle(
+        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
+    ) -> Response:
+        route = self._server.node_local_route(logical_request)
         if route is None or route.auth:
             await self._store.wait_until_locked()
-        return await self._server.handle(incoming)
+        return await self._server.handle(logical_request)

@@ -121,22 +121,22 @@ class RequestForwarder:
         for connection in connections & self._busy:
             connection.writer.transport.abort()
 
-    async def send(self, request: HttpRequest, incoming: LogicalRequest) -> Response:
+    async def send(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Forward a request and return the active node's response, even if it is an error.
 
         A read is retried if a reused connection fails. Raises NoActiveNode if no connection can be opened, and
         Unavailable if no response arrives.
         """
-        raw_request = _serialize_request(request, incoming)
-        reads = incoming.op in READ_OPERATIONS
+        raw_request = _serialize_request(request, logical_request)
+        reads = logical_request.op in READ_OPERATIONS
         while True:
-            connection = await (self._acquire_connection() if incoming.content is None else self._connect())
+            connection = await (self._acquire_connection() if logical_request.content is None else self._connect())
             fresh = not connection.used
             if self._can_partition:
                 request.protocol.on_disconnect = partial(_reset_connection, connection)
             try:
                 return await self._exchange(
-                    connection, raw_request, incoming.content, expect_body=request.method != "HEAD"
+                    connection, raw_request, logical_request.content, expect_body=request.method != "HEAD"
                 )
             except (OSError, EOFError, TimeoutError, ValueError) as error:
                 if reads and not fresh:
@@ -308,7 +308,7 @@ def _reset_connection(connection: _Connection) -> None:
     transport.abort()
 
 
-def _serialize_request(request: HttpRequest, incoming: LogicalRequest) -> bytes:
+def _serialize_request(request: HttpRequest, logical_request: LogicalRequest) -> bytes:
     """Serialize a request for forwarding, without hop-by-hop headers and with the client's address, certificates and
     request ID.
     """
@@ -321,12 +321,12 @@ def _serialize_request(request: HttpRequest, incoming: LogicalRequest) -> bytes:
     ]
     peer = request.protocol.peername
     port = peer[1] if isinstance(peer, tuple) else 0
-    lines.append(f"{_CLIENT_HEADER}: {incoming.remote_address} {port}")
-    if incoming.peer_certificates:
-        encoded = ",".join(base64.b64encode(certificate).decode() for certificate in incoming.peer_certificates)
+    lines.append(f"{_CLIENT_HEADER}: {logical_request.remote_address} {port}")
+    if logical_request.peer_certificates:
+        encoded = ",".join(base64.b64encode(certificate).decode() for certificate in logical_request.peer_certificates)
         lines.append(f"{_CERTIFICATES_HEADER}: {encoded}")
-    lines.append(f"{_REQUEST_ID_HEADER}: {incoming.id}")
-    if incoming.content is not None:
+    lines.append(f"{_REQUEST_ID_HEADER}: {logical_request.id}")
+    if logical_request.content is not None:
         lines.append("Transfer-Encoding: chunked")
     elif body:
         lines.append(f"Content-Length: {len(body)}")

@@ -23,7 +23,7 @@ class LocalServer(Protocol):
 
     async def serve(self, *, active: bool) -> None: ...
 
-    async def handle(self, incoming: LogicalRequest) -> Response: ...
+    async def handle(self, request: LogicalRequest) -> Response: ...
 
 
 class Role:
@@ -87,8 +87,10 @@ class Role:
         fail silently, so it is no basis for authorizing a request.
         """
 
-    def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Awaitable[Response]:
+    def handle(
+        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
+    ) -> Awaitable[Response]:
         """Handle a request here, or pass it to the active server. ``forwarded`` means that it comes from a node that
         considers this one active.
         """
-        return self._server.handle(incoming)
+        return self._server.handle(logical_request)

@@ -69,7 +69,7 @@ class ClusterStore(RaftStore):
         await asyncio.to_thread(apply_peers_file, self.settings.path, self.node)
         await super().open()
         database = self.settings.path / DATABASE_FILE_NAME
-        if not self.engine.status.configuration.servers and await asyncio.to_thread(database.exists):
+        if not self.driver.status.configuration.servers and await asyncio.to_thread(database.exists):
             await self.close()
             raise StoreError(
                 f'{database} contains data of storage "sqlite", which the new storage "raft" would not '
@@ -81,12 +81,12 @@ class ClusterStore(RaftStore):
         """Bootstrap a single-node cluster that others reach at ``address``, unless this node is already a member of
         one.
         """
-        if not self.engine.status.configuration.servers:
-            await self.engine.close()
+        if not self.driver.status.configuration.servers:
+            await self.driver.close()
             try:
-                await self.engine.bootstrap(address)
+                await self.driver.bootstrap(address)
             finally:
-                await self.engine.open()
+                await self.driver.open()
 
 
 def _member_id(directory: Path) -> str:

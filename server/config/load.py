@@ -239,7 +239,7 @@ def check(config: ServerConfig, *, check_addresses: bool = True) -> ServerConfig
         problems.append(f'{origin}: initialize requires auto-unseal, such as seal "static" or "transit"')
     if len({(request.block, request.name) for request in config.first_requests}) < len(config.first_requests):
         problems.append(f"{source}: two requests in initialize blocks have the same name")
-    for unknown in set(config.asked_again) - {request.path for request in config.first_requests}:
+    for unknown in set(config.initialize_again) - {request.path for request in config.first_requests}:
         problems.append(f"-initialize-again={unknown}: the initialize blocks have no such request")
     problems += _audit_problems(config)
     if check_addresses:

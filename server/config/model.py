@@ -207,7 +207,7 @@ class ServerConfig:
     audits: tuple[AuditConfig, ...] = ()
     applied: tuple[ApplyConfig, ...] = ()
     first_requests: tuple[InitRequest, ...] = ()
-    asked_again: tuple[str, ...] = ()  # -initialize-again: the requests that an initialized server runs again
+    initialize_again: tuple[str, ...] = ()  # -initialize-again: the requests that an initialized server runs again
     user_lockouts: Mapping[str, UserLockoutConfig] = field(default_factory=empty_mapping)
     disable_user_lockout: bool | None = None  # from the environment, for all auth methods and mounts
     checks_file_permissions: bool = False  # from the environment

@@ -62,21 +62,23 @@ class BodyReader:
             return b""
         length = int(request.headers.get("Content-Length", 0))
         self._check_size(length)
-        incoming = build_request()
+        logical_request = build_request()
         admitted = (
-            await self._admit(incoming, length) if length > _SMALL_BODY_BYTES or request.expects_continue else None
+            await self._admit(logical_request, length)
+            if length > _SMALL_BODY_BYTES or request.expects_continue
+            else None
         )
         request.send_continue()
         await content.wait_until_buffered()  # reserve no memory until data arrives
         if content.is_eof() and content.total_bytes <= _SMALL_BODY_BYTES:
             self._check_size(content.total_bytes)
             return content.read_nowait()
-        owner, max_bytes = admitted or await self._admit(incoming, 0)
+        owner, max_bytes = admitted or await self._admit(logical_request, 0)
         await memory.expect_large_blocks()
         length = content.total_bytes if content.is_eof() else length
         budget = self._budgets.for_body(length or max_bytes, authenticated=bool(owner))
         share = request.reservation = await budget.acquire(
-            owner or _anonymous_client_key(incoming.remote_address),
+            owner or _anonymous_client_key(logical_request.remote_address),
             length or int(min(max_bytes, _UNKNOWN_LENGTH_BYTES)),
             content.set_exception,
             request.protocol.reset_timeouts,
@@ -114,19 +116,19 @@ class BodyReader:
                 f"http: request body too large: max_request_size is {self._max_bytes:.0f} bytes {_SETTING_HINT}"
             )
 
-    async def _admit(self, incoming: LogicalRequest, length: int) -> tuple[str, float]:
+    async def _admit(self, request: LogicalRequest, length: int) -> tuple[str, float]:
         """Authorize a large body before it is read. ``length`` is 0 if it is unknown.
 
         Returns the owner of the caller's token (empty if the path needs no token) and the maximum body size. Raises
         BodyRejected or RequestTooLarge.
         """
-        owner = await self._authorize_sender(incoming)
+        owner = await self._authorize_sender(request)
         max_bytes = self._max_bytes if owner else min(self._max_bytes, self._max_unauthenticated_bytes)
         if length > max_bytes:
             raise _too_large_without_token(max_bytes)
         return owner, max_bytes
 
-    async def _authorize_sender(self, incoming: LogicalRequest) -> str:
+    async def _authorize_sender(self, request: LogicalRequest) -> str:
         """Check the caller's permissions, and return the owner that the body's memory is charged to (empty if
         anonymous).
 
@@ -135,16 +137,16 @@ class BodyReader:
         """
         pipeline = self._current_pipeline()
         if pipeline is None:  # if another server is active, it will check the request
-            return f"at {incoming.remote_address}" if self._role.is_standby else ""
+            return f"at {request.remote_address}" if self._role.is_standby else ""
         try:
             try:
-                return await pipeline.check_sender(incoming)
+                return await pipeline.check_sender(request)
             except CaveauError:
-                if not incoming.token:
+                if not request.token:
                     raise
             await self._role.catch_up()  # the token or its permissions may be new
             pipeline = self._current_pipeline()  # the server may have been sealed or reloaded while it caught up
-            return await pipeline.check_sender(incoming) if pipeline is not None else ""
+            return await pipeline.check_sender(request) if pipeline is not None else ""
         except CaveauError as error:
             raise BodyRejected from error
 

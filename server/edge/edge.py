@@ -90,7 +90,7 @@ class Edge:
         request_id = request_id or new_request_id()
         request.protocol.request_id = request_id
         cors: dict[str, str] = {}
-        incoming: LogicalRequest | None = None
+        logical_request: LogicalRequest | None = None
         try:
             cached_head = request.cached_head
             if (origin := request.headers.get("Origin")) is not None or request.method == "OPTIONS":
@@ -108,11 +108,11 @@ class Edge:
                 target = cached_head.target
             options = (cached_head and cached_head.headers.parsed) or self._parse_headers(request)
             if request.method == "GET" and not request.inline_body and request.content.at_eof():
-                incoming = self._build_request(request, target, options, request_id, target.query)
+                logical_request = self._build_request(request, target, options, request_id, target.query)
             else:
-                incoming = await self._build_request_with_body(request, target, options, request_id)
-            response = await self._dispatch(request, incoming)
-            if self._redacted and isinstance(response.data, Mapping) and self._is_status_request(incoming):
+                logical_request = await self._build_request_with_body(request, target, options, request_id)
+            response = await self._dispatch(request, logical_request)
+            if self._redacted and isinstance(response.data, Mapping) and self._is_status_request(logical_request):
                 response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
             http_response = render(response, request_id, request)
         except asyncio.CancelledError:
@@ -120,16 +120,16 @@ class Edge:
                 raise
             http_response = render_timeout(seconds)
         except Exception as error:
-            http_response = self._render_exception(error, request, request_id, maybe_ui=incoming is None)
+            http_response = self._render_exception(error, request, request_id, maybe_ui=logical_request is None)
             forget_traceback(error)
         finally:
             if request.reservation is not None:
                 request.reservation.release()
         if cors:
             http_response.headers.update(cors)
-        if incoming is not None and incoming.outcome.response_headers is not None:
-            http_response.headers.update(incoming.outcome.response_headers)
-        if incoming is not None and incoming.namespace:
+        if logical_request is not None and logical_request.outcome.response_headers is not None:
+            http_response.headers.update(logical_request.outcome.response_headers)
+        if logical_request is not None and logical_request.namespace:
             namespace_header = request.headers.get("X-Vault-Namespace", "")
             if namespace_header and namespace_header.isprintable():
                 http_response.headers["X-Vault-Namespace"] = namespace_header
@@ -166,33 +166,33 @@ class Edge:
         _log.error("request %s failed", request_id, exc_info=error)
         return build_error_response(500, [f"internal error: the server log has details under request id {request_id}"])
 
-    def _dispatch(self, request: HttpRequest, incoming: LogicalRequest) -> Awaitable[Response]:
+    def _dispatch(self, request: HttpRequest, logical_request: LogicalRequest) -> Awaitable[Response]:
         """Route a logical request to its handler. Raises UnsupportedOperation if the listener disables the endpoint."""
-        if self._disabled_paths and self._core.normalized_path(incoming) in self._disabled_paths:
+        if self._disabled_paths and self._core.normalized_path(logical_request) in self._disabled_paths:
             raise UnsupportedOperation
-        if incoming.refused:
-            return self._core.handle(incoming)
-        if self._unauthenticated_routes and self._allows_unauthenticated(incoming.op, incoming.path):
-            return self._handle_unauthenticated(incoming)
-        return self._core.role.handle(request, incoming, forwarded=self._between_nodes)
+        if logical_request.refused:
+            return self._core.handle(logical_request)
+        if self._unauthenticated_routes and self._allows_unauthenticated(logical_request.op, logical_request.path):
+            return self._handle_unauthenticated(logical_request)
+        return self._core.role.handle(request, logical_request, forwarded=self._between_nodes)
 
-    async def _handle_unauthenticated(self, incoming: LogicalRequest) -> Response:
+    async def _handle_unauthenticated(self, request: LogicalRequest) -> Response:
         """Handle a request for an endpoint that this listener exposes without authentication, subject to rate
         limits.
         """
-        await self._apply_rate_limit(incoming)
-        return await self._core.sealed_api.handle(incoming)
+        await self._apply_rate_limit(request)
+        return await self._core.sealed_api.handle(request)
 
-    async def _apply_rate_limit(self, incoming: LogicalRequest) -> None:
+    async def _apply_rate_limit(self, request: LogicalRequest) -> None:
         """Charge a request that bypasses the pipeline to its rate limit quota. Raises RateLimited if the quota is
         exceeded.
         """
         if self._core.pipeline is not None:
-            await self._core.pipeline.limit(incoming)
+            await self._core.pipeline.apply_rate_limit(request)
 
-    def _is_status_request(self, incoming: LogicalRequest) -> bool:
+    def _is_status_request(self, request: LogicalRequest) -> bool:
         """Return whether the request reads one of the public status endpoints, which every namespace has."""
-        return incoming.op == "read" and self._core.sealed_api.is_public(self._core.normalized_path(incoming))
+        return request.op == "read" and self._core.sealed_api.is_public(self._core.normalized_path(request))
 
     def _check_cors(self, request: HttpRequest, origin: str | None) -> tuple[dict[str, str], bool]:
         """Return the CORS headers for a request, and whether it is a preflight request.
@@ -313,9 +313,9 @@ class Edge:
         if op == "update" and path in self._streamed_paths:
             return replace(build_request(query), content=_stream_body(request))
         if method not in _METHODS_WITH_BODY and not (method == "DELETE" and path in self._delete_with_body_paths):
-            incoming = build_request(query)
+            logical_request = build_request(query)
             await self._bodies.discard(request)
-            return incoming
+            return logical_request
         try:
             request.body = raw = await self._bodies.read(request, partial(build_request, query))
         except BodyRejected:
@@ -329,8 +329,8 @@ class Edge:
             raise
         if request.reservation is not None and not self._core.role.can_forward:
             request.body = b""
-        incoming = build_request({**query, **body_data} if method == "DELETE" else body_data)
-        return replace(incoming, large=True) if len(raw) > jsonpieces.MAX_PIECE_BYTES else incoming
+        logical_request = build_request({**query, **body_data} if method == "DELETE" else body_data)
+        return replace(logical_request, large=True) if len(raw) > jsonpieces.MAX_PIECE_BYTES else logical_request
 
     def _allows_unauthenticated(self, op: str, path: str) -> bool:
         """Return whether this listener serves the request without a token, even while the server is sealed."""

@@ -159,11 +159,11 @@ class Subscription:
 
     async def _authorize_recipient(self) -> Recipient:
         """Look up the client's token and current ACL. Raises PermissionDenied if it may no longer subscribe."""
-        tenant, incoming = self._req.tenant, self._req.incoming
-        token = await tenant.tokens.lookup(tenant.store, incoming.token)
+        tenant, request = self._req.tenant, self._req.logical_request
+        token = await tenant.tokens.lookup(tenant.store, request.token)
         if token is None:
             raise PermissionDenied("the token is no longer valid")
         recipient = Recipient(tenant, token, await tenant.acl(token))
-        if not recipient.may_subscribe(incoming):
+        if not recipient.may_subscribe(request):
             raise PermissionDenied("the policies of the token have changed")
         return recipient

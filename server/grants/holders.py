@@ -82,7 +82,7 @@ async def find_holder(req: CoreRequest, kind: str, id_: str, name: str) -> Holde
     """Read an entity or group with a subrequest. Raises PermissionDenied and NotFound."""
     directory = directory_of(req, kind)
     path = f"identity/{kind}/name/{name}" if name else f"identity/{kind}/id/{id_}"
-    await Subrequests(req).ask("read", path, handler=noop_handler)
+    await Subrequests(req).send("read", path, handler=noop_handler)
     record = await directory.find(req.root, id_, name)
     if record is None:
         raise NotFound(f'{kind} "{(name or id_)[:128]}" does not exist')
@@ -106,7 +106,7 @@ def may_see(req: CoreRequest, holder: Holder) -> bool:
 
 async def authorize_reading(req: CoreRequest, holder: Holder) -> None:
     """Raise PermissionDenied unless the caller may read the holder's grants."""
-    await Subrequests(req).ask("read", holder.policy_path, handler=noop_handler)
+    await Subrequests(req).send("read", holder.policy_path, handler=noop_handler)
 
 
 def may_grant(req: CoreRequest, holder: Holder) -> bool:
@@ -126,8 +126,8 @@ async def authorize_granting(req: CoreRequest, holder: Holder) -> None:
             raise PermissionDenied
 
     caller = Subrequests(req)
-    await caller.ask("update", holder.path, _attach_policy_body(holder), noop_handler)
-    await caller.ask("update", holder.policy_path, {"policy": "# grants"}, check)
+    await caller.send("update", holder.path, _attach_policy_body(holder), noop_handler)
+    await caller.send("update", holder.policy_path, {"policy": "# grants"}, check)
 
 
 def _attach_policy_body(holder: Holder) -> dict[str, Any]:

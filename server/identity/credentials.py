@@ -156,7 +156,7 @@ async def _disable_webhooks(r: Revocation) -> None:
         path = full_path.removeprefix(r.tenant.namespace.path)
         r.webhooks[path] = False
         with suppress(PermissionDenied, *_NAMESPACE_UNREACHABLE):  # reported instead of preventing the event
-            await Subrequests(r.req).ask("update", path, {"enabled": False}, transactional("write_webhook"))
+            await Subrequests(r.req).send("update", path, {"enabled": False}, transactional("write_webhook"))
             r.webhooks[path] = True
 
 

@@ -33,13 +33,13 @@ class LostPhoneRoutes(Engine):
         ]
         revoked = await revoke(req, Event.LOST_PHONE, entity)
         for method_id in methods:  # authorizes and audits the event, even for a user without a key
-            await subrequests.ask(
+            await subrequests.send(
                 "update", f"{_TOTP_PATH}/admin-destroy", {"method_id": method_id, "entity_id": entity.id}
             )
         new_keys = []
         for method_id in await _required_methods(req, entity, set(methods)):
             data = {"method_id": method_id, "entity_id": entity.id}
-            new_keys.append((await subrequests.ask("update", f"{_TOTP_PATH}/admin-generate", data)).data)
+            new_keys.append((await subrequests.send("update", f"{_TOTP_PATH}/admin-generate", data)).data)
         return {"new_keys": new_keys, "revoked_sessions": revoked.sessions}
 
 

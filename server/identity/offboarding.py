@@ -61,7 +61,7 @@ class OffboardingRoutes(AssignmentRoutes):
         lineage = await caller_lineage(req)
         if req.caller.entity_id in (entity.id, *entity.merged) or any(token.key in lineage for token in tokens):
             raise InvalidRequest("you cannot offboard yourself, or the entity whose token created your token")
-        await subrequests.ask("delete", entity_path, handler=noop_handler)  # fail before the expensive steps
+        await subrequests.send("delete", entity_path, handler=noop_handler)  # fail before the expensive steps
         await release_entity(req, entity)  # the subrequest would hide which permission is missing
 
         secrets, warnings = await _readable_secrets(req, entity)
@@ -73,7 +73,7 @@ class OffboardingRoutes(AssignmentRoutes):
             )
         revoked = await revoke(req, Event.OFFBOARDED, entity)
         remaining += [_report_item("webhook", "", _WEBHOOK_REASON) for done in revoked.webhooks.values() if not done]
-        await subrequests.ask("delete", entity_path)
+        await subrequests.send("delete", entity_path)
 
         # Each lease is reported as pending until it is gone. A wrapped response is stored before that.
         pending = {lease: _report_item("lease", _lease_name(req, *lease), _PENDING_REASON) for lease in leases}
@@ -110,7 +110,7 @@ async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str]
     non_txn_req = replace(req, root=req.tenant.store, after_commit=None)  # type: ignore[arg-type]
     try:
         query = {"readable_by": entity.id, "limit": _MAX_SECRETS}
-        response = await Subrequests(non_txn_req).ask("read", "sys/search", query)
+        response = await Subrequests(non_txn_req).send("read", "sys/search", query)
     except PermissionDenied:
         permissions = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
         return [], [f"The secrets that this user could read are not listed. Listing them requires {permissions}."]
@@ -148,7 +148,7 @@ async def _delete_account(req: CoreRequest, mount: Mount, path: str) -> bool:
     subrequests = Subrequests(req, mount.point)
     if any(enabled.entry.uuid == mount.entry.uuid for enabled in req.tenant.router):
         with suppress(PermissionDenied):
-            await subrequests.ask("delete", path)
+            await subrequests.send("delete", path)
             return True
         return False
     if not subrequests.may_if_enabled(mount, "delete", path):

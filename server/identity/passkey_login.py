@@ -123,7 +123,7 @@ async def _log_in(req: CoreRequest, account: Account) -> Response:
     async def handler(login_req: Request, p: Any) -> Response:
         return await account.engine.login_with_passkey(login_req, account.username)
 
-    parent = req.incoming
+    parent = req.logical_request
     login = LogicalRequest(
         f"{parent.id}-1",
         "update",

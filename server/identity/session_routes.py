@@ -48,11 +48,11 @@ class SessionRoutes(Engine):
         """
         sessions = await sessions_of(req, await entity_by_id(req, p.id))
         subrequests, accessors = Subrequests(req), [session.accessor for session in sessions]
-        listed = await subrequests.ask("list", "auth/token/accessors/", handler=constant_handler({"keys": accessors}))
+        listed = await subrequests.send("list", "auth/token/accessors/", handler=constant_handler({"keys": accessors}))
         visible = set(listed.data["keys"])
         sessions = [session for session in sessions if session.accessor in visible]
         for session in sessions[:_MAX_LISTED_SESSIONS]:
-            await subrequests.ask(
+            await subrequests.send(
                 "update", "auth/token/lookup-accessor", {"accessor": session.accessor}, constant_handler({})
             )
         return await _sessions_response(req, sessions)
@@ -102,7 +102,7 @@ async def _authorize_own_sessions(req: CoreRequest, lease_op: str, lease_path: s
         if Subrequests(req).may(lease_op, lease_path.replace("{login}", f"{mount.point}login/{alias.name}"))
     }
     if not mounts:
-        raise PermissionDenied(hint=f"this request requires the capability {req.op} for {req.incoming.path}")
+        raise PermissionDenied(hint=f"this request requires the capability {req.op} for {req.logical_request.path}")
     return entity, mounts
 
 

@@ -86,7 +86,7 @@ async def revoke_sessions(req: CoreRequest, sessions: Sequence[TokenEntry], *, i
     if not is_own:
         for session in sessions:
             data = {"accessor": session.accessor}
-            await Subrequests(req).ask("update", "auth/token/revoke-accessor", data, constant_handler({}))
+            await Subrequests(req).send("update", "auth/token/revoke-accessor", data, constant_handler({}))
     trees = req.tenant.tokens.trees
 
     async def revoke_batch(view: View, start: int) -> None:

@@ -71,22 +71,22 @@ class UserRoutes(Engine):
             raise InvalidRequest(f"an entity named {p.name} already exists")
 
         policies = [*p.policies, await _own_account_policy(subrequests, mount)]
-        entity = await subrequests.ask("update", "identity/entity", {"name": p.name, "policies": policies})
+        entity = await subrequests.send("update", "identity/entity", {"name": p.name, "policies": policies})
         entity_id: str = entity.data["id"]
         # Writing the alias would move it away from its current entity, together with that entity's logins.
         if await req.tenant.identity.entities.by_alias(req.root, mount.entry.accessor, username) is not None:
             raise InvalidRequest(f"another entity still has the alias {username} at {mount.point}; offboard it first")
         alias = {"name": username, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
-        await subrequests.ask("update", "identity/entity-alias", alias)
+        await subrequests.send("update", "identity/entity-alias", alias)
         if p.grants:
             grants_path = f"sys/grants/entity/id/{entity_id}"
-            await subrequests.ask("update", grants_path, {"grants": p.grants}, transactional("write_grants"))
+            await subrequests.send("update", grants_path, {"grants": p.grants}, transactional("write_grants"))
         for group_id in p.group_ids:
             path = f"identity/group/id/{group_id}"
             if "/" in group_id or (group := await _read(subrequests, path)) is None:
                 raise InvalidRequest(f'group with ID "{group_id[:64]}" does not exist')
             members = [*(group["member_entity_ids"] or ()), entity_id]
-            await subrequests.ask("update", path, {"member_entity_ids": members})
+            await subrequests.send("update", path, {"member_entity_ids": members})
         await self_service.provision(req)  # so that an administrator can also generate a TOTP key for the user
         return await _set_password(req, entity_id, mount, username, p.password, assigns_passkey=True)
 
@@ -108,7 +108,7 @@ class UserRoutes(Engine):
         policy = await _own_account_policy(subrequests, mount)
         if policy not in entity.policies:
             policies = [*display_policies(entity), policy]
-            await subrequests.ask("update", f"identity/entity/id/{entity.id}", {"policies": policies})
+            await subrequests.send("update", f"identity/entity/id/{entity.id}", {"policies": policies})
         revoked = await revoke(req, Event.PASSWORD_RESET, entity)
         # Whoever holds the invitation can create a passkey, which must not satisfy an enforcement without permission.
         may_assign = not ADMINISTRATOR.missing_permission(req, Change(entity.id, added=frozenset({PASSKEY_METHOD_ID})))
@@ -126,7 +126,7 @@ class UserRoutes(Engine):
         # Most users have tried several passwords, and may be locked out, before they request a new one.
         try:
             unlock = f"sys/locked-users/{mount.entry.accessor}/unlock/{username}"
-            await subrequests.ask("update", unlock, handler=noop_handler)
+            await subrequests.send("update", unlock, handler=noop_handler)
         except PermissionDenied:
             response.warnings = [
                 "You do not have permission to unlock users. If this user is locked out, they must wait for "
@@ -158,7 +158,7 @@ async def _set_password(
     """
     password = chosen or random_id()
     data = {"password": password, "must_change_password": bool(chosen)}
-    await Subrequests(req).ask("update", f"{mount.point}users/{username}", data)
+    await Subrequests(req).send("update", f"{mount.point}users/{username}", data)
     invitation = None
     if not chosen:
         invitation = await invite(req, entity_id, mount, username, password, assigns_passkey=assigns_passkey)
@@ -192,7 +192,9 @@ async def _own_account_policy(subrequests: Subrequests, mount: Mount) -> str:
         name = f"{base}-{number}" if number > 1 else base
         stored = await _read(subrequests, f"sys/policies/acl/{name}")
         if stored is None:
-            await subrequests.ask("update", f"sys/policies/acl/{name}", {"policy": text}, transactional("write_policy"))
+            await subrequests.send(
+                "update", f"sys/policies/acl/{name}", {"policy": text}, transactional("write_policy")
+            )
         if stored is None or stored["policy"] == text:
             return name
     raise InvalidRequest(
@@ -204,6 +206,6 @@ async def _own_account_policy(subrequests: Subrequests, mount: Mount) -> str:
 async def _read(subrequests: Subrequests, path: str) -> Any:
     """Return the data at a path, or None if there is none."""
     try:
-        return (await subrequests.ask("read", path)).data
+        return (await subrequests.send("read", path)).data
     except NotFound:
         return None

@@ -34,7 +34,7 @@ async def log_in(req: CoreRequest, response: Response) -> None:
 
     Raises InvalidRequest, or CaveauError if the engine returned ``auth`` outside a login path.
     """
-    if not req.incoming.outcome.login:
+    if not req.logical_request.outcome.login:
         raise CaveauError(
             f"the engine at {req.mount.point} returned an auth block in its response, which is allowed only on the "
             "login path of an auth method"
@@ -56,7 +56,7 @@ async def log_in(req: CoreRequest, response: Response) -> None:
     ):
         await mfa.logins.begin(req, response, auth, profile, role, needed)
     else:
-        await issue_login_token(req, response, auth, profile, role, req.incoming.path)
+        await issue_login_token(req, response, auth, profile, role, req.logical_request.path)
 
 
 async def issue_login_token(
@@ -78,7 +78,7 @@ async def issue_login_token(
     default, maximum = tenant.ttls(mount.point)
     granted = calculate_ttl(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
                  explicit_max=auth.explicit_max_ttl, period=auth.period, start=now, now=now)  # fmt: skip
-    browser = describe_browser(req.incoming.headers.get("User-Agent", "")) if kind == "service" else ""
+    browser = describe_browser(req.logical_request.headers.get("User-Agent", "")) if kind == "service" else ""
     entry = TokenEntry(
         namespace=tenant.namespace.token_id,
         path=path,
@@ -96,7 +96,7 @@ async def issue_login_token(
         entity_id="" if profile is None else profile.id,
         internal=auth.internal,
         login_role=role,
-        later={BROWSER: browser} if browser else NOTHING,
+        extensions={BROWSER: browser} if browser else NOTHING,
     )
     entry, text = await tenant.tokens.create(req.root, entry)
     count_token_creation(req, entry)
@@ -160,7 +160,7 @@ async def renew_with_auth_method(
     )
     renew_request = CoreRequest("update", path, PrefixView(req.root, mount.prefix), id=req.id, mount_point=mount.point,
                        remote_address=req.remote_address, peer_certificates=req.peer_certificates,
-                       incoming=req.incoming)  # fmt: skip
+                       logical_request=req.logical_request)  # fmt: skip
     try:
         auth = await mount.engine.renew_login(renew_request, auth)
     except InvalidRequest as error:
@@ -183,8 +183,8 @@ def build_auth_response(
 
     ``text`` is the client token, and ``extra_policies`` are the policies of its entity and groups.
     """
-    if req.incoming.outcome.audit is not None:
-        req.incoming.outcome.audit.issued_token = entry
+    if req.logical_request.outcome.audit is not None:
+        req.logical_request.outcome.audit.issued_token = entry
     auth: dict[str, Any] = {
         "client_token": text,
         "accessor": entry.accessor,

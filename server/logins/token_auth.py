@@ -73,8 +73,8 @@ class TokenAuth(TokenCreation):
     @update("lookup", writes=False)
     async def lookup(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Look up a token and its properties."""
-        text = p.token or req.incoming.token
-        entry = req.token if text == req.incoming.token else await _lookup_token(req, text)
+        text = p.token or req.logical_request.token
+        entry = req.token if text == req.logical_request.token else await _lookup_token(req, text)
         if entry is None:
             raise PermissionDenied("bad token")
         return await self._describe(req, entry, text)
@@ -83,7 +83,7 @@ class TokenAuth(TokenCreation):
     @update("lookup-self", writes=False)
     async def lookup_self(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Look up the calling token."""
-        return await self._describe(req, req.caller, req.incoming.token)
+        return await self._describe(req, req.caller, req.logical_request.token)
 
     @update("lookup-accessor", writes=False)
     async def lookup_accessor(self, req: CoreRequest, p: AccessorParams) -> dict[str, Any]:
@@ -138,7 +138,7 @@ class TokenAuth(TokenCreation):
         # A token with limited uses was read before this transaction. Read it again to keep changes made since then.
         entry = req.caller if req.caller.type == "batch" else await req.tenant.tokens.by_key(req.root, req.caller.key)
         assert entry is not None  # the pipeline has found it in the same transaction
-        return await self._renew(req, entry, req.incoming.token, p.increment)
+        return await self._renew(req, entry, req.logical_request.token, p.increment)
 
     @update("renew-accessor")
     async def renew_accessor(self, req: CoreRequest, p: RenewAccessorParams) -> Response:
@@ -189,7 +189,7 @@ class TokenAuth(TokenCreation):
     @update("revoke-self")
     async def revoke_self(self, req: CoreRequest, p: NoParams) -> None:
         """Revoke the calling token and all its children."""
-        _reject_batch_token(req.incoming.token)
+        _reject_batch_token(req.logical_request.token)
         await _revoke(req, req.caller)
 
     @update("revoke-accessor")

@@ -120,7 +120,7 @@ class TokenCreation(TokenRoles):
         cidrs = (role.token_bound_cidrs if role else ()) or (() if orphan else parent.bound_cidrs)
         entry = TokenEntry(
             namespace=namespace.token_id,
-            path=req.incoming.path + (f"/{role.path_suffix}" if role and role.path_suffix else ""),
+            path=req.logical_request.path + (f"/{role.path_suffix}" if role and role.path_suffix else ""),
             policies=policies,
             creation_time=now,
             creation_ttl=granted.ttl,
@@ -135,7 +135,7 @@ class TokenCreation(TokenRoles):
             bound_cidrs=cidrs,
             role=role.name if role else "",
             entity_id=entity_id,
-            later={CREATOR: creators} if creators else NOTHING,
+            extensions={CREATOR: creators} if creators else NOTHING,
         )
         if req.tenant.current.quotas.limits_leases and "root" not in policies:
             await enforce_lease_quota(req)

@@ -57,8 +57,10 @@ _LIST = COMMA_STRINGS
 class MountConfig:
     """The tunable settings of a mount. Times are in seconds. 0 means the server's default, and None means unset."""
 
-    default_lease_ttl: Annotated[int, Field("Default lifetime of leases and tokens.", _TTL, answered="integer")] = 0
-    max_lease_ttl: Annotated[int, Field("Maximum lifetime of leases and tokens.", _TTL, answered="integer")] = 0
+    default_lease_ttl: Annotated[
+        int, Field("Default lifetime of leases and tokens.", _TTL, response_type="integer")
+    ] = 0
+    max_lease_ttl: Annotated[int, Field("Maximum lifetime of leases and tokens.", _TTL, response_type="integer")] = 0
     force_no_cache: Annotated[bool, Field("Do not cache the mount's data.")] = False
     listing_visibility: Annotated[
         str | None, Field("Visibility of the mount in the UI: unauth, hidden or empty.", STRING)

@@ -281,33 +281,33 @@ class Namespaces:
 
     # Requests
 
-    async def select(self, incoming: LogicalRequest) -> tuple[Tenant, LogicalRequest]:
+    async def select(self, request: LogicalRequest) -> tuple[Tenant, LogicalRequest]:
         """Resolve a request's namespace from its header and path prefix.
 
         Returns the tenant, and the request with a path relative to it. Raises NotFound or Unavailable.
         """
-        namespace, path = self.of_request(incoming)
-        if incoming.token and (path in WRAPPING_TOKEN_PATHS or path in _SELF_TOKEN_PATHS):
+        namespace, path = self.of_request(request)
+        if request.token and (path in WRAPPING_TOKEN_PATHS or path in _SELF_TOKEN_PATHS):
             # These requests work for any wrapping token or own token, without knowing its namespace.
-            token = await self.tokens.lookup(self.store, incoming.token)
+            token = await self.tokens.lookup(self.store, request.token)
             if token is not None and (
                 path in _SELF_TOKEN_PATHS or token.policies in ((WRAPPING_POLICY,), (CONTROL_POLICY,))
             ):
                 namespace = self.of_token(token)
         if namespace is not ROOT:  # which cannot be locked
             self.check_lock(namespace, path)
-        if (namespace.path, path) != (incoming.namespace, incoming.path):
-            incoming = replace(incoming, namespace=namespace.path, path=path)
-        return await self.tenant(namespace), incoming
+        if (namespace.path, path) != (request.namespace, request.path):
+            request = replace(request, namespace=namespace.path, path=path)
+        return await self.tenant(namespace), request
 
-    def of_request(self, incoming: LogicalRequest) -> tuple[Namespace, str]:
+    def of_request(self, request: LogicalRequest) -> tuple[Namespace, str]:
         """Return the namespace of a request, and the path within it. Raises NotFound.
 
         Until a namespace has been created, the header is ignored, as in Vault Community Edition: a leftover
         VAULT_NAMESPACE would otherwise break every client. Only requests to ``sys/namespaces`` are still rejected.
         """
-        ignored = self.unused and not f"{incoming.path}/".startswith(_NAMESPACES_API_PREFIX)
-        return self.find("" if ignored else incoming.namespace, incoming.path)
+        ignored = self.unused and not f"{request.path}/".startswith(_NAMESPACES_API_PREFIX)
+        return self.find("" if ignored else request.namespace, request.path)
 
     def find(self, header: str, path: str) -> tuple[Namespace, str]:
         """Resolve a namespace header and a path to the innermost namespace and the path within it. Raises NotFound."""

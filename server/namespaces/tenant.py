@@ -184,7 +184,7 @@ class Tenant:
         """
         if token.namespace != self.namespace.token_id:
             return await (await self.token_tenant(token)).acl(token)
-        for id_, namespace in token.creators if token.later else ():
+        for id_, namespace in token.creators if token.extensions else ():
             creator_tenant = await self.token_tenant(TokenEntry(namespace=namespace))
             await creator_tenant.enabled_profile(id_)
         profile = await self.enabled_profile(token.entity_id) if token.entity_id else None

@@ -28,13 +28,13 @@ from .denial_hints import denial_hint
 DENIED: Final = MultipleErrors("permission denied").args[0]
 
 
-async def authenticate(tenant: Tenant, view: ReadView, incoming: LogicalRequest) -> TokenEntry | None:
+async def authenticate(tenant: Tenant, view: ReadView, request: LogicalRequest) -> TokenEntry | None:
     """Look up the request's token. Returns None if it is invalid, or not valid for this address or namespace."""
-    token = await tenant.tokens.lookup(view, incoming.token)
+    token = await tenant.tokens.lookup(view, request.token)
     if token is None:
-        incoming.outcome.invalid_token = True
+        request.outcome.invalid_token = True
         return None
-    if token.bound_cidrs and not token.allows_address(incoming.remote_address):
+    if token.bound_cidrs and not token.allows_address(request.remote_address):
         return None
     if token.namespace != tenant.namespace.token_id and not tenant.accepts_token(token):
         return None
@@ -43,9 +43,9 @@ async def authenticate(tenant: Tenant, view: ReadView, incoming: LogicalRequest)
 
 async def load_policies(req: CoreRequest) -> None:
     """Set ``req.acl`` to the token's compiled policies, and ``req.acl_path`` to the path that they must allow."""
-    tenant, token, path = req.tenant, req.caller, req.incoming.path
+    tenant, token, path = req.tenant, req.caller, req.logical_request.path
     req.acl_path = path
-    if token.entity_id or token.later or token.namespace != tenant.namespace.token_id:
+    if token.entity_id or token.extensions or token.namespace != tenant.namespace.token_id:
         req.acl = await tenant.acl(token)
         req.acl_path = tenant.acl_path(token, path)
         if isinstance(req.root, Transaction) and req.mount.point == "cubbyhole/" and req.acl_path != path:
@@ -60,21 +60,21 @@ def authorize(req: CoreRequest, route: Route) -> Decision:
 
     Raises PermissionDenied, or NeedsApproval if a control group must approve the request first.
     """
-    incoming = req.incoming
+    request = req.logical_request
     decision = req.permissions.decide(
-        req.op, req.acl_path, route, names=req.path_names, data=incoming.data, wrap_ttl=incoming.wrap_ttl
+        req.op, req.acl_path, route, names=req.path_names, data=request.data, wrap_ttl=request.wrap_ttl
     )
     if not decision.allowed:
         _deny(req, decision)
     if decision.control is not None and (
-        factors := decision.control.unsatisfied_factors(incoming.approved, sudo=route.sudo)
+        factors := decision.control.unsatisfied_factors(request.approved, sudo=route.sudo)
     ):
-        if incoming.outcome.audit is not None:
-            incoming.outcome.audit.set_routing(req, decision)
+        if request.outcome.audit is not None:
+            request.outcome.audit.set_routing(req, decision)
         raise NeedsApproval(req.caller, factors, decision.control.ttl)
     req.decision = decision
-    if decision.pagination_limit and _is_unlimited(incoming.data.get("limit")):
-        req.data = {**incoming.data, "limit": decision.pagination_limit}
+    if decision.pagination_limit and _is_unlimited(request.data.get("limit")):
+        req.data = {**request.data, "limit": decision.pagination_limit}
     # A route that does not declare "after" may still honour it, for example that of an external plugin.
     if decision.filter_path and req.op == "list" and (issubclass(route.params, PageParams) or "after" in req.data):
         req.decision = replace(decision, filter_before_paging=True)
@@ -94,27 +94,27 @@ def authorize_without_body(req: CoreRequest, route: Route) -> None:
 
 def _deny(req: CoreRequest, decision: Decision) -> NoReturn:
     """Add the policy decision to the audit record, and raise PermissionDenied."""
-    if req.incoming.outcome.audit is not None:
-        req.incoming.outcome.audit.set_routing(req, decision)
+    if req.logical_request.outcome.audit is not None:
+        req.logical_request.outcome.audit.set_routing(req, decision)
     # The canonical path would reveal that there is a mount, and which names it normalizes.
-    path = req.tenant.acl_path(req.caller, req.incoming.requested_path)
+    path = req.tenant.acl_path(req.caller, req.logical_request.requested_path)
     raise PermissionDenied(DENIED, denial_hint(req.tenant, req.caller, req.permissions, req.op, path, decision))
 
 
 async def error_without_route(
-    tenant: Tenant, token: TokenEntry | None, incoming: LogicalRequest, problem: CaveauError
+    tenant: Tenant, token: TokenEntry | None, request: LogicalRequest, problem: CaveauError
 ) -> CaveauError:
     """Return the routing error ``problem`` if the token's policies allow the path, and a denial otherwise."""
     if token is None:
-        return invalid_token_error(incoming)
+        return invalid_token_error(request)
     acl = await tenant.acl(token)
-    path = tenant.acl_path(token, incoming.path)
-    decision = acl.allow(incoming.op, path, data=incoming.data, wrap_ttl=incoming.wrap_ttl)
-    if incoming.outcome.audit is not None:
-        incoming.outcome.audit.decision = decision
+    path = tenant.acl_path(token, request.path)
+    decision = acl.allow(request.op, path, data=request.data, wrap_ttl=request.wrap_ttl)
+    if request.outcome.audit is not None:
+        request.outcome.audit.decision = decision
     if decision.allowed:
         return problem
-    return PermissionDenied(DENIED, denial_hint(tenant, token, acl, incoming.op, path, decision))
+    return PermissionDenied(DENIED, denial_hint(tenant, token, acl, request.op, path, decision))
 
 
 async def filter_keys(req: CoreRequest, filter_path: str, response: Response) -> None:
@@ -128,7 +128,7 @@ async def filter_keys(req: CoreRequest, filter_path: str, response: Response) ->
         if not await _denied_by_canonical_path(req, fill_filter_path(filter_path, req.acl_path, key)):
             visible.append(key)
     if req.decision is not None and req.decision.filter_before_paging:
-        visible = _requested_page(visible, req.incoming.data, req.decision.pagination_limit)
+        visible = _requested_page(visible, req.logical_request.data, req.decision.pagination_limit)
     hidden = frozenset(data["keys"]).difference(visible)
     response.data = {field: _remove_keys(hidden, value) for field, value in data.items()}
 

@@ -34,7 +34,7 @@ class _RoutedRequest(CoreRequest):
 
     __slots__ = ()
 
-    def further(self) -> Caller:
+    def subrequests(self) -> Caller:
         """Return a ``Caller`` that makes subrequests within this request's mount."""
         return Subrequests(self, self.mount.point)
 
@@ -43,7 +43,7 @@ class _RoutedRequest(CoreRequest):
 class Call:
     """A request with its namespace and its route. ``path`` is relative to the mount."""
 
-    incoming: LogicalRequest
+    request: LogicalRequest
     tenant: Tenant
     mount: Mount
     path: str
@@ -66,17 +66,17 @@ class Call:
         """Whether the response can be wrapped. A sealed server cannot wrap, so its unauthenticated routes never do."""
         return self.needs_token or not self.route.sealed
 
-    def request(self, view: View, after_commit: list[AfterCommit] | None = None) -> CoreRequest:
+    def engine_request(self, view: View, after_commit: list[AfterCommit] | None = None) -> CoreRequest:
         """Build the request that the engine receives. ``view`` is the whole store, or the transaction."""
-        incoming, mount = self.incoming, self.mount
+        request, mount = self.request, self.mount
         storage = PrefixView(view, mount.prefix)
-        req = _RoutedRequest(incoming.op, self.path, storage, incoming.data, incoming.id, mount.point)
-        req.incoming, req.tenant, req.mount, req.root = incoming, self.tenant, mount, view
-        req.remote_address, req.peer_certificates = incoming.remote_address, incoming.peer_certificates
-        req.body, req.large, req.path_names = incoming.body, incoming.large, self.names
+        req = _RoutedRequest(request.op, self.path, storage, request.data, request.id, mount.point)
+        req.logical_request, req.tenant, req.mount, req.root = request, self.tenant, mount, view
+        req.remote_address, req.peer_certificates = request.remote_address, request.peer_certificates
+        req.body, req.large, req.path_names = request.body, request.large, self.names
         if after_commit is not None:
             req.after_commit = after_commit
             req.intents = self.intents
         if header_names := mount.entry.config.passthrough_request_headers:
-            req.headers = passthrough_headers(incoming, header_names, needs_token=self.needs_token)
+            req.headers = passthrough_headers(request, header_names, needs_token=self.needs_token)
         return req

@@ -28,10 +28,10 @@ class Execute(Protocol):
     ) -> Awaitable[Response | Restart]: ...
 
 
-async def authenticate_if_intact(tenant: Tenant, view: View, incoming: LogicalRequest) -> TokenEntry | None:
+async def authenticate_if_intact(tenant: Tenant, view: View, request: LogicalRequest) -> TokenEntry | None:
     """Authenticate a request that needs no token. A client that still sends its damaged token can log in again."""
     try:
-        return await authenticate(tenant, view, incoming)
+        return await authenticate(tenant, view, request)
     except DamagedEntry:
         return None
 
@@ -50,8 +50,8 @@ async def replace_damaged(
 ) -> Response | Restart:
     """Execute a request as if a damaged entry did not exist. Raises ``damaged`` unless the request replaces it."""
     # The caller's own token and policies are loaded first, because a damaged one must not count as absent.
-    req = call.request(txn, after_commit)
-    req.client = req.token = call.token or await authenticate(call.tenant, txn, call.incoming)
+    req = call.engine_request(txn, after_commit)
+    req.client = req.token = call.token or await authenticate(call.tenant, txn, call.request)
     if req.token is None:
         raise PermissionDenied
     await load_policies(req)
@@ -71,16 +71,16 @@ def may_replace(call: Call, error: DamagedEntry) -> bool:
     configuration of a mount, could be bypassed. The entry must therefore have the name in the request's path, and the
     pipeline commits the second attempt only if the handler has overwritten or deleted the entry.
     """
-    route, incoming = call.route, call.incoming
+    route, request = call.route, call.request
     return (
         route.op in ("update", "delete")
         and route.writes
         and not route.external  # the first attempt may have had effects
         and call.needs_token
         and call.mount.engine.replaces_damaged_entries
-        and incoming.parent is None
-        and "cas" not in incoming.data  # the current version is unknown
-        and unquote(error.key.rpartition("/")[2]).lower() == incoming.path.rpartition("/")[2].lower()
+        and request.parent is None
+        and "cas" not in request.data  # the current version is unknown
+        and unquote(error.key.rpartition("/")[2]).lower() == request.path.rpartition("/")[2].lower()
     )
 
 
@@ -91,7 +91,7 @@ def _may_overwrite(req: CoreRequest, call: Call) -> bool:
     therefore allowed only for a caller who could achieve the same by deleting the entry and creating it again.
     """
     for op in ("update", "delete"):
-        data = call.incoming.data if op == "update" else {}
+        data = call.request.data if op == "update" else {}
         decision = req.permissions.decide(op, req.acl_path, call.route, names=call.names, data=data)
         if not decision.allowed or decision.control is not None:
             return False

@@ -18,19 +18,19 @@ from .authorization import DENIED
 from .token_uses import TokenUses
 
 
-async def serve_help(tenant: Tenant, incoming: LogicalRequest, token_uses: TokenUses) -> Response:
+async def serve_help(tenant: Tenant, request: LogicalRequest, token_uses: TokenUses) -> Response:
     """Return the help for the request's path. Unless the path is public, this needs a token whose policies grant
     something on the mount."""
-    match = tenant.router.match(incoming.path)
+    match = tenant.router.match(request.path)
     if match is None or not is_public(*match):
-        token = await token_uses.authenticate_and_count(tenant, incoming)
+        token = await token_uses.authenticate_and_count(tenant, request)
         if token is None:
-            raise invalid_token_error(incoming)
-        mount_point = match[0].point if match else incoming.path
+            raise invalid_token_error(request)
+        mount_point = match[0].point if match else request.path
         if not (await tenant.acl(token)).grants_under(tenant.acl_path(token, mount_point)):
             raise PermissionDenied(DENIED)
     if match is None:
-        raise UnsupportedPath(f'no handler for route "{incoming.path}". route entry not found.')
+        raise UnsupportedPath(f'no handler for route "{request.path}". route entry not found.')
     mount, path = match
     if isinstance(mount.engine, HostedEngine):
         return Response(data=await mount.engine.describe(path), bare=True)

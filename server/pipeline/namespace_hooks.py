@@ -27,7 +27,7 @@ class _Server(Protocol):
     @property
     def client_counting(self) -> ClientCounting: ...
 
-    async def handle(self, incoming: LogicalRequest) -> Response: ...
+    async def handle(self, request: LogicalRequest) -> Response: ...
 
 
 def namespace_hooks(server: _Server) -> ServerHooks:
@@ -37,13 +37,13 @@ def namespace_hooks(server: _Server) -> ServerHooks:
     change cannot use the discarded ones.
     """
 
-    async def handle(incoming: LogicalRequest) -> Response:
-        return await server.handle(incoming)
+    async def handle(request: LogicalRequest) -> Response:
+        return await server.handle(request)
 
-    def handle_subrequest(incoming: LogicalRequest) -> Awaitable[Response]:
+    def handle_subrequest(request: LogicalRequest) -> Awaitable[Response]:
         if server.pipeline is None:
             raise Sealed
-        return server.pipeline.handle(incoming)
+        return server.pipeline.handle(request)
 
     def count_certificate_client(namespace: Namespace, accessor: str, names: Iterable[str]) -> None:
         if server.client_counting.is_enabled and server.pipeline is not None:

@@ -18,9 +18,9 @@ _GENERATED_TOKEN: Final = re.compile(r"(?<![\w.-])(?:hv[sbr]\.[\w-]{24}|[sbr]\.[
 _JWT: Final = re.compile(r"eyJ[\w-]+\.[\w-]+\.[\w-]*")
 
 
-def passthrough_headers(incoming: LogicalRequest, names: Iterable[str], *, needs_token: bool) -> dict[str, str]:
+def passthrough_headers(request: LogicalRequest, names: Iterable[str], *, needs_token: bool) -> dict[str, str]:
     """Return the headers in ``names`` that contain no token or MFA passcode, with their names in lower case."""
-    token = incoming.token
+    token = request.token
     if not needs_token and _JWT.fullmatch(token):
         # A login with "Authorization: Bearer JWT". This is a credential for the auth method, and never one of our
         # tokens, because a custom token ID cannot contain a dot.
@@ -29,7 +29,7 @@ def passthrough_headers(incoming: LogicalRequest, names: Iterable[str], *, needs
         name: value
         for name in map(str.lower, names)
         if name not in _CREDENTIAL_HEADERS
-        and (value := incoming.headers.get(name)) is not None
+        and (value := request.headers.get(name)) is not None
         and not _contains_token(value, token)
     }
 

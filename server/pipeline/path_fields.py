@@ -14,21 +14,21 @@ from ..mounts.canonical import ResolvedPath, path_problem
 from ..requests.request import LogicalRequest
 
 
-def complete_path(incoming: LogicalRequest, resolved: ResolvedPath) -> LogicalRequest:
+def complete_path(request: LogicalRequest, resolved: ResolvedPath) -> LogicalRequest:
     """Return the request with its full path. Raises InvalidRequest if the value of the field is not valid in the
     path."""
     route, captures = resolved.route, resolved.captures
     spec = None if route is None else route.path_field
-    if resolved.mount is None or spec is None or spec.name in captures or spec.key not in incoming.data:
-        return incoming
-    value = spec.parse(spec.key, incoming.data[spec.key]).strip("/")
+    if resolved.mount is None or spec is None or spec.name in captures or spec.key not in request.data:
+        return request
+    value = spec.parse(spec.key, request.data[spec.key]).strip("/")
     if not value:
-        return incoming
+        return request
     engine, path = resolved.mount.engine, resolved.relative
     full_path = f"{path}/{value}"
     # The value must not select another route, as method_id=generate would, or contain relative segments.
     try:
-        full_route, full_captures = engine.match(incoming.op, full_path)
+        full_route, full_captures = engine.match(request.op, full_path)
     except (UnsupportedPath, UnsupportedOperation):
         full_route, full_captures = None, {}
     if (
@@ -38,5 +38,5 @@ def complete_path(incoming: LogicalRequest, resolved: ResolvedPath) -> LogicalRe
         or "//" in value
     ):
         raise InvalidRequest(f"invalid {spec.key}: its value must be usable as the last part of the request path")
-    data = {key: item for key, item in incoming.data.items() if key != spec.key}
-    return replace(incoming, path=f"{resolved.path}/{value}", data=data)
+    data = {key: item for key, item in request.data.items() if key != spec.key}
+    return replace(request, path=f"{resolved.path}/{value}", data=data)

@@ -107,40 +107,40 @@ class Pipeline:
 
     # Step 1: audit
 
-    def handle(self, incoming: LogicalRequest) -> Awaitable[Response]:
+    def handle(self, request: LogicalRequest) -> Awaitable[Response]:
         """Handle a request, and audit it if any audit device is enabled. Raises CaveauError."""
-        _validate_path(incoming)
+        _validate_path(request)
         audit = self._audit
-        if audit.devices and not self._is_public_status(incoming):
-            return audit.record(self._enter_namespace, self._namespaces.root, incoming)
-        return self._handle_unaudited(incoming)
+        if audit.devices and not self._is_public_status(request):
+            return audit.record(self._enter_namespace, self._namespaces.root, request)
+        return self._handle_unaudited(request)
 
-    async def _handle_unaudited(self, incoming: LogicalRequest) -> Response:
+    async def _handle_unaudited(self, request: LogicalRequest) -> Response:
         """Handle a request without auditing it, unless it enables the first audit device: that logs its response."""
-        response = await self._enter_namespace(incoming)
-        if incoming.outcome.audit is not None:
-            record, incoming.outcome.audit = incoming.outcome.audit, None
+        response = await self._enter_namespace(request)
+        if request.outcome.audit is not None:
+            record, request.outcome.audit = request.outcome.audit, None
             record.response = response
             await record.write_and_wait()
         return response
 
     # Step 2: namespace
 
-    def _enter_namespace(self, incoming: LogicalRequest) -> Awaitable[Response]:
+    def _enter_namespace(self, request: LogicalRequest) -> Awaitable[Response]:
         """Route a request in its namespace. Skips the lookup if only the root exists and none was requested."""
-        if incoming.namespace or self._namespaces:
-            return self._select_namespace(incoming)
-        return self._route(self._namespaces.root, incoming)
+        if request.namespace or self._namespaces:
+            return self._select_namespace(request)
+        return self._route(self._namespaces.root, request)
 
-    async def _select_namespace(self, incoming: LogicalRequest) -> Response:
+    async def _select_namespace(self, request: LogicalRequest) -> Response:
         """Look up the request's namespace by header and path, and route the request there."""
         namespaces = self._namespaces
-        namespace_ignored = bool(incoming.namespace) and namespaces.unused
-        tenant, incoming = await namespaces.select(incoming)
+        namespace_ignored = bool(request.namespace) and namespaces.unused
+        tenant, request = await namespaces.select(request)
         namespaces.in_progress.begin(tenant.namespace.id)
         try:
-            response = await self._route(tenant, incoming)
-            if namespace_ignored and incoming.op in WRITES:
+            response = await self._route(tenant, request)
+            if namespace_ignored and request.op in WRITES:
                 response.warnings = [_NAMESPACE_IGNORED_WARNING, *response.warnings]
             return response
         finally:
@@ -148,31 +148,31 @@ class Pipeline:
 
     # Step 3: route, canonical path and rate limits
 
-    async def _route(self, tenant: Tenant, incoming: LogicalRequest) -> Response:
+    async def _route(self, tenant: Tenant, request: LogicalRequest) -> Response:
         """Find the request's mount and route, apply the rate limit quotas, and run the request."""
-        incoming, resolved = await _resolve(tenant, incoming)
+        request, resolved = await _resolve(tenant, request)
         # Subrequests of a read are not rate limited. A search makes one per result, which would use up the quota.
-        if self._current.quotas.limits_rates and (incoming.parent is None or incoming.parent.after_commit is not None):
-            await enforce_rate_limit(self._current.quotas, tenant, incoming, resolved)
-        if incoming.op == "help":
-            return await serve_help(tenant, incoming, self._token_uses)
-        if incoming.op in WRITES and incoming.path.endswith("/"):  # the path is a folder, or its name is missing
+        if self._current.quotas.limits_rates and (request.parent is None or request.parent.after_commit is not None):
+            await enforce_rate_limit(self._current.quotas, tenant, request, resolved)
+        if request.op == "help":
+            return await serve_help(tenant, request, self._token_uses)
+        if request.op in WRITES and request.path.endswith("/"):  # the path is a folder, or its name is missing
             raise InvalidRequest("cannot write to a path ending in '/'")
         if resolved.problem is not None:
-            raise await self._routing_error(tenant, incoming, resolved)
-        if incoming.path in WRAPPING_TOKEN_PATHS:  # the paths that operate on a wrapping token
-            control_group_token = await check_wrapping_token(tenant, incoming)
+            raise await self._routing_error(tenant, request, resolved)
+        if request.path in WRAPPING_TOKEN_PATHS:  # the paths that operate on a wrapping token
+            control_group_token = await check_wrapping_token(tenant, request)
             if control_group_token is not None:
                 await control_group.check(tenant, tenant.store, control_group_token)
-        call = _new_call(tenant, incoming, resolved)
-        if incoming.refused:
+        call = _new_call(tenant, request, resolved)
+        if request.refused:
             return await self._reject_unread_body(call)
 
         result = await self._run(call)
         if result is Restart.COUNT_TOKEN_USE:
             # The token has a use limit. A use counts even if the request fails and is rolled back, so it is committed
             # in a transaction of its own before the request runs again. With ``call.token`` set, it cannot restart.
-            async with self._token_uses.count(tenant, incoming) as call.token:
+            async with self._token_uses.count(tenant, request) as call.token:
                 result = await self._run(call)
             assert result is not Restart.COUNT_TOKEN_USE
         return result
@@ -185,18 +185,18 @@ class Pipeline:
         A request with effects outside the store runs to completion even if the client disconnects.
         ``damaged`` is set for the second attempt of a request that replaces a damaged entry.
         """
-        parent = call.incoming.parent
+        parent = call.request.parent
         try:
             if parent is not None:  # a subrequest shares the view or transaction of its parent
                 if call.has_external_effects and parent.handler is None:
-                    raise TypeError(f"a subrequest cannot be rolled back: {call.incoming.op} {call.incoming.path}")
-                if parent.after_commit is None and call.incoming.op in LISTINGS:
+                    raise TypeError(f"a subrequest cannot be rolled back: {call.request.op} {call.request.path}")
+                if parent.after_commit is None and call.request.op in LISTINGS:
                     return await skip_damaged(self._execute, parent.view, call)
                 return await self._execute(parent.view, call, parent.after_commit)
-            if call.route.writes or (call.incoming.wrap_ttl and self._namespaces.active):
+            if call.route.writes or (call.request.wrap_ttl and self._namespaces.active):
                 execute = self._execute if damaged is None else partial(replace_damaged, self._execute, damaged)
                 execution = run_in_transaction(call, execute)
-            elif call.incoming.op in LISTINGS:
+            elif call.request.op in LISTINGS:
                 execution = skip_damaged(self._execute, call.tenant.store, call)
             else:
                 execution = self._execute(call.tenant.store, call)
@@ -221,7 +221,7 @@ class Pipeline:
         adds to ``after_commit``, which is None without a transaction. Returns Restart before doing anything if a use of
         the token must be counted first. ``handler_view`` replaces ``view`` for the handler.
         """
-        req = call.request(handler_view or view, after_commit)
+        req = call.engine_request(handler_view or view, after_commit)
         started_at = perf_counter()
 
         # 5. Token
@@ -234,13 +234,13 @@ class Pipeline:
             decision, parsed = await self._check_policies(req, call, started_at)
             started_at = perf_counter()  # the engine's metrics exclude these checks
         else:
-            call.incoming.outcome.login = call.mount.entry.table == "auth"
+            call.request.outcome.login = call.mount.entry.table == "auth"
 
         # 7. Parameters, unless the existence check has already parsed them
         params, warnings = parsed or call.mount.engine.load(call.route, call.captures, req.data)
 
         # 8. Audit of the request
-        record, changes = call.incoming.outcome.audit, after_commit is not None or call.has_external_effects
+        record, changes = call.request.outcome.audit, after_commit is not None or call.has_external_effects
         if record is not None and record.begin_handler(req, decision, changes=changes):
             await record.write_and_wait()
             started_at = perf_counter()  # and they exclude the audit devices
@@ -263,7 +263,7 @@ class Pipeline:
         route = call.route
         if req.token is None:
             raise (
-                PermissionDenied(hint=key_shares_hint(route)) if route.by_shares else invalid_token_error(call.incoming)
+                PermissionDenied(hint=key_shares_hint(route)) if route.by_shares else invalid_token_error(call.request)
             )
         authenticated_at = perf_counter()
         await load_policies(req)
@@ -279,9 +279,9 @@ class Pipeline:
 
     async def _call_engine(self, req: CoreRequest, call: Call, params: Params, started_at: float) -> Any:
         """Call the route's handler and return its result. Its metric and trace span begin at ``started_at``."""
-        incoming, mount, route = call.incoming, call.mount, call.route
+        request, mount, route = call.request, call.mount, call.route
         timing = mount.timings.get(req.op) or self._create_route_timing(mount, req.op)
-        parent = incoming.parent
+        parent = request.parent
         handler = (parent and parent.handler) or getattr(mount.engine, route.handler)
         try:
             if route.login and (username := getattr(params, route.login)):
@@ -289,12 +289,12 @@ class Pipeline:
             return await handler(req, params)
         except (InvalidCredentials, LoginRefused, ServiceUnreachable) as error:
             if error.reason:
-                _log.warning("login at %s was denied: %s", incoming.path, error.reason)
+                _log.warning("login at %s was denied: %s", request.path, error.reason)
             raise
         finally:
             timing.observe(perf_counter() - started_at)
-            if incoming.outcome.span is not None:
-                incoming.outcome.span.handled(mount, route, started_at)
+            if request.outcome.span is not None:
+                request.outcome.span.handled(mount, route, started_at)
 
     def _create_route_timing(self, mount: Mount, op: str) -> Timing:
         """Create the metric ``route.<operation>.<mount>``, and cache it on the mount."""
@@ -316,7 +316,7 @@ class Pipeline:
             await filter_keys(req, decision.filter_path, response)
         if warnings and (result is not None or req.op != "delete"):
             response.warnings = [*warnings, *response.warnings]
-        if (call.incoming.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
+        if (call.request.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
             return await self._wrap(req, call, response)
         return response
 
@@ -337,16 +337,16 @@ class Pipeline:
         """Store ``response`` and return one with a wrapping token for it. Raises NeedsLeader on a standby."""
         if not self._namespaces.active:
             raise NeedsLeader
-        incoming = call.incoming
-        ttl = min_limit(incoming.wrap_ttl or 0, response.wrap_ttl)
+        request = call.request
+        ttl = min_limit(request.wrap_ttl or 0, response.wrap_ttl)
         # Anyone can get a wrapping token from an unauthenticated route. A token with a use limit does not make the
         # caller authenticated there, because such a route does not count its uses.
         public = not (call.needs_token or response.auth) and (req.token is None or bool(req.token.num_uses))
-        return await wrap(call.tenant, req.root, response, incoming.requested_path, ttl, incoming.id, public=public)
+        return await wrap(call.tenant, req.root, response, request.requested_path, ttl, request.id, public=public)
 
     # Requests that do not reach an engine
 
-    async def _routing_error(self, tenant: Tenant, incoming: LogicalRequest, resolved: ResolvedPath) -> CaveauError:
+    async def _routing_error(self, tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -> CaveauError:
         """Return the error for a request without a route, without revealing mounts to an unauthorized caller."""
         error, resolved.problem = resolved.problem, None  # otherwise its traceback would be a reference cycle
         assert error is not None
@@ -357,8 +357,8 @@ class Pipeline:
                 error.args = MultipleErrors(str(error)).args
             elif resolved.mount.point == "sys/" or isinstance(error, Unavailable):  # reveals no other mount
                 return error
-        token = await self._token_uses.authenticate_and_count(tenant, incoming)
-        return await error_without_route(tenant, token, incoming, error)
+        token = await self._token_uses.authenticate_and_count(tenant, request)
+        return await error_without_route(tenant, token, request, error)
 
     async def _reject_unread_body(self, call: Call) -> NoReturn:
         """Reject a request that failed ``check_sender``.
@@ -367,9 +367,9 @@ class Pipeline:
         the request still cannot run without its body, and the client is told to retry.
         """
         if call.needs_token:
-            call.token = await self._token_uses.authenticate_and_count(call.tenant, call.incoming)
+            call.token = await self._token_uses.authenticate_and_count(call.tenant, call.request)
             if call.token is None:
-                raise invalid_token_error(call.incoming)
+                raise invalid_token_error(call.request)
             await _authorize_path(call)
         raise Unavailable(
             "the permissions or configuration for this request changed while it was being processed; try again"
@@ -377,70 +377,70 @@ class Pipeline:
 
     # Checks that the HTTP edge makes outside these steps
 
-    async def check_sender(self, incoming: LogicalRequest) -> str:
+    async def check_sender(self, request: LogicalRequest) -> str:
         """Check namespace, route, token and policies before a large body is read, and identify the sender.
 
         Raises CaveauError if the request would fail with any body. Returns the token's entity ID, or its hash if it has
         no entity. Returns an empty string for an unauthenticated path, and for a wrapping token, because anyone can get
         any number of those from an unauthenticated route.
         """
-        _validate_path(incoming)
-        tenant, incoming = await self._namespaces.select(incoming)
-        incoming, resolved = await _resolve(tenant, incoming)
+        _validate_path(request)
+        tenant, request = await self._namespaces.select(request)
+        request, resolved = await _resolve(tenant, request)
         if self._current.quotas.limits_rates:
-            await enforce_rate_limit(self._current.quotas, tenant, incoming, resolved, has_body=False)
+            await enforce_rate_limit(self._current.quotas, tenant, request, resolved, has_body=False)
         if resolved.problem is not None:
             raise UnsupportedPath
-        call = _new_call(tenant, incoming, resolved)
+        call = _new_call(tenant, request, resolved)
         if not call.needs_token:
             return ""
-        if not incoming.token or (token := await authenticate(tenant, tenant.store, incoming)) is None:
-            raise invalid_token_error(incoming)
+        if not request.token or (token := await authenticate(tenant, tenant.store, request)) is None:
+            raise invalid_token_error(request)
         if self._namespaces.active or not token.num_uses:  # a denial is a use, which only the active node can count
             call.token = token
             await _authorize_path(call)
         if token.policies == (WRAPPING_POLICY,):
             return ""
-        return token.entity_id or tenant.tokens.hash(incoming.token)
+        return token.entity_id or tenant.tokens.hash(request.token)
 
-    async def limit(self, incoming: LogicalRequest) -> None:
+    async def apply_rate_limit(self, request: LogicalRequest) -> None:
         """Apply the rate limit quotas to a request that is handled outside the pipeline. Raises RateLimited."""
         if self._current.quotas.limits_rates:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
-                tenant, incoming = await self._namespaces.select(incoming)
-                await enforce_rate_limit(self._current.quotas, tenant, *await _resolve(tenant, incoming))
+                tenant, request = await self._namespaces.select(request)
+                await enforce_rate_limit(self._current.quotas, tenant, *await _resolve(tenant, request))
 
 
-def _validate_path(incoming: LogicalRequest) -> None:
+def _validate_path(request: LogicalRequest) -> None:
     """Raise InvalidRequest if the path of a request or subrequest is not valid."""
-    problem = path_problem(incoming.op, incoming.path)
-    if problem and not (incoming.parent is not None and incoming.parent.stored_name):
+    problem = path_problem(request.op, request.path)
+    if problem and not (request.parent is not None and request.parent.stored_name):
         raise InvalidRequest(problem)
 
 
-async def _resolve(tenant: Tenant, incoming: LogicalRequest) -> tuple[LogicalRequest, ResolvedPath]:
+async def _resolve(tenant: Tenant, request: LogicalRequest) -> tuple[LogicalRequest, ResolvedPath]:
     """Find the route of a request. Also returns the request with its canonical path, which all later steps use."""
-    resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
-    if resolved.mount is not None and not resolved.mount.engine.path_fields.isdisjoint(incoming.data):
+    resolved = await resolve(tenant.router, tenant.store, request.op, request.path)
+    if resolved.mount is not None and not resolved.mount.engine.path_fields.isdisjoint(request.data):
         try:
-            incoming = complete_path(incoming, resolved)
-            resolved = await resolve(tenant.router, tenant.store, incoming.op, incoming.path)
+            request = complete_path(request, resolved)
+            resolved = await resolve(tenant.router, tenant.store, request.op, request.path)
         except InvalidRequest as error:  # reported after the token is checked, because it reveals the mount
             resolved.route, resolved.problem = None, error.with_traceback(None)
-    if resolved.path != incoming.path:
-        incoming = replace(incoming, path=resolved.path, original_path=incoming.path)
-    if incoming.outcome.audit is not None:
-        incoming.outcome.audit.incoming = incoming
-    return incoming, resolved
+    if resolved.path != request.path:
+        request = replace(request, path=resolved.path, original_path=request.path)
+    if request.outcome.audit is not None:
+        request.outcome.audit.request = request
+    return request, resolved
 
 
-def _new_call(tenant: Tenant, incoming: LogicalRequest, resolved: ResolvedPath) -> Call:
+def _new_call(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -> Call:
     """Create the Call for a request whose route was found."""
     mount, route = resolved.mount, resolved.route
     assert mount is not None
     assert route is not None
     needs_token = mount.engine.needs_token(route)
-    return Call(incoming, tenant, mount, resolved.relative, route, resolved.captures, needs_token, resolved.names)
+    return Call(request, tenant, mount, resolved.relative, route, resolved.captures, needs_token, resolved.names)
 
 
 async def _look_up_token(view: View, req: CoreRequest, call: Call) -> Restart | None:
@@ -449,9 +449,9 @@ async def _look_up_token(view: View, req: CoreRequest, call: Call) -> Restart | 
         if await call.tenant.tokens.by_key(view, call.token.key) is None:
             raise PermissionDenied
         req.client = req.token = call.token
-    elif call.incoming.token:
+    elif call.request.token:
         look_up = authenticate if call.needs_token else authenticate_if_intact
-        req.client = req.token = token = await look_up(call.tenant, view, call.incoming)
+        req.client = req.token = token = await look_up(call.tenant, view, call.request)
         if token is not None and token.num_uses and call.needs_token:
             return Restart.COUNT_TOKEN_USE
     return None
@@ -459,7 +459,7 @@ async def _look_up_token(view: View, req: CoreRequest, call: Call) -> Restart | 
 
 async def _authorize_path(call: Call) -> None:
     """Raise PermissionDenied if the policies of ``call.token`` deny the request whatever its body contains."""
-    req = call.request(call.tenant.store)
+    req = call.engine_request(call.tenant.store)
     req.client = req.token = call.token
     await load_policies(req)
     authorize_without_body(req, call.route)
@@ -489,9 +489,9 @@ async def _hold_for_approval(call: Call, required_approval: NeedsApproval) -> Re
 
     Raises PermissionDenied for a subrequest, which cannot be resumed without its parent.
     """
-    tenant, incoming = call.tenant, call.incoming
-    if incoming.parent is not None:
+    tenant, request = call.tenant, call.request
+    if request.parent is not None:
         raise PermissionDenied(
             DENIED, "This operation requires control group approval: send it as a separate request."
         ) from None
-    return await tenant.store.run(lambda txn: control_group.hold(tenant, txn, incoming, required_approval))
+    return await tenant.store.run(lambda txn: control_group.hold(tenant, txn, request, required_approval))

@@ -21,18 +21,18 @@ class TokenUses:
         self._in_flight = Counter[str]()  # number of requests, by the hash of their token
 
     @asynccontextmanager
-    async def count(self, tenant: Tenant, incoming: LogicalRequest) -> AsyncIterator[TokenEntry]:
+    async def count(self, tenant: Tenant, request: LogicalRequest) -> AsyncIterator[TokenEntry]:
         """Commit one use of the request's token, and yield the token for the duration of the request.
 
         The use stays counted if the request fails. Raises the error for an invalid token if no use is left.
         """
-        key = tenant.tokens.hash(incoming.token)
+        key = tenant.tokens.hash(request.token)
         self._in_flight[key] += 1
-        incoming.outcome.wrote = True
+        request.outcome.wrote = True
         try:
             token = await tenant.store.run(lambda txn: tenant.tokens.use(txn, key))
             if token is None:
-                raise invalid_token_error(incoming)
+                raise invalid_token_error(request)
             yield token
         finally:
             self._in_flight[key] -= 1
@@ -41,15 +41,15 @@ class TokenUses:
                 with suppress(Unavailable):  # the uses are already committed, so the request need not fail
                     await tenant.store.run(lambda txn: tenant.tokens.revoke_if_used_up(txn, key))
 
-    async def authenticate_and_count(self, tenant: Tenant, incoming: LogicalRequest) -> TokenEntry | None:
+    async def authenticate_and_count(self, tenant: Tenant, request: LogicalRequest) -> TokenEntry | None:
         """Look up the token of a request that will not reach an engine, and count one use if it has a use limit.
 
         Adds the token to the audit record. Returns None if the request has no valid token.
         """
-        token = await authenticate(tenant, tenant.store, incoming) if incoming.token else None
-        if incoming.outcome.audit is not None:
-            incoming.outcome.audit.token = token
+        token = await authenticate(tenant, tenant.store, request) if request.token else None
+        if request.outcome.audit is not None:
+            request.outcome.audit.token = token
         if token is not None and token.num_uses:
-            async with self.count(tenant, incoming):
+            async with self.count(tenant, request):
                 pass
         return token

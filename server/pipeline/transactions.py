@@ -23,7 +23,7 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
     After a conflict the request is executed again, unless its route has effects in an external system. Nothing is
     stored if ``execute`` raises an error or returns Restart.
     """
-    tenant, mount_uuid, incoming = call.tenant, call.mount.entry.uuid, call.incoming
+    tenant, mount_uuid, request = call.tenant, call.mount.entry.uuid, call.request
     hooks: list[AfterCommit] = []
 
     async def attempt(txn: Transaction) -> Response | Restart:
@@ -31,11 +31,11 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
         result = await execute(txn, call, hooks)
         if result is Restart.COUNT_TOKEN_USE:
             txn.rollback()
-        elif incoming.also_store is not None:
-            incoming.also_store(txn, result)
+        elif request.also_store is not None:
+            request.also_store(txn, result)
         return result
 
-    incoming.outcome.wrote = True
+    request.outcome.wrote = True
     tenant.in_progress.begin(mount_uuid)
     try:
         try:
@@ -44,8 +44,8 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
             tenant.in_progress.end(mount_uuid)
         if result is Restart.COUNT_TOKEN_USE:
             return result
-        if incoming.outcome.span is not None:
-            incoming.outcome.span.committed()
+        if request.outcome.span is not None:
+            request.outcome.span.committed()
         for hook in hooks:
             await _call_hook(hook)
         return result

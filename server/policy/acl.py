@@ -138,13 +138,13 @@ class ACL:
             return self._find_and_cache(memo, path)
 
     def _evaluate(
-        self, grant: MergedRule | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
+        self, merged: MergedRule | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
     ) -> Decision:
-        """Evaluate a request against the matching rule ``grant``, including its parameter and wrapping constraints."""
-        decision = _NO_RULE if grant is None else grant.decisions.get(op, _UNKNOWN)
-        if grant is None or not decision.allowed:
+        """Evaluate a request against the rule that matches it, including its parameter and wrapping constraints."""
+        decision = _NO_RULE if merged is None else merged.decisions.get(op, _UNKNOWN)
+        if merged is None or not decision.allowed:
             return self._explain_denial(decision, op, path)
-        if grant.conditional and (reason := grant.denial_reason(op, data or {}, wrap_ttl)):
+        if merged.conditional and (reason := merged.denial_reason(op, data or {}, wrap_ttl)):
             return replace(decision, allowed=False, reason=reason)
         return decision
 
@@ -177,17 +177,17 @@ class ACL:
         """
         if self.is_root:
             return _ROOT
-        grant = self._find_rule(op, path, names)
-        decision = self._evaluate(grant, op, path, data, wrap_ttl)
+        merged = self._find_rule(op, path, names)
+        decision = self._evaluate(merged, op, path, data, wrap_ttl)
         if route is None:
             return decision
         if decision.allowed and (names or "//" in path or path[-1:] == "/"):
             for similar in self._similar_rules(op, path, names):
                 if decision.allowed and similar is not None and specificity(similar.path) > specificity(decision.path):
-                    grant, decision = similar, self._evaluate(similar, op, path, data, wrap_ttl)
-        if grant is not None and decision.allowed and decision.conditional and data:
-            normalized = _normalize_parameters(grant.rule, data, route.params)
-            if normalized != data and (reason := grant.denial_reason(op, normalized, wrap_ttl)):
+                    merged, decision = similar, self._evaluate(similar, op, path, data, wrap_ttl)
+        if merged is not None and decision.allowed and decision.conditional and data:
+            normalized = _normalize_parameters(merged.rule, data, route.params)
+            if normalized != data and (reason := merged.denial_reason(op, normalized, wrap_ttl)):
                 decision = replace(decision, allowed=False, reason=reason)
         return _apply_route_settings(decision, route)
 
@@ -206,8 +206,8 @@ class ACL:
         """Decide, before the parameters are known, whether the request could be allowed. See ``decide``."""
         if self.is_root:
             return _ROOT
-        grant = self._find_rule(op, path, names)
-        decision = _NO_RULE if grant is None else grant.decisions.get(op, _UNKNOWN)
+        merged = self._find_rule(op, path, names)
+        decision = _NO_RULE if merged is None else merged.decisions.get(op, _UNKNOWN)
         return _apply_route_settings(decision if decision.allowed else self._explain_denial(decision, op, path), route)
 
     def always_allows(self, op: str, path: str) -> bool:
@@ -217,11 +217,11 @@ class ACL:
 
     def sources(self, path: str) -> dict[str, list[str]]:
         """Return the capabilities that each policy contributes to the rule with this path (as in ``Decision.path``)."""
-        grant = self._rules.get(path)
+        merged = self._rules.get(path)
         return (
             {}
-            if grant is None
-            else {name: sorted(capabilities) for name, capabilities in sorted(grant.sources().items())}
+            if merged is None
+            else {name: sorted(capabilities) for name, capabilities in sorted(merged.sources().items())}
         )
 
     def kv_grant_sources(self, op: str, path: str) -> dict[str, list[str]]:
@@ -241,14 +241,14 @@ class ACL:
         operations.
         """
         if memo is self._list_rule_cache:
-            grant = self._rules.find_for_list(path if path.endswith("/") else path + "/")
+            merged = self._rules.find_for_list(path if path.endswith("/") else path + "/")
         else:
-            grant = self._rules.find(path)
+            merged = self._rules.find(path)
         if len(path) <= _MAX_CACHED_PATH_LENGTH:
             if len(memo) >= _CACHE_SIZE:
                 memo.clear()
-            memo[path] = grant
-        return grant
+            memo[path] = merged
+        return merged
 
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
         """Return the sorted capabilities on ``path``: ``["root"]`` for a root token, and ``["deny"]`` if there are
@@ -257,12 +257,12 @@ class ACL:
         if self.is_root:
             return ["root"]
         is_directory = path[-1:] == "/"
-        grant = self._find_rule("list" if is_directory else "read", path, names)
-        capabilities = set() if grant is None else set(grant.rule.capabilities)
+        merged = self._find_rule("list" if is_directory else "read", path, names)
+        capabilities = set() if merged is None else set(merged.rule.capabilities)
         if names and not is_directory:  # a rule with a trailing slash applies to some operations only
             for op in ("create", "update", "patch", "delete"):
                 capabilities.discard(op)
-                if (grant := self._find_rule(op, path, names)) is not None and op in grant.rule.capabilities:
+                if (merged := self._find_rule(op, path, names)) is not None and op in merged.rule.capabilities:
                     capabilities.add(op)
         return sorted(capabilities - {"deny"}) or ["deny"]
 
@@ -274,19 +274,19 @@ class ACL:
         """
         if self.is_root:
             return True
-        grant = self._find_rule("read", path, names)
+        merged = self._find_rule("read", path, names)
         # as for requests, a rule for the path with normalized slashes also applies
-        if grant is not None and "//" in path:
+        if merged is not None and "//" in path:
             normalized = self._rules.find(normalize_slashes(path, folder=False))
-            if normalized is not None and specificity(normalized.path) > specificity(grant.path):
-                grant = normalized
+            if normalized is not None and specificity(normalized.path) > specificity(merged.path):
+                merged = normalized
         needed = {"list", "subscribe", "sudo"} if sudo else {"list", "subscribe"}
-        if grant is None or not needed <= grant.rule.capabilities or not matches(event_type, grant.rule.event_types):
+        if merged is None or not needed <= merged.rule.capabilities or not matches(event_type, merged.rule.event_types):
             return False
-        if any(not factor.capabilities or not needed.isdisjoint(factor.capabilities) for factor in grant.rule.factors):
+        if any(not factor.capabilities or not needed.isdisjoint(factor.capabilities) for factor in merged.rule.factors):
             return False
         folder, slash, key = path.rpartition("/")
-        template = grant.rule.filter_path
+        template = merged.rule.filter_path
         return not template or self._is_visible(fill_filter_path(template, folder + slash, key))
 
     def grants_under(self, prefix: str) -> bool:
@@ -296,7 +296,7 @@ class ACL:
         """
         if self.is_root or self.capabilities(prefix) != ["deny"]:
             return True
-        return any(grant.grants_anything() for grant in self._rules.matching_prefix(prefix))
+        return any(merged.grants_anything() for merged in self._rules.matching_prefix(prefix))
 
     def visible_keys(self, filter_path: str, path: str, keys: Iterable[str]) -> list[str]:
         """Return the ``keys`` listed at ``path`` that pass a rule's ``filter_path`` (see ``Decision``).
@@ -309,18 +309,18 @@ class ACL:
     def _is_visible(self, path: str) -> bool:
         """Return whether a listed path is visible: a folder requires ``list``, and anything else ``read``."""
         if path.endswith("/"):
-            needed, grant = "list", self._rules.find_for_list(path)
+            needed, merged = "list", self._rules.find_for_list(path)
         else:
-            needed, grant = "read", self._rules.find(path)
-        return grant is not None and needed in grant.rule.capabilities
+            needed, merged = "read", self._rules.find(path)
+        return merged is not None and needed in merged.rule.capabilities
 
     def resultant(self) -> dict[str, Any]:
         """Return the response for ``sys/internal/ui/resultant-acl``. As in Vault, it omits paths with ``+``."""
         if self.is_root:
             return {"root": True}
         return {
-            "exact_paths": {path: _format_rule(grant.rule) for path, grant in sorted(self._rules.exact.items())},
-            "glob_paths": {path: _format_rule(grant.rule) for path, grant in sorted(self._rules.prefixes.items())},
+            "exact_paths": {path: _format_rule(merged.rule) for path, merged in sorted(self._rules.exact.items())},
+            "glob_paths": {path: _format_rule(merged.rule) for path, merged in sorted(self._rules.prefixes.items())},
             "root": False,
         }
 

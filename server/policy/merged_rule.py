@@ -156,10 +156,10 @@ def intern_merged_rule(path: str, rules: tuple[tuple[str, Rule], ...]) -> Merged
     rules. Each instance references its rules, so that no other object can reuse those IDs.
     """
     key = (path, *[part for name, rule in rules for part in (name, id(rule))])
-    grant = _shared.get(key)
-    if grant is None:
-        grant = _shared[key] = MergedRule(path, rules)
-    return grant
+    merged = _shared.get(key)
+    if merged is None:
+        merged = _shared[key] = MergedRule(path, rules)
+    return merged
 
 
 def _merge_rules(rules: Sequence[Rule]) -> Rule:

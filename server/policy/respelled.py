@@ -41,37 +41,37 @@ class RespelledRules:
     def _index(self, op: str, path: str, names: Sequence[PathName], directory: str) -> PathRules[MergedRule]:
         """Index the rules that can match a path in ``directory``, the part of ``path`` before its first name."""
 
-        def spelled(text: str, grant: MergedRule, *, is_prefix: bool) -> str:
+        def spelled(text: str, merged: MergedRule, *, is_prefix: bool) -> str:
             canonical = respell(text, path, names, is_prefix=is_prefix)
-            return text if canonical == text or _changes_template_value(text, canonical, grant) else canonical
+            return text if canonical == text or _changes_template_value(text, canonical, merged) else canonical
 
-        def exact(text: str, grant: MergedRule) -> str:
-            canonical = spelled(text, grant, is_prefix=False)
+        def exact(text: str, merged: MergedRule) -> str:
+            canonical = spelled(text, merged, is_prefix=False)
             if not text.endswith("/"):
                 return canonical
             if op in ("list", "scan"):
                 return canonical.removesuffix("/") + "/"
             # A rule for "sys/mounts/kv/" has never allowed a write, because no write can have such a path. And if it
             # only allows listing the directory, it must not hide a wildcard rule for the object of the same name.
-            capabilities = grant.rule.capabilities
+            capabilities = merged.rule.capabilities
             return canonical if "deny" in capabilities or (op in ("read", "delete") and op in capabilities) else text
 
         literal: dict[tuple[str, bool], MergedRule] = {}
-        for text, grant in self._rules.exact.items():
+        for text, merged in self._rules.exact.items():
             if text.startswith(directory):
-                key = exact(text, grant), False
-                literal[key] = _merged(literal.get(key), grant)
-        for text, grant in self._rules.prefixes.items():
+                key = exact(text, merged), False
+                literal[key] = _merged(literal.get(key), merged)
+        for text, merged in self._rules.prefixes.items():
             if text.startswith(directory) or directory.startswith(text):
-                key = spelled(text, grant, is_prefix=True), True
-                literal[key] = _merged(literal.get(key), grant)
+                key = spelled(text, merged, is_prefix=True), True
+                literal[key] = _merged(literal.get(key), merged)
         wild: dict[str, MergedRule] = {}
-        for text, grant in self._rules.wild.items():
+        for text, merged in self._rules.wild.items():
             if can_match_prefix(text, directory):
-                rule = spelled(text[:-1], grant, is_prefix=True) + "*" if text[-1] == "*" else exact(text, grant)
+                rule = spelled(text[:-1], merged, is_prefix=True) + "*" if text[-1] == "*" else exact(text, merged)
                 if _wildcards(rule) != _wildcards(text):  # normalization must not turn a name into a pattern
                     rule = text
-                wild[rule] = _merged(wild.get(rule), grant)
+                wild[rule] = _merged(wild.get(rule), merged)
         return PathRules(wild, literal)
 
 
@@ -79,14 +79,14 @@ def _merged(first: MergedRule | None, second: MergedRule) -> MergedRule:
     return second if first is None else intern_merged_rule(first.path, first.rules + second.rules)
 
 
-def _changes_template_value(text: str, canonical: str, grant: MergedRule) -> bool:
+def _changes_template_value(text: str, canonical: str, merged: MergedRule) -> bool:
     """Return whether a rule with an identity template would grant access to a name other than the template's value.
 
     Users may choose these values. "admin " must not become "admin", and an empty value must not turn
     "sys/mounts/{{...}}/*" into "sys/mounts/*". Only the letter case and a trailing slash of the rule itself may change.
     """
-    templates = [rule.path for _, rule in grant.rules if "{{" in rule.path]
-    if not templates or not grant.grants_anything():
+    templates = [rule.path for _, rule in merged.rules if "{{" in rule.path]
+    if not templates or not merged.grants_anything():
         return False
     if all(template.endswith("/") for template in templates):
         text, canonical = text.removesuffix("/"), canonical.removesuffix("/")

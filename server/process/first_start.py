@@ -35,7 +35,7 @@ async def first_start(core: Core) -> None:
 
     Raises CaveauError if initialization fails. A failed request is only logged.
     """
-    requests, to_repeat, storage = core.config.first_requests, core.config.asked_again, core.config.storage
+    requests, to_repeat, storage = core.config.first_requests, core.config.initialize_again, core.config.storage
     if core.seal.uses_shamir or (storage is not None and storage.options.get("retry_join")):
         return  # in a cluster, only the node without retry_join initializes
     if requests and not await core.seal.initialized():
@@ -152,12 +152,12 @@ class _InitRequestRunner:
 
             await apply(InternalApi(self._core.handle, self._progress["root_token"]), Path(resolved[APPLY]))
         elif resolved.get("when", True) not in (False, "false"):
-            incoming = replace(
+            request = replace(
                 self._build_request(resolved),
                 also_store=lambda txn, response: txn.put(_PROGRESS_KEY, self._serialize_progress(name, response)),
             )
             try:
-                progress = self._serialize_progress(name, await self._core.handle(incoming))
+                progress = self._serialize_progress(name, await self._core.handle(request))
             except CaveauError as error:
                 if resolved.get("allow_failure") not in (True, "true"):
                     raise

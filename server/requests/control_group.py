@@ -90,7 +90,7 @@ class PendingRequest(StoredRecord):
         return from_stored(cls, values)
 
 
-async def hold(tenant: Tenant, view: View, incoming: LogicalRequest, required_approval: NeedsApproval) -> Response:
+async def hold(tenant: Tenant, view: View, request: LogicalRequest, required_approval: NeedsApproval) -> Response:
     """Store a request for approval, and return a response with its wrapping token.
 
     Raises PermissionDenied if the requester has no entity, since the approver could be the same person, or if the token
@@ -108,19 +108,19 @@ async def hold(tenant: Tenant, view: View, incoming: LogicalRequest, required_ap
             "it afterwards: use a token with at least 2 uses"
         )
     pending = PendingRequest(
-        operation=incoming.op,
-        path=incoming.requested_path,
-        namespace=incoming.namespace,
-        token=incoming.token,
+        operation=request.op,
+        path=request.requested_path,
+        namespace=request.namespace,
+        token=request.token,
         home=token.namespace,
         entity_id=token.entity_id,
-        data=incoming.data,
-        wrap_ttl=incoming.wrap_ttl,
+        data=request.data,
+        wrap_ttl=request.wrap_ttl,
         factors=required_approval.factors,
     )
     ttl = max(1, int(required_approval.ttl or DEFAULT_TTL))
     entry, info = await issue_wrapping_token(
-        tenant, view, CONTROL_POLICY, incoming.requested_path, ttl, tenant.clock.time(), tenant.namespace.token_id
+        tenant, view, CONTROL_POLICY, request.requested_path, ttl, tenant.clock.time(), tenant.namespace.token_id
     )
     view.put(_key(entry), pending.dump())
     return Response(wrap_info=info)
@@ -163,7 +163,7 @@ async def entity_profile(tenant: Tenant, pending: PendingRequest, entity_id: str
 async def is_participant(req: CoreRequest, entry: TokenEntry, pending: PendingRequest) -> bool:
     """Return whether the caller made the request of ``entry`` or can approve it. Others must not see its data."""
     caller = req.caller
-    if caller.is_root or caller.key == entry.key or req.incoming.token == pending.token:
+    if caller.is_root or caller.key == entry.key or req.logical_request.token == pending.token:
         return True
     if caller.namespace != pending.home:
         return False
@@ -229,22 +229,22 @@ async def release(req: CoreRequest, entry: TokenEntry) -> Response:
     pending = await check(req.tenant, req.root, entry)
     if entry.key != req.caller.key:  # otherwise its only use is counted, and it is revoked after this request
         await req.tenant.tokens.trees.revoke(req.root, entry.key)
-    incoming = LogicalRequest(
+    request = LogicalRequest(
         str(uuid.uuid4()),
         pending.operation,
         pending.path,
         token=pending.token,
         data=pending.data,
-        wrap_ttl=req.incoming.wrap_ttl or pending.wrap_ttl,
-        remote_address=req.incoming.remote_address,
-        peer=req.incoming.peer,
+        wrap_ttl=req.logical_request.wrap_ttl or pending.wrap_ttl,
+        remote_address=req.logical_request.remote_address,
+        peer=req.logical_request.peer,
         namespace=pending.namespace,
         approved=pending.factors,
     )
     response = Response()
 
     async def execute() -> None:
-        result = await req.tenant.hooks.handle(incoming)
+        result = await req.tenant.hooks.handle(request)
         for response_field in fields(result):
             setattr(response, response_field.name, getattr(result, response_field.name))
 

@@ -18,7 +18,7 @@ def uses_sudo(req: CoreRequest) -> bool:
     if decision is None or not decision.sudo:
         return False
     if decision.control is not None and (
-        factors := decision.control.unsatisfied_factors(req.incoming.approved, sudo=True)
+        factors := decision.control.unsatisfied_factors(req.logical_request.approved, sudo=True)
     ):
         raise NeedsApproval(req.caller, factors, decision.control.ttl)
     return True
@@ -30,15 +30,15 @@ def authorize_as(req: CoreRequest, path: str) -> None:
     Raises PermissionDenied or NeedsApproval.
     """
     assert req.decision is not None
-    incoming, resolved = req.incoming, resolve_by_route(req.tenant.router, req.op, path)
+    request, resolved = req.logical_request, resolve_by_route(req.tenant.router, req.op, path)
     route, acl_path = resolved.route, req.tenant.acl_path(req.caller, resolved.path)
     decision = req.permissions.decide(
-        req.op, acl_path, route, names=resolved.names, data=incoming.data, wrap_ttl=incoming.wrap_ttl
+        req.op, acl_path, route, names=resolved.names, data=request.data, wrap_ttl=request.wrap_ttl
     )
     if specificity(decision.path) <= specificity(req.decision.path):
         return
     if not decision.allowed:
         raise PermissionDenied(f"permission denied: this request is equivalent to a request for {path}")
     sudo = route is not None and route.sudo
-    if decision.control is not None and (factors := decision.control.unsatisfied_factors(incoming.approved, sudo=sudo)):
+    if decision.control is not None and (factors := decision.control.unsatisfied_factors(request.approved, sudo=sudo)):
         raise NeedsApproval(req.caller, factors, decision.control.ttl)

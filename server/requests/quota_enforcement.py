@@ -18,14 +18,14 @@ if TYPE_CHECKING:
 
 
 async def enforce_rate_limit(
-    quotas: Quotas, tenant: Tenant, incoming: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
+    quotas: Quotas, tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
 ) -> None:
     """Count a request against its rate limit quota. Raises RateLimited if it exceeds the quota.
 
     Without ``has_body``, the request is not counted yet, and is rejected only if it would certainly be rejected later.
     """
     namespace = tenant.namespace.path
-    if quotas.is_exempt(namespace, incoming.path, resolved.names):
+    if quotas.is_exempt(namespace, request.path, resolved.names):
         return
     mount, path = resolved.mount, resolved.relative
     point = mount.point if mount is not None else ""
@@ -33,23 +33,23 @@ async def enforce_rate_limit(
     if mount is not None and quotas.rates.has_role_quotas(namespace, point):
         if not has_body:
             return  # the role is in the body
-        role = await login_role(tenant.store, mount, path, incoming)
+        role = await login_role(tenant.store, mount, path, request)
     quota = quotas.rates.find(namespace, point, path, role, resolved.names)
     if quota is None:
         return
     meter = quotas.meter(quota)  # fetched now, because the quota may be deleted while the client is determined
-    client, secondary = await _client_key(quota, tenant, incoming)
+    client, secondary = await _client_key(quota, tenant, request)
     if not has_body:
         if meter.would_reject(client, tenant.clock.time()):
             raise RateLimited
         return
     verdict = meter.take(client, tenant.clock.time(), secondary=secondary)
     if quotas.config.response_headers:
-        incoming.outcome.response_headers = verdict.headers()
+        request.outcome.response_headers = verdict.headers()
     if not verdict.admitted:
         if not quotas.config.audit_logging:
-            incoming.outcome.audit = None
-        error = RateLimited(f'request path "{incoming.requested_path}": rate limit quota exceeded')
+            request.outcome.audit = None
+        error = RateLimited(f'request path "{request.requested_path}": rate limit quota exceeded')
         error.response = None if mount is None else mount.engine.refusal(path, error)
         raise error
 
@@ -59,7 +59,7 @@ async def enforce_lease_quota(req: CoreRequest, *, login: bool = False) -> str:
     tenant, quotas = req.tenant, req.tenant.current.quotas
     namespace, point, role = tenant.namespace.path, req.mount.point, ""
     if login and quotas.leases.has_role_quotas(namespace, point):
-        role = await login_role(tenant.store, req.mount, req.path, req.incoming)
+        role = await login_role(tenant.store, req.mount, req.path, req.logical_request)
     quota = quotas.leases.find(namespace, point, req.path, role, req.path_names)
     if quota is None:
         return role
@@ -71,41 +71,41 @@ async def enforce_lease_quota(req: CoreRequest, *, login: bool = False) -> str:
     if count < quota.max_leases:
         return role
     quotas.rejected_leases[quota.name] += 1
-    raise RateLimited(MultipleErrors(f'request path "{req.incoming.path}": lease count quota exceeded').args[0])
+    raise RateLimited(MultipleErrors(f'request path "{req.logical_request.path}": lease count quota exceeded').args[0])
 
 
-async def login_role(store: Store, mount: Mount, path: str, incoming: LogicalRequest) -> str:
+async def login_role(store: Store, mount: Mount, path: str, logical_request: LogicalRequest) -> str:
     """Return the role of a login request, or an empty string for other requests and logins without a role."""
     engine = mount.engine
     try:
-        route, captures = engine.match(incoming.op, path)
+        route, captures = engine.match(logical_request.op, path)
         if route.auth:
             return ""
-        params, _ = engine.load(route, captures, incoming.data)
+        params, _ = engine.load(route, captures, logical_request.data)
         storage = PrefixView(store, mount.prefix)
         request = Request(
-            incoming.op,
+            logical_request.op,
             path,
             storage,
-            incoming.data,
-            incoming.id,
+            logical_request.data,
+            logical_request.id,
             mount.point,
-            remote_address=incoming.remote_address,
-            peer_certificates=incoming.peer_certificates,
+            remote_address=logical_request.remote_address,
+            peer_certificates=logical_request.peer_certificates,
         )
         return await engine.login_role(request, params)
     except CaveauError:  # the request will fail anyway, and is counted like any other
         return ""
 
 
-async def _client_key(quota: RateLimit, tenant: Tenant, incoming: LogicalRequest) -> tuple[str, bool]:
+async def _client_key(quota: RateLimit, tenant: Tenant, request: LogicalRequest) -> tuple[str, bool]:
     """Return the key under which a request is counted, and whether the secondary rate applies because it has no
     entity.
     """
     group, _, otherwise = quota.group_by.partition("_then_")
     if group == "entity":
-        token = await tenant.tokens.lookup(tenant.store, incoming.token) if incoming.token else None
+        token = await tenant.tokens.lookup(tenant.store, request.token) if request.token else None
         if token is not None and token.entity_id:
             return f"entity {token.entity_id}", False
-        return ("" if otherwise == "none" else incoming.remote_address), True
-    return ("" if group == "none" else incoming.remote_address), False
+        return ("" if otherwise == "none" else request.remote_address), True
+    return ("" if group == "none" else request.remote_address), False

@@ -33,7 +33,7 @@ class ClientConnection(Protocol):
 class AuditRecord(Protocol):
     """Collects what the audit log needs to know about a request, see ``audit/record.py``."""
 
-    incoming: LogicalRequest
+    request: LogicalRequest
     token: TokenEntry | None
     decision: Decision | None
     response: Response | None
@@ -135,7 +135,7 @@ class CoreRequest(Request):
     the namespace of its token.
     """
 
-    incoming: LogicalRequest = None  # type: ignore[assignment]
+    logical_request: LogicalRequest = None  # type: ignore[assignment]
     tenant: Tenant = None  # type: ignore[assignment]  # set by the pipeline wherever there is one
     mount: Mount = None  # type: ignore[assignment]
     root: View = None  # type: ignore[assignment]
@@ -151,11 +151,11 @@ class CoreRequest(Request):
     def may_redirect(self) -> bool:
         # A token that is not valid here may be valid in another namespace or from another address. A wrapped response
         # goes to the client that unwraps it, which may send a token.
-        return not (self.incoming.token or self.incoming.wrap_ttl)
+        return not (self.logical_request.token or self.logical_request.wrap_ttl)
 
     @property
     def client_disconnected(self) -> bool:
-        return self.incoming.connection is not None and self.incoming.connection.disconnected
+        return self.logical_request.connection is not None and self.logical_request.connection.disconnected
 
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` when the request is committed, if it writes."""
@@ -180,9 +180,9 @@ class CoreRequest(Request):
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run ``work`` only once for this request, and reuse its result if the transaction is retried."""
-        if self.incoming.outcome.result is None:
-            self.incoming.outcome.result = (await work(),)
-        result: T = self.incoming.outcome.result[0]
+        if self.logical_request.outcome.result is None:
+            self.logical_request.outcome.result = (await work(),)
+        result: T = self.logical_request.outcome.result[0]
         return result
 
     @property

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ...framework import Request, Response
 from ...framework.errors import PermissionDenied
-from ...framework.messages import NOTHING, Handler
+from ...framework.messages import NOTHING, Caller, Handler
 from ..mounts.canonical import path_problem, resolve_by_route
 from ..mounts.mounts import Mount, Router
 from ..policy import Decision
@@ -22,7 +22,7 @@ _LIMITED_USES_HINT: Final = (
 )
 
 
-class Subrequests:
+class Subrequests(Caller):
     """Makes subrequests with the caller's token, in the parent's transaction if it has one. ``point`` prefixes all
     paths.
 
@@ -35,7 +35,7 @@ class Subrequests:
         self._point = point
         self._stored_names = stored_names
 
-    async def ask(
+    async def send(
         self,
         op: str,
         path: str,
@@ -45,11 +45,11 @@ class Subrequests:
         large: bool = False,
     ) -> Response:
         """Make a subrequest and return its response. See ``Caller``."""
-        req, parent = self._req, self._req.incoming
+        req, parent = self._req, self._req.logical_request
         if req.caller.num_uses:
             raise PermissionDenied(hint=_LIMITED_USES_HINT)
         parent.outcome.subrequest_count += 1
-        incoming = LogicalRequest(
+        request = LogicalRequest(
             f"{parent.id}-{parent.outcome.subrequest_count}",
             op,
             self._point + path,
@@ -64,11 +64,11 @@ class Subrequests:
             parent=ParentRequest(req.root, req.after_commit, handler, self._stored_names),
         )
         try:
-            return await req.tenant.hooks.handle_subrequest(incoming)
+            return await req.tenant.hooks.handle_subrequest(request)
         except PermissionDenied as error:
-            route = resolve_by_route(req.tenant.router, op, incoming.path).route
+            route = resolve_by_route(req.tenant.router, op, request.path).route
             needed = "create" if op == "update" and route is not None and route.exists else op
-            message = f"permission denied: this request requires the capability {needed} for {incoming.path}"
+            message = f"permission denied: this request requires the capability {needed} for {request.path}"
             raise PermissionDenied(message, error.hint) from None
 
     def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, *, below: str = "") -> bool:
@@ -105,8 +105,8 @@ def is_allowed_in_namespace(req: CoreRequest, namespace: str) -> bool:
 
     ``namespace`` is the full path of the request's namespace or of a descendant, which may be locked or deleted.
     """
-    below, incoming = namespace.removeprefix(req.tenant.namespace.path), req.incoming
-    return not below or Subrequests(req).may(incoming.op, incoming.path, incoming.data, below=below)
+    below, request = namespace.removeprefix(req.tenant.namespace.path), req.logical_request
+    return not below or Subrequests(req).may(request.op, request.path, request.data, below=below)
 
 
 def constant_handler(data: Mapping[str, Any]) -> Handler:

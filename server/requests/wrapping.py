@@ -146,7 +146,7 @@ async def look_up(tenant: Tenant, view: ReadView, token: str) -> tuple[TokenEntr
     return entry, await load_wrapped(view, entry)
 
 
-async def check_wrapping_token(tenant: Tenant, incoming: LogicalRequest) -> TokenEntry | None:
+async def check_wrapping_token(tenant: Tenant, request: LogicalRequest) -> TokenEntry | None:
     """Validate the wrapping token of a request to one of `WRAPPING_TOKEN_PATHS`.
 
     This runs before the caller's token is checked, so that a used token gets a different error than missing
@@ -155,34 +155,34 @@ async def check_wrapping_token(tenant: Tenant, incoming: LogicalRequest) -> Toke
     Raises InvalidRequest if it is invalid, PermissionDenied if there is no token, and Unavailable if its namespace is
     locked.
     """
-    token = wrapping_token_of(incoming)
+    token = wrapping_token_of(request)
     entry = await tenant.tokens.lookup(tenant.store, token)
     if entry is not None:
         tenant.namespaces.check_lock(tenant.namespaces.of_token(entry))
-    if entry is None or entry.policies != (CONTROL_POLICY,) or incoming.path == _REWRAP:
+    if entry is None or entry.policies != (CONTROL_POLICY,) or request.path == _REWRAP:
         await look_up(tenant, tenant.store, token)
         return None
-    return entry if incoming.path == UNWRAP else None
+    return entry if request.path == UNWRAP else None
 
 
-def invalid_token_error(incoming: LogicalRequest) -> CaveauError:
+def invalid_token_error(request: LogicalRequest) -> CaveauError:
     """Return the error for a request whose own token is not valid.
 
     If it is a wrapping token that passed `check_wrapping_token`, another request has used it in the meantime, and the
     client must be told.
     """
-    if incoming.path in WRAPPING_TOKEN_PATHS and wrapping_token_of(incoming) == incoming.token:
+    if request.path in WRAPPING_TOKEN_PATHS and wrapping_token_of(request) == request.token:
         return InvalidRequest(_INVALID)
-    return PermissionDenied(_INVALID_TOKEN) if incoming.outcome.invalid_token else PermissionDenied()
+    return PermissionDenied(_INVALID_TOKEN) if request.outcome.invalid_token else PermissionDenied()
 
 
-def wrapping_token_of(incoming: LogicalRequest) -> str:
+def wrapping_token_of(request: LogicalRequest) -> str:
     """Return the ``token`` parameter of a request, or else the caller's token. Raises PermissionDenied."""
-    token = incoming.data.get("token")
+    token = request.data.get("token")
     if token is None:
-        if not incoming.token:
+        if not request.token:
             raise PermissionDenied(f"{_VALIDATION_ERROR_PREFIX}token is empty")
-        return incoming.token
+        return request.token
     if not isinstance(token, str):
         raise PermissionDenied(f"{_VALIDATION_ERROR_PREFIX}could not decode token in request body")
     if not token:
@@ -209,9 +209,9 @@ async def rewrap(tenant: Tenant, view: View, token: str) -> Response:
 
 async def unwrap_response(req: CoreRequest, wrapped: WrappedResponse) -> Response:
     """Return the stored response as the response to this request, wrapping it again if that is requested."""
-    ttl = req.incoming.wrap_ttl
+    ttl = req.logical_request.wrap_ttl
     if ttl:
-        path, now = req.incoming.path, req.tenant.clock.time()
+        path, now = req.logical_request.path, req.tenant.clock.time()
         rewrapped = replace(wrapped, creation_path=path, creation_time=now, creation_ttl=max(1, int(ttl)))
         return await _store_wrapped(req.tenant, req.root, rewrapped, req.tenant.namespace.token_id)
     body: dict[str, Any] = jsontext.loads(wrapped.response.encode())

@@ -46,7 +46,7 @@ class CasePreservingHeaderName(Params):
 
 
 class HeaderParams(HeaderName):
-    hmac: Annotated[bool, Field("If true, the header's values are hashed with HMAC.", answered="null")] = False
+    hmac: Annotated[bool, Field("If true, the header's values are hashed with HMAC.", response_type="null")] = False
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -79,8 +79,8 @@ class AuditRoutes(SystemRoutes):
             )
         if ignored := await broker.enable(req.tenant.store, entry):
             warnings.append(f"The audit device ignored these unrecognized options: {', '.join(ignored)[:200]}")
-        if req.incoming.outcome.audit is None:
-            req.incoming.outcome.audit = Record.for_first_device(broker, req)
+        if req.logical_request.outcome.audit is None:
+            req.logical_request.outcome.audit = Record.for_first_device(broker, req)
         return Response(warnings=warnings) if warnings else None
 
     @delete("audit/{path:some}", sudo=True, loses="details")

@@ -71,14 +71,14 @@ class DeletionRoutes(SystemRoutes):
         new = replace(old, path=_restore_path(old, p.path)) if p.path else old
         subrequests, path = Subrequests(req), f"sys/{new.table}/{new.path.rstrip('/')}"
         bodies = enable_request_bodies(new)
-        await subrequests.ask(
+        await subrequests.send(
             "update",
             path,
             next((body for body in bodies if subrequests.may("update", path, body)), bodies[0]),
             noop_handler,
         )
         if new != old:
-            await subrequests.ask("update", "sys/remount", {"from": old.point, "to": new.point}, noop_handler)
+            await subrequests.send("update", "sys/remount", {"from": old.point, "to": new.point}, noop_handler)
             _revoke_tokens_of_lost_mount(req, deletion)
         await req.tenant.mounts.restore(req.root, deletion, new)
         return {"path": new.point}
@@ -91,7 +91,7 @@ class DeletionRoutes(SystemRoutes):
         """
         deletion, deletions = await _restorable_deletion(req, p.id), req.tenant.namespaces.deletions
         mount = deletion.mount
-        await Subrequests(req).ask("delete", f"sys/{mount.table}/{mount.path.rstrip('/')}", handler=noop_handler)
+        await Subrequests(req).send("delete", f"sys/{mount.table}/{mount.path.rstrip('/')}", handler=noop_handler)
         _revoke_tokens_of_lost_mount(req, deletion)
         deletions.mark_unrestorable(req.root, deletion)
         req.after_commit.append(partial(deletions.begin, deletion.id))

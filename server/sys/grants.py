@@ -71,7 +71,7 @@ class GrantRoutes(SystemRoutes):
                     return Response(
                         {"grants": grants}, warnings=["The list of grants is truncated. Specify a path to narrow it."]
                     )
-                await Subrequests(req).ask("read", holder.path, handler=noop_handler)
+                await Subrequests(req).send("read", holder.path, handler=noop_handler)
                 await holders.authorize_reading(req, holder)
                 holder_fields = {"kind": holder.directory.kind, "id": holder.record.id, "name": holder.record.name}
                 grants += [
@@ -92,7 +92,7 @@ class GrantRoutes(SystemRoutes):
             if holder.directory.kind == kind and caller.may("read", holder.policy_path)
         }
         listing = constant_handler({"keys": sorted(names)})
-        response = await caller.ask("list", f"identity/{kind}/name/", handler=listing)
+        response = await caller.send("list", f"identity/{kind}/name/", handler=listing)
         return {"keys": existing(response.data["keys"])}
 
     @read(*_GRANT_PATHS, node="any", **_ROUTE_OPTIONS)
@@ -157,7 +157,7 @@ class GrantRoutes(SystemRoutes):
         grants = {*holder.record.grants, *converted.values()}
         if converted:
             remaining = [name for name in display_policies(holder.record) if name.lower() not in converted]
-            await Subrequests(req).ask("update", holder.path, {"policies": remaining}, noop_handler)
+            await Subrequests(req).send("update", holder.path, {"policies": remaining}, noop_handler)
             fields = policy_fields(remaining)
             warnings += await holders.set_grants(req, holder, grants, dry_run=p.dry_run, **fields)
             if any(grant.level == EDITOR for grant in converted.values()):
@@ -198,7 +198,7 @@ async def _generated_policies(req: CoreRequest, holder: Holder) -> dict[str, Gen
         stored = await req.tenant.policies.get(req.root, name)
         if stored is not None and (policy := recognize(stored, req.tenant.router)) is not None:
             with suppress(PermissionDenied):
-                await Subrequests(req).ask("read", f"sys/policies/acl/{name}", handler=noop_handler)
+                await Subrequests(req).send("read", f"sys/policies/acl/{name}", handler=noop_handler)
                 generated[name] = policy
     return generated
 

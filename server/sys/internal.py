@@ -62,7 +62,7 @@ class InternalRoutes(SystemRoutes):
         """Show which mount serves a path, and for how many seconds it can be restored after it was disabled."""
         token = req.token
         if token is None:
-            raise invalid_token_error(req.incoming)
+            raise invalid_token_error(req.logical_request)
         namespaces, current = req.tenant.namespaces, req.tenant.namespace
         namespace, path = namespaces.find(current.path, p.path)
         namespaces.check_lock(namespace)
@@ -92,7 +92,7 @@ class InternalRoutes(SystemRoutes):
     async def ui_namespaces(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the namespaces that the token may use."""
         if req.token is None:
-            raise invalid_token_error(req.incoming)
+            raise invalid_token_error(req.logical_request)
         acl = await req.tenant.acl(req.token)
         children = [child.name for child in req.tenant.namespaces.children(req.tenant.namespace) if not child.tainted]
         keys = [name for name in children if acl.grants_under(req.tenant.acl_path(req.token, name))]
@@ -146,8 +146,8 @@ def _optional_token(req: CoreRequest) -> TokenEntry | None:
     """Return the token of a request that does not require one, or None. Raises PermissionDenied if an invalid token was
     sent.
     """
-    if req.token is None and req.incoming.token:
-        raise invalid_token_error(req.incoming)
+    if req.token is None and req.logical_request.token:
+        raise invalid_token_error(req.logical_request)
     return req.token
 
 

@@ -251,7 +251,7 @@ async def _list_folder(folder: _KvLocation) -> list[str]:
     after: dict[str, str] = {}
     while True:
         try:
-            response = await folder.caller.ask("list", path, after)
+            response = await folder.caller.send("list", path, after)
         except NotFound:
             return names
         keys = response.data["keys"]

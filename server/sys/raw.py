@@ -106,7 +106,7 @@ class RawRoutes(SystemRoutes):
 
         The author of the configuration could enable the endpoint anyway, but would then open it to clients too.
         """
-        if not (self.server.config.raw_storage_endpoint or req.incoming.from_config):
+        if not (self.server.config.raw_storage_endpoint or req.logical_request.from_config):
             raise unsupported_path()
 
 

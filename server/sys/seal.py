@@ -62,7 +62,7 @@ class DecodeParams(Params):
 
 class RotationParams(Params):
     enabled: Annotated[bool | None, Field("Whether the key is rotated automatically.", BOOL)] = None
-    interval: Annotated[int | None, Field("Rotate after this time; 0 for never.", SECONDS, answered="any")] = None
+    interval: Annotated[int | None, Field("Rotate after this time; 0 for never.", SECONDS, response_type="any")] = None
     max_operations: Annotated[int | None, Field("Rotate after this many encryptions.", INT)] = None
 
 

@@ -58,18 +58,22 @@ class SealedApi:
         operation = self._by_shares.get(path)
         return operation is None or not self._server.config.needs_token(operation)
 
-    async def handle(self, incoming: LogicalRequest) -> Response:
+    async def handle(self, logical_request: LogicalRequest) -> Response:
         """Handle a request for a ``sys/`` path. Raises CaveauError if it fails.
 
         No token is checked, and the server may be unsealed by the time the handler runs. The handler of a route that
         needs a token must therefore test ``req.token``, and not whether the server is sealed.
         """
-        if incoming.path in self._by_shares:  # these need an unsealed server, which may require a token for them
+        if logical_request.path in self._by_shares:  # these need an unsealed server, which may require a token for them
             raise Sealed
-        op = "update" if incoming.op == "create" else incoming.op
-        path = incoming.path.removeprefix("sys/")
-        request = CoreRequest(op, path, _NoStorage(), incoming.data, incoming.id, "sys/", incoming=incoming)
-        request.headers = {"accept": incoming.headers.get("accept", "")}  # as for the mount of an unsealed server
+        op = "update" if logical_request.op == "create" else logical_request.op
+        path = logical_request.path.removeprefix("sys/")
+        request = CoreRequest(
+            op, path, _NoStorage(), logical_request.data, logical_request.id, "sys/", logical_request=logical_request
+        )
+        request.headers = {
+            "accept": logical_request.headers.get("accept", "")
+        }  # as for the mount of an unsealed server
         work = self._engine.handle(request)
         result = await (work if op == "read" else run_to_completion(work))
         return result if isinstance(result, Response) else Response(data=result)

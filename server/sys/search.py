@@ -218,19 +218,19 @@ async def _audit_results(results: Iterable[_SearchResult]) -> None:
         view, name = result.view, result.path.removeprefix(result.view.point)
         folder, slash, last = name.rpartition("/")
         if not view.may_list(name):
-            await view.caller.ask("read", view.exactly_named_path(name), handler=noop_handler)
+            await view.caller.send("read", view.exactly_named_path(name), handler=noop_handler)
         else:
             folders.setdefault((view.point, folder + slash), (view, []))[1].append(last)
         if result.custom_metadata:
-            await view.caller.ask(
+            await view.caller.send(
                 "read",
                 view.engine.metadata_path(name),
                 handler=constant_handler({"custom_metadata": result.custom_metadata}),
             )
         if result.data:
-            await view.caller.ask("read", view.engine.data_path(name), handler=constant_handler({"data": result.data}))
+            await view.caller.send("read", view.engine.data_path(name), handler=constant_handler({"data": result.data}))
     for (_, folder), (view, names) in folders.items():
-        await view.caller.ask("list", view.engine.metadata_path(folder), handler=constant_handler({"keys": names}))
+        await view.caller.send("list", view.engine.metadata_path(folder), handler=constant_handler({"keys": names}))
 
 
 def _format_result(result: _SearchResult) -> dict[str, Any]:

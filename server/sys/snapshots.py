@@ -29,7 +29,7 @@ class Dependencies(CommonDependencies, Protocol):
 
     def unsealed(self) -> Tenant: ...
 
-    async def check_sender(self, incoming: LogicalRequest) -> str: ...
+    async def check_sender(self, request: LogicalRequest) -> str: ...
 
 
 class SnapshotRoutes(SystemRoutes):
@@ -70,9 +70,11 @@ class SnapshotRoutes(SystemRoutes):
         """Replace the whole store with the snapshot in the request body, checking the caller's token again after the
         upload. ``force`` also accepts a snapshot from another cluster or with older unseal keys.
         """
-        if req.incoming.content is None:
+        if req.logical_request.content is None:
             raise InvalidRequest("the request body must be a snapshot")
-        content = req.incoming.content if req.token is None else self._reauthorized(req, req.incoming.content)
+        content = (
+            req.logical_request.content if req.token is None else self._reauthorized(req, req.logical_request.content)
+        )
         await self.server.snapshots.restore(
             content, force=force, new=req.token is None, allow_incomplete=p.allow_incomplete
         )
@@ -86,6 +88,6 @@ class SnapshotRoutes(SystemRoutes):
             yield chunk
         tenant = self.server.unsealed()
         if not req.caller.num_uses:
-            await self.server.check_sender(req.incoming)
+            await self.server.check_sender(req.logical_request)
         elif await tenant.tokens.by_key(tenant.store, req.caller.key) is None:  # this request may be its last use
             raise PermissionDenied

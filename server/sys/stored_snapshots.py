@@ -72,7 +72,7 @@ class StoredSnapshotRoutes(SystemRoutes):
         """
         # The subrequest applies the restrictions on uploads, such as a deny rule or a control group, to this route too.
         options = {"allow_incomplete": True} if p.allow_incomplete else {}
-        await Subrequests(req).ask("update", _RESTORE_PATH, options, noop_handler)
+        await Subrequests(req).send("update", _RESTORE_PATH, options, noop_handler)
         schedule = self.server.schedules.all.get(p.schedule)
         if schedule is None:
             raise InvalidRequest(f"there is no snapshot schedule named {p.schedule[:64]!r}")
@@ -90,5 +90,5 @@ class StoredSnapshotRoutes(SystemRoutes):
         async with aclosing(read_snapshot(schedule, req.tenant.clock, file)) as chunks:
             async for chunk in chunks:
                 yield chunk
-        await self.server.check_sender(req.incoming)
-        await self.server.check_sender(replace(req.incoming, path=_RESTORE_PATH, data={}))
+        await self.server.check_sender(req.logical_request)
+        await self.server.check_sender(replace(req.logical_request, path=_RESTORE_PATH, data={}))

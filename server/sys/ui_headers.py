@@ -28,11 +28,11 @@ class HeaderName(Params):
 
 
 class HeaderReadParams(HeaderName):
-    multivalue: Annotated[bool, Field("Whether to show every value.", answered="null")] = False
+    multivalue: Annotated[bool, Field("Whether to show every value.", response_type="null")] = False
 
 
 class HeaderParams(HeaderReadParams):
-    values: Annotated[tuple[str, ...], Field("Values of the header.", STRINGS, answered="null")] = ()
+    values: Annotated[tuple[str, ...], Field("Values of the header.", STRINGS, response_type="null")] = ()
 
 
 class Dependencies(CommonDependencies, Protocol):

@@ -88,7 +88,7 @@ class WebhookRoutes(SystemRoutes):
                 home=caller.namespace,
                 policies=caller.policies,
                 entity_id=caller.entity_id,
-                creator=tuple(caller.later.get(CREATOR, ())),
+                creator=tuple(caller.extensions.get(CREATOR, ())),
             )
             owner = await Owner.load(req.tenant, webhook)
             if missing := set(webhook.event_types) - set(owner.types if owner else ()):

@@ -138,10 +138,10 @@ class EntityAccess:
         tenant, subrequests = req.tenant, Subrequests(req)
         if not tenant.namespaces.active:  # only the active node can find an entity's tokens
             raise NeedsLeader
-        await subrequests.ask("read", "sys/internal/acl/who-can", handler=noop_handler)
+        await subrequests.send("read", "sys/internal/acl/who-can", handler=noop_handler)
         if not entity_id.replace("-", "").isalnum():
             raise InvalidRequest("readable_by must be the ID of an entity")
-        await subrequests.ask("read", f"identity/entity/id/{entity_id}", handler=noop_handler)
+        await subrequests.send("read", f"identity/entity/id/{entity_id}", handler=noop_handler)
         profile = existing(await tenant.identity.profile(tenant.store, entity_id))
         policy_sets = {("default",), *(token.policies for token in await tokens_of(req, profile.entity))}
         for mount in tenant.router:
@@ -302,7 +302,7 @@ async def _filter_listable(req: CoreRequest, entries: list[dict[str, Any]]) -> l
     for folder, holders in folders.items():
         with suppress(PermissionDenied):
             names = {"keys": [entry["name"] for entry in holders]}
-            listed = set((await subrequests.ask("list", folder + "/", handler=constant_handler(names))).data["keys"])
+            listed = set((await subrequests.send("list", folder + "/", handler=constant_handler(names))).data["keys"])
             visible += [entry for entry in holders if entry["name"] in listed]
     return visible
 

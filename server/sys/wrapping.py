@@ -24,7 +24,7 @@ class WrappingRoutes(SystemRoutes):
     @update("wrapping/wrap", in_namespaces=True)
     async def wrap(self, req: CoreRequest, p: WrapParams) -> dict[str, Any]:
         """Wrap the request's data: return a token that can fetch it once."""
-        if not req.incoming.wrap_ttl:
+        if not req.logical_request.wrap_ttl:
             raise InvalidRequest("endpoint requires response wrapping to be used")
         return dict(p.extra)
 
@@ -32,7 +32,7 @@ class WrappingRoutes(SystemRoutes):
     @update("wrapping/lookup", auth=False, writes=False, in_namespaces=True, node="any")
     async def lookup(self, req: CoreRequest, p: WrappedToken) -> dict[str, Any]:
         """Read when and through which path a wrapping token was created, without consuming it."""
-        token = wrapping.wrapping_token_of(req.incoming)
+        token = wrapping.wrapping_token_of(req.logical_request)
         entry = await req.tenant.tokens.lookup(req.root, token)
         if entry is not None and entry.policies == (wrapping.CONTROL_POLICY,):
             path, created, ttl = entry.path, entry.creation_time, entry.creation_ttl
@@ -44,8 +44,8 @@ class WrappingRoutes(SystemRoutes):
     @update("wrapping/unwrap", in_namespaces=True)
     async def unwrap(self, req: CoreRequest, p: WrappedToken) -> Response:
         """Return the wrapped response, and consume the wrapping token."""
-        token = wrapping.wrapping_token_of(req.incoming)
-        is_caller = token == req.incoming.token
+        token = wrapping.wrapping_token_of(req.logical_request)
+        is_caller = token == req.logical_request.token
         token_entry = req.caller if is_caller else await req.tenant.tokens.lookup(req.root, token)
         if token_entry is not None and token_entry.policies == (wrapping.CONTROL_POLICY,):
             return await control_group.release(req, token_entry)
@@ -60,4 +60,4 @@ class WrappingRoutes(SystemRoutes):
     @update("wrapping/rewrap", in_namespaces=True)
     async def rewrap(self, req: CoreRequest, p: WrappedToken) -> Response:
         """Exchange a wrapping token for a new one with the same lifetime."""
-        return await wrapping.rewrap(req.tenant, req.root, wrapping.wrapping_token_of(req.incoming))
+        return await wrapping.rewrap(req.tenant, req.root, wrapping.wrapping_token_of(req.logical_request))

@@ -16,9 +16,9 @@ from ...framework.stored_record import needed
 
 _NUM_USES = "num_uses"
 BROWSER = "browser?"
-"""Key in ``TokenEntry.later``: see ``TokenEntry.browser``."""
+"""Key in ``TokenEntry.extensions``: see ``TokenEntry.browser``."""
 CREATOR = "creator?"
-"""Key in ``TokenEntry.later``: see ``TokenEntry.creators``."""
+"""Key in ``TokenEntry.extensions``: see ``TokenEntry.creators``."""
 ROOT_POLICY = "root"
 ROOT_PATH = "auth/token/root"
 """Path of root tokens that the server creates at initialization and with generate-root."""
@@ -31,7 +31,7 @@ class TokenEntry(NamedTuple):
     slower.
 
     It is serialized as a list, which is shorter than an object. Servers of all versions read these lists, and batch
-    tokens contain them, so the fields are fixed. New fields go into ``later``, with names that follow the rules of
+    tokens contain them, so the fields are fixed. New fields go into ``extensions``, with names that follow the rules of
     ``framework/stored_record.py``.
     """
 
@@ -57,13 +57,13 @@ class TokenEntry(NamedTuple):
     internal: Mapping[str, Any] = NOTHING  # data for the auth method that issued the token
     login_role: str = ""  # role of the login; only set if a quota for roles of the auth method needs it
     lease: str = ""  # lease ID of a migrated token; otherwise it is derived from other fields
-    later: Mapping[str, Any] = NOTHING  # fields that were added later, by their names in the store
+    extensions: Mapping[str, Any] = NOTHING  # fields that were added later, by their names in the store
     key: str = ""  # hash of the token; empty for a batch token
 
     @property
     def browser(self) -> str:
         """The browser that was used to log in, such as "Firefox on Android". Empty for other clients."""
-        browser: str = self.later.get(BROWSER, "")
+        browser: str = self.extensions.get(BROWSER, "")
         return browser
 
     @property
@@ -73,7 +73,7 @@ class TokenEntry(NamedTuple):
         They contribute no policies, but the token stops working if one of them is disabled or deleted. The pairs are
         stored as one flat list, of which earlier releases read only the first pair.
         """
-        value = self.later.get(CREATOR, ())
+        value = self.extensions.get(CREATOR, ())
         return tuple(zip(value[::2], value[1::2], strict=True))
 
     @property
@@ -107,15 +107,15 @@ class TokenEntry(NamedTuple):
         return max(0, int(self.expire_time - now)) if self.expire_time else 0
 
     def dump(self) -> bytes:
-        """Serialize the entry as a JSON list, without its ``key``. If ``later`` has fields that must not be ignored,
-        the token appears used up to versions that would ignore them.
+        """Serialize the entry as a JSON list, without its ``key``. If ``extensions`` has fields that must not be
+        ignored, the token appears used up to versions that would ignore them.
         """
-        if not self.later:
+        if not self.extensions:
             return orjson.dumps(self[:-2])
         entry = self
-        if needed(self.later):
+        if needed(self.extensions):
             # The first versions, until commit 8a6bddb, ignore all later fields. To them, this token is used up.
-            entry = self._replace(num_uses=-1, later={**self.later, _NUM_USES: self.num_uses})
+            entry = self._replace(num_uses=-1, extensions={**self.extensions, _NUM_USES: self.num_uses})
         return orjson.dumps(entry[:-1])
 
     @classmethod
@@ -123,9 +123,9 @@ class TokenEntry(NamedTuple):
         """Decode the result of ``dump`` for the token stored under ``key``, restoring its real number of uses."""
         values: list[Any] = [tuple(value) if isinstance(value, list) else value for value in orjson.loads(raw)]
         entry = cls(*values)._replace(key=key)
-        if _NUM_USES in entry.later:
-            later = dict(entry.later)
-            return entry._replace(num_uses=later.pop(_NUM_USES), later=later)
+        if _NUM_USES in entry.extensions:
+            extensions = dict(entry.extensions)
+            return entry._replace(num_uses=extensions.pop(_NUM_USES), extensions=extensions)
         return entry
 
     def allows_address(self, address: str) -> bool:

@@ -157,8 +157,8 @@ class TokenStore:
         if raw is None:
             return await self._lookup_batch(view, text) if text.startswith(adopted.BATCH_PREFIX) else None
         entry = self._if_valid(self._decoded(key, raw))
-        if entry is not None and entry.later:
-            check_known(entry.later)
+        if entry is not None and entry.extensions:
+            check_known(entry.extensions)
         return await self.trees.unless_revoked(view, entry) if self.is_revoking else entry
 
     async def by_key(self, view: ReadView, key: str) -> TokenEntry | None:
@@ -393,7 +393,7 @@ class TokenStore:
             )
         if entry is None or entry.namespace != namespace:
             return None
-        check_known(entry.later)
+        check_known(entry.extensions)
         if entry.parent and self._if_valid(await self.by_key(view, entry.parent)) is None:
             return None
         return self._if_valid(await self.trees.unless_revoked(view, entry) if self.is_revoking else entry)

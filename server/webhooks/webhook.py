@@ -99,7 +99,7 @@ class Webhook(Settings):
             path="sys/events/webhooks",
             namespace=self.home,
             entity_id=self.entity_id,
-            later={CREATOR: self.creator} if self.creator else NOTHING,
+            extensions={CREATOR: self.creator} if self.creator else NOTHING,
         )
 
     def subscription(self, type_: str) -> LogicalRequest:

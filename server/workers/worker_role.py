@@ -84,20 +84,22 @@ class WorkerRole(Role):
                 self._upstream.read_changes()
             await self._following.wait_for_reload()
 
-    async def handle(self, request: HttpRequest, incoming: LogicalRequest, *, forwarded: bool = False) -> Response:
+    async def handle(
+        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
+    ) -> Response:
         """Handle a request in this worker if possible, and otherwise forward it to the server."""
         try:
-            if await self._can_handle_locally(incoming):
-                response = await self._server.handle(incoming)
+            if await self._can_handle_locally(logical_request):
+                response = await self._server.handle(logical_request)
                 request.protocol.forwarded = 0
                 return response
         except CorruptEntry:  # or the entry is encrypted with a new key that this worker has not read yet
             self._following.on_keys_changed((KEYRING,))
         except (AuditFailed, NeedsLeader, StoreError):  # the server knows whether an audit device still exists
             pass
-        return await self._forward(request, incoming)
+        return await self._forward(request, logical_request)
 
-    async def _can_handle_locally(self, incoming: LogicalRequest) -> bool:
+    async def _can_handle_locally(self, request: LogicalRequest) -> bool:
         """Return whether this worker may handle the request and has every change that a client could have seen.
 
         Raises StoreError if the server cannot be reached.
@@ -105,9 +107,9 @@ class WorkerRole(Role):
         server = self._server
         return (
             server.namespaces is not None
-            and not incoming.path.startswith("sys/")  # many of these are about the server process
-            and not incoming.headers.get(INDEX)
-            and await can_standby_handle(server.namespaces, incoming)
+            and not request.path.startswith("sys/")  # many of these are about the server process
+            and not request.headers.get(INDEX)
+            and await can_standby_handle(server.namespaces, request)
             and await self.is_current()
             and self._upstream.is_up_to_date
             and not self._following.is_behind
@@ -115,14 +117,14 @@ class WorkerRole(Role):
             and not server.quotas.limits_rates  # up to date after the previous checks
         )
 
-    async def _forward(self, request: HttpRequest, incoming: LogicalRequest) -> Response:
+    async def _forward(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Forward a request to the server. After several in a row, the connection is returned to it once it is idle."""
         connection = cast("Connection", request.protocol)
         listener, forwarder = self._forwarders[id(connection.listener)]
         connection.forwarded += 1
         if connection.forwarded >= _MAX_CONSECUTIVE_FORWARDS:
             connection.on_idle = partial(self._return_connection, listener)
-        return await forwarder.send(request, incoming)
+        return await forwarder.send(request, logical_request)
 
     def _return_connection(self, listener: int, connection: Connection) -> None:
         """Return an idle connection to the server if its recent requests all had to be forwarded."""

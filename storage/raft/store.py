@@ -15,68 +15,68 @@ from .driver import Driver
 class RaftStore:
     """A ``Physical`` store. Only the leader can commit. Reads show what this node has applied."""
 
-    def __init__(self, engine: Driver) -> None:
-        """The store opens and closes ``engine``."""
-        self.engine = engine
+    def __init__(self, driver: Driver) -> None:
+        """The store opens and closes ``driver``."""
+        self.driver = driver
 
     async def open(self) -> None:
-        await self.engine.open()
+        await self.driver.open()
 
     async def close(self) -> None:
-        await self.engine.close()
+        await self.driver.close()
 
     async def get(self, key: str) -> bytes | None:
         """Read a value from this node: on the event loop, or on a thread if it is large or the disk is busy."""
-        if not self.engine.disk_is_busy:
-            value = self.engine.table.get(key)
+        if not self.driver.disk_is_busy:
+            value = self.driver.table.get(key)
             if not isinstance(value, int):
                 return value
-        return await self.engine.get_in_thread(key)
+        return await self.driver.get_in_thread(key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the names under ``prefix``. A long listing yields to other tasks, and may include what they commit."""
-        return await self.engine.table.list(prefix, after, limit)
+        return await self.driver.table.list(prefix, after, limit)
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         """Return up to ``limit`` full keys that start with ``prefix`` and sort after ``after``."""
-        return self.engine.table.keys(prefix, after, limit)
+        return self.driver.table.keys(prefix, after, limit)
 
     def data_file(self) -> Path:
-        return self.engine.table.path
+        return self.driver.table.path
 
     def neighbors(self, key: str) -> Sequence[str]:
-        return self.engine.table.neighbors(key)
+        return self.driver.table.neighbors(key)
 
     def check_structure(self, pause: Callable[[], bool]) -> None:
-        self.engine.table.check_structure(pause)
+        self.driver.table.check_structure(pause)
 
     def check_log(self, pause: Callable[[], bool]) -> dict[Path, str]:
-        return self.engine.check_log(pause)
+        return self.driver.check_log(pause)
 
     def stored_rows(self) -> StoredRows:
-        return self.engine.stored_rows()
+        return self.driver.stored_rows()
 
     def admit(self) -> None:
         """Raise Overloaded if too many writes are waiting to be committed, for example without a quorum."""
-        self.engine.admit()
+        self.driver.admit()
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         """Replicate and apply ``batch``. Fails with NotLeader, or with OutcomeUnknown if it may have been written."""
-        return cast("Awaitable[None]", self.engine.propose(batch))  # the index is not needed
+        return cast("Awaitable[None]", self.driver.propose(batch))  # the index is not needed
 
     async def catch_up(self) -> None:
         """Wait until this node has applied every write that was acknowledged before the call."""
-        await self.engine.read_index()
+        await self.driver.read_index()
 
     @property
     def scratch(self) -> Path:
         """A directory for temporary files, on the same file system as the data."""
-        return self.engine.path / "scratch"
+        return self.driver.path / "scratch"
 
     async def snapshot(self, path: str) -> int:
         """Copy all data to a new SQLite file at ``path``, and return its index."""
-        return await self.engine.snapshot(path)
+        return await self.driver.snapshot(path)
 
     def restoring(self, path: str) -> AbstractAsyncContextManager[Callable[[], Awaitable[int]]]:
         """Stage the snapshot at ``path`` on all nodes, and provide the function that switches to it."""
-        return self.engine.restoring(path)
+        return self.driver.restoring(path)

@@ -71,7 +71,10 @@ class KmsSeal(ABC):
         return await self._run_with_timeout(lambda: self.decrypt_old(key_id, ciphertext))
 
     async def is_current(self, wrapped: bytes) -> bool:
-        """Return whether ``wrapped`` can be unwrapped and was wrapped with the newest key."""
+        """Return whether ``wrapped`` was wrapped with the newest key.
+
+        Raises the same errors as ``unwrap`` if it cannot be unwrapped at all.
+        """
         await self.unwrap(wrapped)
         newest, _ = await self._run_with_timeout(lambda: self.encrypt(_PROBE))
         return newest == _parse_wrapped(wrapped)[0]

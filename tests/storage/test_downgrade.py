@@ -56,7 +56,7 @@ def unseal(address: str, key: str) -> None:
 def test_the_released_version_honours_newer_token_fields(released: list[str]) -> None:
     """It ignores optional fields, and treats a token with an unknown restriction as used up."""
     entry = TokenEntry("", ("default",), "auth/token/create", 5.0, num_uses=3)
-    lines = [entry._replace(later=later).dump() for later in ({}, {"colour?": "red"}, {"only_on": "mondays"})]
+    lines = [entry._replace(extensions=later).dump() for later in ({}, {"colour?": "red"}, {"only_on": "mondays"})]
     load = "[TokenEntry.load('', line).num_uses for line in sys.stdin.buffer]"
     script = f"import sys; from caveau.server.tokens.entry import TokenEntry; print({load})"
     result = subprocess.run([*released[:-2], "-c", script], input=b"\n".join(lines), capture_output=True, check=True)

@@ -105,18 +105,18 @@ class LoginMfa:
         gets the MFA requirement. Raises InvalidRequest if the header is malformed.
         """
         # A passwordless login has already proved two factors: the passkey, and the PIN or biometrics that unlock it.
-        passkey_verified = req.incoming.outcome.passkey_verified
+        passkey_verified = req.logical_request.outcome.passkey_verified
         if passkey_verified and profile is not None:
             await close_enrollment(req.tenant, req.root, profile, required)
             required = [enforcement for enforcement in required if not enforcement.accepts_passkeys]
             if not required:
-                await issue_login_token(req, response, auth, profile, role, req.incoming.path)
+                await issue_login_token(req, response, auth, profile, role, req.logical_request.path)
                 return
         pending = PendingLogin(
             new_id(),
             req.tenant.namespace,
             req.mount,
-            req.incoming.path,
+            req.logical_request.path,
             req.path,
             auth,
             "" if profile is None else profile.id,
@@ -125,7 +125,7 @@ class LoginMfa:
             response.warnings,
             passkey_verified,
         )
-        if credentials := _parse_mfa_headers(req.incoming.headers):
+        if credentials := _parse_mfa_headers(req.logical_request.headers):
             response.auth, response.bare = None, True  # there is nothing to wrap until there is a token
 
             async def finish() -> None:
@@ -264,7 +264,7 @@ class LoginMfa:
 
         Raises MfaFailed if verification fails, and PermissionDenied if the mount, entity or login is no longer valid.
         """
-        tenant, incoming = req.tenant, req.incoming
+        tenant, request = req.tenant, req.logical_request
         mount = tenant.router.get(pending.mount.point)
         if mount is None or mount.entry.uuid != pending.mount.entry.uuid:
             raise PermissionDenied
@@ -291,8 +291,8 @@ class LoginMfa:
             await issue_login_token(login_req, issued, pending.auth, profile, pending.role, pending.path)
             if pending.id not in self._verifying:  # the user's sessions were revoked in the meantime
                 raise PermissionDenied
-            if incoming.wrap_ttl and has_content(issued):
-                return await wrap(tenant, txn, issued, incoming.path, incoming.wrap_ttl, incoming.id)
+            if request.wrap_ttl and has_content(issued):
+                return await wrap(tenant, txn, issued, request.path, request.wrap_ttl, request.id)
             return issued
 
         issued = await tenant.store.run(complete)

@@ -169,9 +169,9 @@ class SelfServiceRoutes(Engine):
                 data |= {"mfa_method_ids": [await provision(req)], "self_enrollment": True}
             else:
                 data["mfa_method_ids"] = list(old.mfa_method_ids)
-            await subrequests.ask("update", path, data)
+            await subrequests.send("update", path, data)
         else:
-            await subrequests.ask("delete", path)
+            await subrequests.send("delete", path)
 
 
 async def _entity_status(req: CoreRequest, entity_id: str) -> dict[str, Any]:

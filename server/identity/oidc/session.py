@@ -43,10 +43,10 @@ async def source_token(req: CoreRequest, entity_id: str) -> str:
     generation of the entity's access tokens.
     """
     caller = req.caller
-    creators = {CREATOR: caller.later[CREATOR]} if caller.creators else NOTHING
+    creators = {CREATOR: caller.extensions[CREATOR]} if caller.creators else NOTHING
     generation = await req.tenant.identity.access_token_generations.current(req.root, entity_id)
     meta = {"entity_id": entity_id, "generation": generation}
-    entry = TokenEntry(type="batch", parent=caller.key, later=creators, meta=meta)
+    entry = TokenEntry(type="batch", parent=caller.key, extensions=creators, meta=meta)
     if caller.type == "batch" or caller.num_uses < 0:
         entry = entry._replace(parent=caller.parent, expire_time=caller.expire_time)
     _, text = await req.tenant.tokens.create(req.root, entry)

@@ -103,7 +103,7 @@ class TokenRoutes(AuthorizeRoutes):
 
         Raises OAuthError if the client is unknown, or if it is confidential and the secret is wrong.
         """
-        client_id, secret = _parse_basic_auth(req.incoming.headers.get("Authorization", "")) or (
+        client_id, secret = _parse_basic_auth(req.logical_request.headers.get("Authorization", "")) or (
             p.client_id,
             p.client_secret,
         )
@@ -229,7 +229,7 @@ class TokenRoutes(AuthorizeRoutes):
         provider = await self.oidc.providers.get(req.storage, name)
         if provider is None:
             raise OAuthError("invalid_request", "provider not found")
-        if req.incoming.headers.get("X-Vault-Token"):
+        if req.logical_request.headers.get("X-Vault-Token"):
             raise OAuthError("invalid_token", "access token must be sent as a Bearer token")
         if not req.token.path.startswith(_TOKEN_PATH_PREFIX):
             raise OAuthError("invalid_token", "access token is malformed or invalid")
@@ -356,7 +356,7 @@ async def _create_access_token(
         creation_ttl=lifetime,
         type="batch",
         parent=login.source.parent,
-        later=login.source.later,
+        extensions=login.source.extensions,
         meta=meta,
     )
     _, token = await req.tenant.tokens.create(req.root, entry)

@@ -325,7 +325,7 @@ async def test_a_cancelled_request_is_recorded(only):
 async def test_a_request_is_recorded_even_if_its_response_cannot_be(audited):
     await audited.enable()
 
-    async def handler(incoming):
+    async def handler(request):
         return Response(data={"value": object()})
 
     with pytest.raises(TypeError, match="cannot be serialized as JSON"):

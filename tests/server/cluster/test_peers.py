@@ -39,11 +39,11 @@ async def test_one_of_three_nodes_recovers_alone(tmp_path, where, encoding):
     await store.open()
     try:
         await store.gate.unlock()
-        await eventually(lambda: store.engine.is_leader)
-        assert store.engine.status.configuration.servers == (
+        await eventually(lambda: store.driver.is_leader)
+        assert store.driver.status.configuration.servers == (
             Server("a", "127.0.0.1:8201"), Server("d", "h:1", voter=False),
         )  # fmt: skip
-        assert store.engine.status.last_applied > applied
+        assert store.driver.status.last_applied > applied
         await store.commit({"after": b"1"})
     finally:
         await store.close()
@@ -81,7 +81,7 @@ async def test_an_invalid_file_changes_nothing(tmp_path, content, message):
     await asyncio.to_thread(file.unlink)
     store = await asyncio.to_thread(new_store, tmp_path)
     await store.open()
-    assert store.engine.status.configuration.servers == (Server("a", "127.0.0.1:8201"),)
+    assert store.driver.status.configuration.servers == (Server("a", "127.0.0.1:8201"),)
     await store.close()
 
 

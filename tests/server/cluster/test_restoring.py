@@ -32,5 +32,5 @@ async def test_followers_apply_the_restore(tmp_path: Path) -> None:
             assert await node.store.get("meanwhile") is None
             assert await node.store.get("large/0") == bytes(1 << 20)
         await leader.store.commit({"k": b"later"})
-        await eventually(lambda: all(node.store.engine.table.get("k") == b"later" for node in nodes))
+        await eventually(lambda: all(node.store.driver.table.get("k") == b"later" for node in nodes))
         await asyncio.to_thread((tmp_path / "state").unlink)

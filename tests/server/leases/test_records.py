@@ -189,7 +189,7 @@ async def test_the_description_includes_the_revocation_error_and_the_login_brows
     failed = await leases.describe(db.tenant.store, (await add(db, "db/b", error="why", last_renewal=now)).id)
     assert {name: failed[name] for name in failed.keys() - plain} == {"revoke_error": "why"}
     assert failed["last_renewal"] == failed["issue_time"]
-    entry = TokenEntry("", (), "auth/token/create", now, later={"browser?": "Firefox"})
+    entry = TokenEntry("", (), "auth/token/create", now, extensions={"browser?": "Firefox"})
     entry, _ = await db.tenant.store.run(lambda txn: db.tenant.tokens.create(txn, entry))
     login = await leases.describe(db.tenant.store, lease_id(entry))
     assert (login["browser"], login["issue_time"]) == ("Firefox", plain["issue_time"])

@@ -50,8 +50,10 @@ async def request_for(server):
     token = await tenant.tokens.lookup(tenant.store, await server.token(["p"]))
 
     async def create(op, path, data=None, **fields):
-        incoming = LogicalRequest("", op, path, data=data or {}, outcome=Outcome(audit=FakeAudit()), **fields)
-        request = CoreRequest(op, path, None, incoming.data, incoming=incoming, tenant=tenant, token=token)
+        logical_request = LogicalRequest("", op, path, data=data or {}, outcome=Outcome(audit=FakeAudit()), **fields)
+        request = CoreRequest(
+            op, path, None, logical_request.data, logical_request=logical_request, tenant=tenant, token=token
+        )
         request.root = tenant.store
         request.path_names = NAME if "/" in path else ()
         await authorization.load_policies(request)
@@ -76,9 +78,9 @@ async def test_a_token_is_valid_in_its_namespace_and_below_and_from_its_addresse
         (root, bound, "11.0.0.1", False),
         (root, "unknown", "", False),
     ]:
-        incoming = LogicalRequest("", "read", "x", token, remote_address=address)
-        assert (await authorization.authenticate(tenant, root.store, incoming) is not None) is valid
-        assert incoming.outcome.invalid_token is (token == "unknown")
+        request = LogicalRequest("", "read", "x", token, remote_address=address)
+        assert (await authorization.authenticate(tenant, root.store, request) is not None) is valid
+        assert request.outcome.invalid_token is (token == "unknown")
 
 
 async def test_policies_of_a_parent_namespace_see_the_full_path(server):
@@ -102,7 +104,8 @@ async def test_policies_of_a_parent_namespace_see_the_full_path(server):
 async def test_tokens_owned_or_created_by_a_disabled_entity_are_denied(server, request_for, by_creator):
     id_ = (await server.call("update", "identity/entity", {"name": "ann"})).data["id"]
     request = await request_for("update", "cubbyhole/a")
-    request.token = request.token._replace(**{"later": {"creator?": [id_, ""]}} if by_creator else {"entity_id": id_})
+    fields = {"extensions": {"creator?": [id_, ""]}} if by_creator else {"entity_id": id_}
+    request.token = request.token._replace(**fields)
     request.mount = server.tenant.router.match_lease("cubbyhole/a")[0]
 
     async def load(txn):
@@ -122,7 +125,7 @@ async def test_a_denial_is_audited_and_explained(request_for, check):
     request = await request_for("read", "a/ann")
     with pytest.raises(PermissionDenied, match="permission denied") as denial:
         check(request, route())
-    audit = request.incoming.outcome.audit
+    audit = request.logical_request.outcome.audit
     assert (audit.request, audit.decision.path) == (request, "a/Ann")
     assert (str(denial.value), denial.value.hint) == (
         authorization.DENIED,
@@ -147,16 +150,19 @@ async def test_conditions_see_the_data_and_the_wrapping_ttl(server, request_for)
     assert authorization.authorize(request, route()) is request.decision
     assert (request.decision.path, request.data) == ("bound", {"n": 1})
     problem = NotFound()
-    assert await authorization.error_without_route(server.tenant, request.token, request.incoming, problem) is problem
-    assert request.incoming.outcome.audit.decision == request.decision
+    assert (
+        await authorization.error_without_route(server.tenant, request.token, request.logical_request, problem)
+        is problem
+    )
+    assert request.logical_request.outcome.audit.decision == request.decision
 
 
 async def test_a_missing_route_is_revealed_only_to_callers_whose_policies_cover_it(server, request_for):
     request = await request_for("read", "other")
-    error = await authorization.error_without_route(server.tenant, request.token, request.incoming, NotFound())
+    error = await authorization.error_without_route(server.tenant, request.token, request.logical_request, NotFound())
     assert (type(error), str(error)) == (PermissionDenied, authorization.DENIED)
     assert 'path "other" { capabilities = ["read"] }' in error.hint
-    error = await authorization.error_without_route(server.tenant, None, request.incoming, NotFound())
+    error = await authorization.error_without_route(server.tenant, None, request.logical_request, NotFound())
     assert type(error) is PermissionDenied
 
 
@@ -165,7 +171,7 @@ async def test_a_request_is_held_until_its_factors_are_approved(request_for):
     request = await request_for("read", "held")
     with pytest.raises(NeedsApproval) as excinfo:
         authorization.authorize(request, route(sudo=True))
-    audit = request.incoming.outcome.audit
+    audit = request.logical_request.outcome.audit
     assert (audit.request, audit.decision.path, request.decision) == (request, "held", None)
     assert (excinfo.value.token, excinfo.value.factors, excinfo.value.ttl) == (
         request.token,

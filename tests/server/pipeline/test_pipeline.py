@@ -456,6 +456,6 @@ async def test_a_request_that_always_conflicts_gives_up(slow):
 async def test_a_large_body_is_accepted_on_a_path_whose_trailing_slash_is_trimmed(server):
     await server.call("update", "sys/mounts/kv-v2/tune", {"trim_request_trailing_slashes": True})
     await server.policy("p", 'path "kv-v2/data/app" { capabilities = ["create", "update"] }')
-    incoming = LogicalRequest("id", "update", "kv-v2/data/app/", token=await server.token(["p"]))
-    assert await server.core.pipeline.check_sender(incoming)
-    await server.call("update", "kv-v2/data/app/", {"data": {"a": "b"}}, incoming.token)
+    request = LogicalRequest("id", "update", "kv-v2/data/app/", token=await server.token(["p"]))
+    assert await server.core.pipeline.check_sender(request)
+    await server.call("update", "kv-v2/data/app/", {"data": {"a": "b"}}, request.token)

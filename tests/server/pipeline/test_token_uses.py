@@ -15,46 +15,46 @@ async def limited_request(server, num_uses):
     return LogicalRequest("", "read", "x", response.auth["client_token"], outcome=Outcome(audit=SimpleNamespace()))
 
 
-async def stored_token(server, incoming):
+async def stored_token(server, request):
     tokens = server.tenant.tokens
-    return await tokens.by_key(server.tenant.store, tokens.hash(incoming.token))
+    return await tokens.by_key(server.tenant.store, tokens.hash(request.token))
 
 
 async def test_a_used_up_token_is_revoked_when_its_last_request_finishes(server):
-    uses, incoming = TokenUses(), await limited_request(server, 2)
-    async with uses.count(server.tenant, incoming) as token:
-        assert (token.num_uses, incoming.outcome.wrote) == (1, True)
-        async with uses.count(server.tenant, incoming):
+    uses, request = TokenUses(), await limited_request(server, 2)
+    async with uses.count(server.tenant, request) as token:
+        assert (token.num_uses, request.outcome.wrote) == (1, True)
+        async with uses.count(server.tenant, request):
             pass
         with pytest.raises(PermissionDenied):
-            async with uses.count(server.tenant, incoming):
+            async with uses.count(server.tenant, request):
                 pytest.fail("the token has no use left")
-        assert await stored_token(server, incoming) is not None
-    assert await stored_token(server, incoming) is None
+        assert await stored_token(server, request) is not None
+    assert await stored_token(server, request) is None
 
 
 async def test_a_request_succeeds_if_its_used_up_token_cannot_be_revoked_yet(server, monkeypatch):
     async def unavailable(view, key):
         raise Unavailable
 
-    incoming = await limited_request(server, 1)
+    request = await limited_request(server, 1)
     monkeypatch.setattr(server.tenant.tokens, "revoke_if_used_up", unavailable)
-    async with TokenUses().count(server.tenant, incoming):
+    async with TokenUses().count(server.tenant, request):
         pass
-    assert await server.tenant.tokens.lookup(server.tenant.store, incoming.token) is None
+    assert await server.tenant.tokens.lookup(server.tenant.store, request.token) is None
 
 
 @pytest.mark.parametrize(("num_uses", "remaining"), [(0, 0), (3, 2)])
 async def test_a_request_that_reaches_no_engine_is_counted_and_audited(server, num_uses, remaining):
-    incoming = await limited_request(server, num_uses)
-    token = await TokenUses().authenticate_and_count(server.tenant, incoming)
-    assert (token.num_uses, incoming.outcome.audit.token) == (num_uses, token)
-    assert (await stored_token(server, incoming)).num_uses == remaining
-    assert incoming.outcome.wrote is bool(num_uses)
+    request = await limited_request(server, num_uses)
+    token = await TokenUses().authenticate_and_count(server.tenant, request)
+    assert (token.num_uses, request.outcome.audit.token) == (num_uses, token)
+    assert (await stored_token(server, request)).num_uses == remaining
+    assert request.outcome.wrote is bool(num_uses)
 
 
 @pytest.mark.parametrize("token", ["", "unknown"])
 async def test_a_missing_token_is_not_reported_as_invalid(server, token):
-    incoming = LogicalRequest("", "read", "x", token)
-    assert await TokenUses().authenticate_and_count(server.tenant, incoming) is None
-    assert incoming.outcome.invalid_token is bool(token)
+    request = LogicalRequest("", "read", "x", token)
+    assert await TokenUses().authenticate_and_count(server.tenant, request) is None
+    assert request.outcome.invalid_token is bool(token)

@@ -20,7 +20,7 @@ class Probe(Engine):
     @update("nested")
     async def nested(self, req, p: NoParams) -> None:
         """Make a subrequest that changes the running server."""
-        await Subrequests(req).ask("update", "sys/mounts/inner", {"type": "kv"})
+        await Subrequests(req).send("update", "sys/mounts/inner", {"type": "kv"})
 
     @update("wait")
     async def wait(self, req, p: NoParams) -> None:

@@ -259,13 +259,13 @@ async def test_a_forgotten_password(config, monkeypatch):
         with pytest.raises(CaveauError):
             await server.login()
     await server.core.stop()
-    server = await ServerProcess(replace(config, asked_again=("people/admin",)), store).start()
+    server = await ServerProcess(replace(config, initialize_again=("people/admin",)), store).start()
     token = await server.login()
     # All of them belong to logins.
     assert len((await server.ask("list", "auth/token/accessors/", token)).data["keys"]) == 3
     await server.core.stop()
     with pytest.raises(ConfigError, match="no such request"):
-        check(replace(config, asked_again=("people/nobody",)))
+        check(replace(config, initialize_again=("people/nobody",)))
 
 
 async def test_only_the_configuration_can_use_raw_storage_while_its_endpoint_is_off(configured, monkeypatch):

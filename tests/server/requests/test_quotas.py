@@ -167,11 +167,11 @@ async def test_rate_limit_headers_are_sent_only_when_enabled(server):
     captured = SimpleNamespace(headers=[])
     handle = server.core.handle
 
-    async def spy(incoming):
+    async def spy(request):
         try:
-            return await handle(incoming)
+            return await handle(request)
         finally:
-            captured.headers.append(incoming.outcome.response_headers)
+            captured.headers.append(request.outcome.response_headers)
 
     server.core.handle = spy
     await is_rate_limited(server, "read", "kv-v1/x")

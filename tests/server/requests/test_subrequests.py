@@ -39,9 +39,11 @@ async def parent(server):
     await server.policy("p", RULES)
     tenant, text = server.tenant, await server.token(["p"])
     token = await tenant.tokens.lookup(tenant.store, text)
-    incoming = LogicalRequest("id", "read", "kv-v1/a", text, {"n": 1})
+    request = LogicalRequest("id", "read", "kv-v1/a", text, {"n": 1})
     acl = await tenant.acl(token)
-    return CoreRequest("read", "a", None, incoming=incoming, tenant=tenant, root=tenant.store, token=token, acl=acl)
+    return CoreRequest(
+        "read", "a", None, logical_request=request, tenant=tenant, root=tenant.store, token=token, acl=acl
+    )
 
 
 @pytest.mark.parametrize(
@@ -79,7 +81,7 @@ async def test_the_same_request_in_a_child_namespace_needs_a_rule_for_that(serve
     assert [is_allowed_in_namespace(parent, namespace) for namespace in ("", "team/", "other/")] == [True, True, False]
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "sys/mounts/kv-v1", {"type": "kv"}, namespace="team/")
-    parent.tenant, _ = await server.tenant.namespaces.select(replace(parent.incoming, namespace="team/"))
+    parent.tenant, _ = await server.tenant.namespaces.select(replace(parent.logical_request, namespace="team/"))
     assert Subrequests(parent).may("read", "kv-v1/a", {"n": 1})
     assert [is_allowed_in_namespace(parent, namespace) for namespace in ("team/", "team/child/", "team/team/")] == [
         True,
@@ -91,8 +93,8 @@ async def test_the_same_request_in_a_child_namespace_needs_a_rule_for_that(serve
 async def test_a_subrequest_has_the_identity_and_the_transaction_of_its_parent(server, parent, monkeypatch):
     received = []
 
-    async def handle(incoming):
-        received.append(incoming)
+    async def handle(request):
+        received.append(request)
         return Response(data={"n": len(received)})
 
     monkeypatch.setattr(server.core.pipeline, "handle", handle)
@@ -103,10 +105,10 @@ async def test_a_subrequest_has_the_identity_and_the_transaction_of_its_parent(s
         "peer": 1,
         "namespace": "n/",
     }
-    parent.incoming, parent.after_commit = replace(parent.incoming, wrap_ttl=5.0, **caller), []
-    caller["token"], handler = parent.incoming.token, constant_handler({"a": 1})
-    assert (await Subrequests(parent).ask("read", "a")).data == {"n": 1}
-    await Subrequests(parent, "kv/", stored_names=True).ask("update", "b", {"x": 1}, handler, large=True)
+    parent.logical_request, parent.after_commit = replace(parent.logical_request, wrap_ttl=5.0, **caller), []
+    caller["token"], handler = parent.logical_request.token, constant_handler({"a": 1})
+    assert (await Subrequests(parent).send("read", "a")).data == {"n": 1}
+    await Subrequests(parent, "kv/", stored_names=True).send("update", "b", {"x": 1}, handler, large=True)
     assert received == [
         LogicalRequest("id-1", "read", "a", parent=ParentRequest(parent.root, [], None, False), **caller),
         LogicalRequest(
@@ -119,7 +121,7 @@ async def test_a_subrequest_has_the_identity_and_the_transaction_of_its_parent(s
             **caller,
         ),
     ]
-    assert parent.incoming.outcome == Outcome(subrequest_count=2)
+    assert parent.logical_request.outcome == Outcome(subrequest_count=2)
     assert await handler(None, None) == {"a": 1}
 
 
@@ -134,17 +136,17 @@ async def test_a_subrequest_has_the_identity_and_the_transaction_of_its_parent(s
 )
 async def test_a_denied_subrequest_names_the_missing_capability(parent, op, path, needed):
     with pytest.raises(PermissionDenied, match=f"this request requires the capability {needed} for {path}$") as denial:
-        await Subrequests(parent).ask(op, path)
+        await Subrequests(parent).send(op, path)
     assert path in denial.value.hint
 
 
 async def test_a_token_with_limited_uses_and_a_sealed_server_make_no_subrequests(server, parent):
     await server.seal()
     with pytest.raises(Sealed):
-        await Subrequests(parent).ask("read", "kv-v1/open/a")
+        await Subrequests(parent).send("read", "kv-v1/open/a")
     parent.token = parent.token._replace(num_uses=5)
     with pytest.raises(PermissionDenied) as denial:
-        await Subrequests(parent).ask("read", "kv-v1/open/a")
+        await Subrequests(parent).send("read", "kv-v1/open/a")
     assert "limited number of uses" in denial.value.hint
 
 
@@ -154,7 +156,7 @@ async def test_a_transactional_subrequest_to_sys_is_committed_with_its_parent(se
 
     async def write(txn):
         subrequests = Subrequests(replace(parent, root=txn, after_commit=[]))
-        await subrequests.ask("update", "sys/policies/acl/new", {"policy": "# text"}, transactional("write_policy"))
+        await subrequests.send("update", "sys/policies/acl/new", {"policy": "# text"}, transactional("write_policy"))
         if not commits:
             raise PermissionDenied
 

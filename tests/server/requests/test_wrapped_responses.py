@@ -22,8 +22,8 @@ async def wrap(tenant, response, ttl=60.0):
 
 async def unwrap(tenant, token, wrap_ttl=None):
     async def handler(txn):
-        incoming = LogicalRequest("second", "update", UNWRAP, wrap_ttl=wrap_ttl)
-        request = SimpleNamespace(id="second", incoming=incoming, tenant=tenant, root=txn)
+        logical_request = LogicalRequest("second", "update", UNWRAP, wrap_ttl=wrap_ttl)
+        request = SimpleNamespace(id="second", logical_request=logical_request, tenant=tenant, root=txn)
         return await wrapping.unwrap_response(request, (await wrapping.look_up(tenant, txn, token))[1])
 
     return await tenant.store.run(handler)

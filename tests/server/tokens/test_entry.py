@@ -19,7 +19,7 @@ async def create_token(server, later, type_="service"):
     )
 
     async def create(txn):
-        return await server.tenant.tokens.create(txn, entry._replace(later=later))
+        return await server.tenant.tokens.create(txn, entry._replace(extensions=later))
 
     return (await server.tenant.store.run(create))[1]
 
@@ -34,7 +34,7 @@ async def test_later_fields_survive_changes_of_the_token(server):
     token = await create_token(server, {"colour?": "red"})
     await server.call("update", "auth/token/renew-self", {"increment": "2h"}, token)
     entry = await server.tenant.tokens.lookup(server.tenant.store, token)
-    assert entry.later == {"colour?": "red"}
+    assert entry.extensions == {"colour?": "red"}
 
 
 @pytest.mark.parametrize("type_", ["service", "batch"])
@@ -59,18 +59,18 @@ async def test_a_token_with_an_unknown_restriction_can_be_revoked(server):
 def test_the_first_versions_can_read_every_entry():
     """The first versions have 22 fields, ignore a 23rd, and treat a token with -1 uses as used up."""
     entry = TokenEntry("a", ("default",), "auth/token/create", 5.0, num_uses=3, key="k")
-    old, free, bound = (json.loads(entry._replace(later=fields).dump()) for fields in ({}, {"a?": 1}, {"a": 1}))
+    old, free, bound = (json.loads(entry._replace(extensions=fields).dump()) for fields in ({}, {"a?": 1}, {"a": 1}))
     assert (len(old), len(free), len(bound)) == (22, 23, 23)
     assert (old[7], free[7], bound[7]) == (3, 3, -1)
 
 
 def test_an_entry_with_a_restriction_keeps_its_uses():
-    entry = TokenEntry("a", ("default",), num_uses=3, later={"only_on": "mondays"}, key="k")
+    entry = TokenEntry("a", ("default",), num_uses=3, extensions={"only_on": "mondays"}, key="k")
     assert TokenEntry.load("k", entry.dump()) == entry
 
 
 def test_later_fields_have_defaults():
-    plain, entry = TokenEntry(), TokenEntry(later={"browser?": "Firefox", "creator?": ["entity", "team"]})
+    plain, entry = TokenEntry(), TokenEntry(extensions={"browser?": "Firefox", "creator?": ["entity", "team"]})
     assert (plain.browser, plain.creators) == ("", ())
     assert (entry.browser, entry.creators) == ("Firefox", (("entity", "team"),))
 

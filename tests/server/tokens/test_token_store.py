@@ -188,7 +188,7 @@ async def test_only_an_expired_token_with_a_lease_is_prepared_to_expire(bare):
 
 @pytest.mark.parametrize("type_", ["service", "batch"])
 async def test_a_restriction_of_a_later_release_is_not_ignored(bare, type_):
-    _, text = await bare.create(type=type_, later={"only_on": "mondays"})
+    _, text = await bare.create(type=type_, extensions={"only_on": "mondays"})
     with pytest.raises(StoredByNewer):
         await bare.lookup(text)
 
