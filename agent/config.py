@@ -7,7 +7,7 @@ import signal
 from typing import TYPE_CHECKING
 
 from ..cli.client import DEFAULT_TIMEOUT_SECONDS
-from ..framework.hcl import Value
+from ..framework.formats.hcl import Value
 from ..framework.records import dataclass
 from ..server.config import ListenerConfig, ServerConfig, TelemetryConfig
 from ..server.config.directives import directive

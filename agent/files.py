@@ -7,8 +7,8 @@ import os
 import stat
 from pathlib import Path
 
-from ..framework.files import write_private
-from ..framework.owners import resolve_owner
+from ..framework.host.files import write_private
+from ..framework.host.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from ..framework.hcl import Block, HclError, parse
+from ..framework.formats.hcl import Block, HclError, parse
 from ..server.config import ConfigError, ListenerConfig, ServerConfig, TelemetryConfig, ignored_directives
 from ..server.config.blocks import BlockReader, with_lower_names
 from ..server.config.errors import with_location

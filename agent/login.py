@@ -9,7 +9,7 @@ from threading import Event
 from typing import NamedTuple
 
 from ..cli.client import APIError, Client, ClientError
-from ..server.logs.logs import values
+from ..server.telemetry.logs.logs import values
 from .config import AutoAuthConfig
 from .files import format_error
 from .lifetimes import (

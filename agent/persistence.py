@@ -15,9 +15,9 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
-from ..framework.files import write_private
+from ..framework.host.files import write_private
 from ..server.config import ConfigError
-from ..server.logs.logs import values
+from ..server.telemetry.logs.logs import values
 from .config import PersistConfig
 from .files import format_error
 from .methods import NoCredentials

@@ -21,7 +21,7 @@ from ..cli.durations import SECOND
 from ..cli.errors import CommandError
 from ..cli.flags import Flag, Flags
 from ..cli.invocation import Invocation
-from ..framework.files import write_private
+from ..framework.host.files import write_private
 from ..framework.records import dataclass
 from ..server.config import ConfigError, ServerConfig, parse_directive
 from ..server.process.os_integration import start_logging

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple, Protocol
 
 from ..cli.client import APIError, Client, ClientError
 from ..server.config import ConfigError
-from ..server.logs.logs import values
+from ..server.telemetry.logs.logs import values
 from .config import FileTemplateConfig, TemplateConfig, TemplatesConfig
 from .files import Destination, format_error
 from .lifetimes import MAX_SLEEP_SECONDS, Backoff, SuspendAwareClock

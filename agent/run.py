@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Protocol
 from ..cli.client import Client, Settings
 from ..cli.reverse_proxy import proxy_headers
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
+from ..framework.host import memory
 from ..server.config import ConfigError
-from ..server.logs import logs
 from ..server.process.os_integration import notify_systemd, pid_file, set_limits, set_process_title, start_logging
-from ..server.runtime import memory
+from ..server.telemetry.logs import logs
 from .config import AgentConfig, ExecConfig, VaultConfig
 from .login import Login, LoginFailed
 from .persistence import FilePersistence, Persistence

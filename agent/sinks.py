@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ..cli import durations
 from ..cli.client import Client
-from ..framework.files import write_private
+from ..framework.host.files import write_private
 from ..server.config import ConfigError
 from .config import SinkConfig
 

@@ -14,10 +14,10 @@ from typing import Any, NamedTuple
 from urllib.parse import parse_qs
 
 from ..cli.client import APIError, Client, ClientError
-from ..framework.files import decode_file_text
+from ..framework.host.files import decode_file_text
 from ..framework.records import dataclass
 from ..server.config import ConfigError
-from ..server.logs.logs import values
+from ..server.telemetry.logs.logs import values
 from .certificates import IssuedCertificate, certificate_from_response, find_rendered_certificate
 from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination

@@ -10,7 +10,7 @@ from collections.abc import Callable, MutableMapping
 from queue import SimpleQueue
 from threading import Event, Thread
 
-from ..server.logs.logs import values
+from ..server.telemetry.logs.logs import values
 from .config import EnvTemplateConfig, ExecConfig
 from .files import format_error
 

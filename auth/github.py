@@ -15,14 +15,14 @@ from urllib.parse import quote
 import orjson
 
 from ..framework import Auth, Context, Field, Params, Request, Response, delete, list_, read, update
+from ..framework.clients.http_client import HttpClient, TransportError
+from ..framework.clients.retries import Retries
 from ..framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable, UnsupportedPath
-from ..framework.http_client import HttpClient, TransportError
 from ..framework.listing import list_response
 from ..framework.params import PageParams
 from ..framework.records import dataclass
-from ..framework.retries import Retries
-from ..framework.stored_config import KEY, ReadableConfig, check_url
 from ..framework.token_params import TokenParams
+from ..framework.toolkit.stored_config import KEY, ReadableConfig, check_url
 from ..framework.wire import ANY_CASE
 from .roles import StoredRole
 

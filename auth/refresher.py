@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from ..framework import tasks
+from ..framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS
 from ..framework.clock import Clock
+from ..framework.concurrency import tasks
 from ..framework.errors import CaveauError
-from ..framework.http_client import DEFAULT_TIMEOUT_SECONDS
 
 
 class Refresher:

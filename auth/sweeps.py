@@ -6,7 +6,8 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 
-from ..framework import Context, tasks
+from ..framework import Context
+from ..framework.concurrency import tasks
 
 _log = logging.getLogger(__name__)
 _INTERVAL_SECONDS = 3600

@@ -26,8 +26,8 @@ from statistics import median
 import psutil
 from caveau.benchmarks.traffic import START, Case, Traffic
 from caveau.framework.clock import rfc3339
-from caveau.server.anomalies.access import Access
-from caveau.server.anomalies.detector import PERIOD_SECONDS, Detector, Finding, detect_anomalies
+from caveau.server.audit.anomalies.access import Access
+from caveau.server.audit.anomalies.detector import PERIOD_SECONDS, Detector, Finding, detect_anomalies
 
 SEEDS = range(100, 120)
 MONTH = 30 * 86400

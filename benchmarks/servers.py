@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
-from caveau.framework.optional_packages import extra
+from caveau.framework.host.optional_packages import extra
 from caveau.lab.links import free_port as free_port
 
 with extra("benchmarks", "a benchmark"):

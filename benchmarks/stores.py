@@ -22,7 +22,7 @@ from pathlib import Path
 from statistics import median, quantiles
 from time import perf_counter
 
-from caveau.framework.optional_packages import MissingExtra
+from caveau.framework.host.optional_packages import MissingExtra
 from caveau.framework.storage import Batch, Physical
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore

@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from random import Random
 
-from caveau.server.anomalies.access import Access
+from caveau.server.audit.anomalies.access import Access
 
 DAY = 86400.0
 START = 20255 * DAY  # 00:00 UTC

@@ -8,8 +8,8 @@ from typing import Any
 
 import yaml
 
-from ..framework import yamltext
-from ..server.apply.documents import Loader
+from ..framework.formats import yamltext
+from ..server.maintenance.apply.documents import Loader
 from . import files
 from .errors import CommandError
 

@@ -23,7 +23,7 @@ def open_output(path: str) -> Iterator[IO[bytes]]:
     Symbolic links are followed. For pipes, devices and standard output (also as ``-``), the contents are copied
     instead. Raises OSError on failure.
     """
-    from ..framework.files import sync  # imported lazily, because few commands need that package
+    from ..framework.host.files import sync  # imported lazily, because few commands need that package
 
     destination = 1 if path == "-" else _resolve_destination(path)
     if isinstance(destination, str) and os.path.exists(destination):

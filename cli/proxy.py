@@ -48,7 +48,7 @@ def _is_excluded(address: Address, names: str) -> bool:
     """
     if not names:
         return False
-    from ..framework.cidr import address_in
+    from ..framework.formats.cidr import address_in
 
     for name in filter(None, (entry.strip().lower() for entry in names.split(","))):
         host, colon, port = name.rpartition(":")

@@ -92,7 +92,7 @@ class TLS(NamedTuple):
 
     def _explain_load_error(self, error: Exception) -> object:
         """Explain why the TLS files could not be loaded, in more detail than OpenSSL's error."""
-        from ..framework.trust import diagnose_pem_file
+        from ..framework.tls.trust import diagnose_pem_file
 
         if not isinstance(error, ssl.SSLError):
             return error
@@ -175,7 +175,7 @@ class _TLSConnection(http.client.HTTPSConnection):
         try:
             self._connect()
         except ssl.SSLCertVerificationError:
-            from ..framework.trust import accept_short_wildcards
+            from ..framework.tls.trust import accept_short_wildcards
 
             if not accept_short_wildcards(self._tls_context, self._server_name):
                 raise

@@ -17,9 +17,9 @@ import orjson
 
 from ..framework.errors import CaveauError, InvalidRequest
 from ..framework.messages import Intent
-from ..framework.schedules import AutomatedRotation
 from ..framework.storage import ReadView, View
-from ..framework.stored_config import KEY, StoredConfig
+from ..framework.toolkit.schedules import AutomatedRotation
+from ..framework.toolkit.stored_config import KEY, StoredConfig
 
 _log = logging.getLogger(__name__)
 

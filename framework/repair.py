@@ -1,4 +1,4 @@
-"""How an engine or auth method declares what a repair may do with its storage. See ``server/integrity/engine.py``."""
+"""How an engine or auth method declares what a repair may do with its storage. See ``server/maintenance/integrity/engine.py``."""
 
 from __future__ import annotations
 

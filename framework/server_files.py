@@ -12,8 +12,8 @@ from pathlib import PurePath
 from typing import Final
 
 from .errors import InvalidRequest
-from .files import decode_file_text
-from .trust import certificates_in, read_certificates
+from .host.files import decode_file_text
+from .tls.trust import certificates_in, read_certificates
 
 _log = logging.getLogger(__name__)
 _MAX_FILE_BYTES = 1 << 20

@@ -21,8 +21,8 @@ from typing import Any, Final, Self, TypeVar
 
 import orjson
 
-from . import jsontext
 from .errors import StoredByNewer
+from .formats import jsontext
 from .params import Params
 from .records import dataclass
 

@@ -19,8 +19,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Self
 
-from .cidr import address_in, check_cidrs, format_cidrs
 from .errors import InvalidRequest
+from .formats.cidr import address_in, check_cidrs, format_cidrs
 from .messages import NOTHING, Auth
 from .params import Field, Params
 from .records import dataclass

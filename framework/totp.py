@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
 from .errors import InvalidRequest
+from .formats.protobuf import Message, field
 from .messages import Response
-from .protobuf import Message, field
 from .records import dataclass
 
 ALGORITHMS = ("SHA1", "SHA256", "SHA512")

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from .clock import parse_rfc3339
-from .jsontext import dumps, loads
+from .formats.jsontext import dumps, loads
 from .records import dataclass
 
 

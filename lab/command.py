@@ -101,7 +101,7 @@ _FLAGS = (
 
 def lab(run: Invocation) -> int:
     """Validate the flags, and run an experiment, a comparison or a latency study."""
-    from ..framework.optional_packages import MissingExtra
+    from ..framework.host.optional_packages import MissingExtra
 
     if run.args and not run.flags.get_bool("compare"):
         if len(run.args) > 1:

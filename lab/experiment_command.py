@@ -13,7 +13,7 @@ from typing import Any
 from ..cli import durations, terminal
 from ..cli.errors import CommandError
 from ..cli.invocation import Invocation
-from ..framework.files import decode_file_text
+from ..framework.host.files import decode_file_text
 from .experiments.experiment import ACTIONS, Experiment
 from .experiments.language import ExperimentErrors, parse_experiment
 from .experiments.outcomes import Outcome, summarize_runs

@@ -9,16 +9,16 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import Annotated, Any, cast
 
+from ..framework.concurrency.tasks import Group, cancel_and_wait, wait_at_most
 from ..framework.engine import Context, Engine
 from ..framework.errors import CaveauError, InvalidRequest, NeedsLeader, Unavailable, UnsupportedOperation
-from ..framework.hosted import HostedEngine
+from ..framework.formats.protobuf import Empty
 from ..framework.leases import renew, revoke
 from ..framework.messages import Auth, Lease, Request, Response
 from ..framework.params import Field, Params
-from ..framework.protobuf import Empty
 from ..framework.routes import Route, delete, head, list_, patch, read, update
 from ..framework.storage import View
-from ..framework.tasks import Group, cancel_and_wait, wait_at_most
+from ..framework.toolkit.hosted import HostedEngine
 from .cancellation import cancel_on_disconnect
 from .errors import MethodNotImplemented, PluginNotStarted
 from .instance import PluginInstance

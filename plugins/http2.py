@@ -18,7 +18,7 @@ from h2.errors import ErrorCodes
 from h2.exceptions import NoAvailableStreamIDError, ProtocolError
 from h2.settings import SettingCodes, Settings
 
-from ..framework.tasks import Group
+from ..framework.concurrency.tasks import Group
 
 Headers: TypeAlias = Sequence[tuple[bytes, bytes]]
 StreamHandler: TypeAlias = Callable[["Stream"], Coroutine[Any, Any, None]]

@@ -7,9 +7,9 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from uuid import uuid4
 
+from ..framework.concurrency.tasks import Group, cancel_and_wait
 from ..framework.errors import CaveauError, Unavailable
-from ..framework.protobuf import Empty
-from ..framework.tasks import Group, cancel_and_wait
+from ..framework.formats.protobuf import Empty
 from . import rpc
 from .errors import MethodNotImplemented, PluginFailed
 from .process import PluginProcess, ProcessPool

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ..framework.errors import CaveauError
-from ..framework.protobuf import Empty
+from ..framework.formats.protobuf import Empty
 from ..framework.records import dataclass
 from .errors import MethodNotImplemented
 from .instance import PluginInstance

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import psutil
 
-from ..framework.protobuf import Empty
-from ..framework.tasks import Group, NamedLocks, cancel_and_wait
+from ..framework.concurrency.tasks import Group, NamedLocks, cancel_and_wait
+from ..framework.formats.protobuf import Empty
 from . import logs, rpc
 from .errors import PluginNotStarted
 from .executable import VerifiedExecutable

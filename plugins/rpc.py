@@ -17,7 +17,7 @@ from weakref import WeakSet
 from hpack import NeverIndexedHeaderTuple
 
 from ..framework.errors import CaveauError, forget_traceback
-from ..framework.protobuf import Message
+from ..framework.formats.protobuf import Message
 from .http2 import Connection, Headers, Stream
 from .proto import Method, RequestT, ResponseT
 

@@ -10,7 +10,7 @@ import orjson
 from .. import VAULT_VERSION
 from ..framework.engine import System
 from ..framework.errors import CaveauError
-from ..framework.protobuf import Empty, Timestamp
+from ..framework.formats.protobuf import Empty, Timestamp
 from .errors import error_text
 from .proto import Method, backend, host, to_nanoseconds, to_seconds
 from .rpc import Handlers, RpcError, Status

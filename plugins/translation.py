@@ -12,7 +12,6 @@ from typing import Any, Final
 
 import orjson
 
-from ..framework import jsonpieces, jsontext
 from ..framework.errors import (
     CaveauError,
     InvalidRequest,
@@ -22,8 +21,9 @@ from ..framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from ..framework.formats import jsonpieces, jsontext
+from ..framework.formats.protobuf import Timestamp
 from ..framework.messages import Auth, Lease, Request, Response
-from ..framework.protobuf import Timestamp
 from .errors import PluginFailed
 from .proto import backend, to_nanoseconds, to_seconds
 from .response_headers import HeaderPolicy

@@ -21,8 +21,8 @@ from caveau.engines.kv import KvV1, KvV2
 from caveau.framework.engine import Engine
 from caveau.framework.params import Spec
 from caveau.framework.routes import Route, captures
+from caveau.server.access.logins.token_auth import TokenAuth
 from caveau.server.identity.engine import IdentityEngine
-from caveau.server.logins.token_auth import TokenAuth
 from caveau.server.sys.system import System
 
 _HTTP_METHODS = {

@@ -12,8 +12,9 @@ from time import perf_counter
 from typing import TYPE_CHECKING
 
 from .. import VAULT_VERSION
-from ..framework import Context, Engine, Response, tasks
+from ..framework import Context, Engine, Response
 from ..framework.clock import Clock, SystemClock
+from ..framework.concurrency import tasks
 from ..framework.errors import (
     NotActive,
     NotFound,
@@ -29,30 +30,30 @@ from ..storage.barrier import Barrier
 from ..storage.repair.location import location_of
 from ..storage.seals.group import SealGroup, ServerSeal
 from ..storage.store import Store
-from .anomalies.detector import Finding
-from .anomalies.watcher import AnomalyWatcher
+from .access.logins.lockout import Lockout
+from .access.requests.quotas import QUOTA_KEYS, Quotas
+from .access.requests.request import InFlightRequest, LogicalRequest, new_request_id
 from .audit import Broker
-from .clients.config import CONFIG_KEY, ClientCounting
+from .audit.anomalies.detector import Finding
+from .audit.anomalies.watcher import AnomalyWatcher
+from .audit.client_counts.config import CONFIG_KEY, ClientCounting
 from .cluster.ha_lock import HaLock
 from .cluster.lock_holder import LockHolder, ReconnectingStore
 from .cluster.role import Role
+from .config.settings import Setting, declared_settings
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
 from .installation import BUILD_DATE, CLUSTER_KEY, NO_CLUSTER, load_cluster, upgrade_installation
-from .integrity.monitor import StorageMonitor
-from .logins.lockout import Lockout
-from .lost_writes import LostWrites
+from .maintenance.integrity.lost_writes import LostWrites
+from .maintenance.integrity.monitor import StorageMonitor
+from .maintenance.snapshots.schedule import Schedules
+from .maintenance.snapshots.server_snapshots import ServerSnapshots
 from .mounts.layout import restricts_access
 from .namespaces.server import IntentHolder
-from .requests.quotas import QUOTA_KEYS, Quotas
-from .requests.request import InFlightRequest, LogicalRequest, new_request_id
 from .seal.generate_root import GenerateRoot
 from .seal.rekey import Rekey
 from .seal.rotation import maintain_periodically
 from .seal.unseal import Hooks, SealCore
-from .settings import Setting, declared_settings
-from .snapshots.schedule import Schedules
-from .snapshots.server_snapshots import ServerSnapshots
 from .sys import gauges
 from .sys.cors import CORS_KEY
 from .sys.sealed_api import SealedApi
@@ -60,18 +61,18 @@ from .sys.ui_headers import UI_HEADERS_KEY, load_sent_headers
 
 if TYPE_CHECKING:
     from ..framework.routes import Route
-    from .apply.status import WatchStatus
+    from .audit.client_counts.counter import ClientCounter
     from .audit.record import Record
-    from .clients.counter import ClientCounter
     from .cluster.cluster import Cluster
     from .cluster.node import ClusterNode
     from .config import ServerConfig
+    from .events.webhooks.webhooks import Webhooks
     from .http.listeners import Listener
+    from .maintenance.apply.status import WatchStatus
     from .namespaces.namespaces import Namespaces
     from .namespaces.tenant import Tenant
     from .pipeline.pipeline import Pipeline
     from .telemetry.tracing import Tracing
-    from .webhooks.webhooks import Webhooks
 
 _log = logging.getLogger(__name__)
 

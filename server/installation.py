@@ -55,7 +55,7 @@ async def upgrade_installation(namespaces: Namespaces, cluster_name: str, clock:
 
 async def _upgrade_data(namespaces: Namespaces) -> None:
     """Upgrade data that other versions have written since this version was last active."""
-    from .policy.upgrade import report_ambiguous_policies, upgrade_policies  # a sealed server does not need it
+    from .access.policy.upgrade import report_ambiguous_policies, upgrade_policies  # a sealed server does not need it
 
     store = namespaces.store
     all_namespaces = [namespaces.root.namespace, *namespaces.children(namespaces.root.namespace, deep=True)]

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from .clients.counter import ClientCounter
+from .access.logins.token_auth import TokenAuth
+from .audit.client_counts.counter import ClientCounter
+from .events.webhooks.webhooks import Webhooks
 from .identity.engine import IdentityEngine
-from .logins.token_auth import TokenAuth
 from .namespaces.namespaces import Namespaces
 from .pipeline.namespace_hooks import namespace_hooks
 from .pipeline.pipeline import Pipeline
 from .sys import system
-from .webhooks.webhooks import Webhooks
 
 __all__ = [
     "ClientCounter",

@@ -7,7 +7,7 @@ therefore reveal the damage: either they are out of order, or one of them decryp
 
 from __future__ import annotations
 
-from ..framework.intact_reads import Decrypt, decrypt_intact
+from ..framework.toolkit.intact_reads import Decrypt, decrypt_intact
 from .barrier import Barrier
 from .data_file import HasDataFile
 

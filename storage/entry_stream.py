@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
-from ..framework.protobuf import Message, field
-from ..framework.varint import decode_varint, encode_varint
+from ..framework.formats.protobuf import Message, field
+from ..framework.formats.varint import decode_varint, encode_varint
 
 _CHUNK_BYTES = 1 << 20
 _MAX_ENTRY_BYTES = 1 << 30

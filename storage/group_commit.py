@@ -6,9 +6,9 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
 
+from ..framework.concurrency.tasks import SharedFuture
 from ..framework.errors import StoreError
 from ..framework.storage import Batch
-from ..framework.tasks import SharedFuture
 
 MAX_GROUP_BYTES = 64 << 20
 """When the values of a group reach this number of bytes, it accepts no more batches."""

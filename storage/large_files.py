@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Self
 
 from ..framework.errors import StoreError
-from ..framework.files import sync_data
+from ..framework.host.files import sync_data
 from .table import connect
 
 _MAX_UNSYNCED_BYTES = 1 << 20

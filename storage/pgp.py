@@ -17,9 +17,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..framework.base64text import decode_input
 from ..framework.errors import InvalidRequest
-from ..framework.optional_packages import extra
+from ..framework.formats.base64text import decode_input
+from ..framework.host.optional_packages import extra
 
 if TYPE_CHECKING:
     from pysequoia import Cert

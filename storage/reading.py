@@ -9,7 +9,7 @@ from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
-from ..framework.cooperative_yield import LoopIterationBudget
+from ..framework.concurrency.cooperative_yield import LoopIterationBudget
 from ..framework.errors import CorruptEntry, DamagedEntry, DamagedFile, ReadOnlyStorage
 from ..framework.listing import list_recursive
 from ..framework.metrics import Metrics

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequ
 from contextlib import suppress
 from typing import TypeVar
 
-from ..framework.cooperative_yield import CooperativeYield
+from ..framework.concurrency.cooperative_yield import CooperativeYield
 from ..framework.errors import CorruptEntry, DamagedFile
 from ..framework.listing import list_recursive
 from ..framework.storage import ListsKeys, ReadsAhead

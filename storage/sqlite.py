@@ -25,7 +25,7 @@ import aiosqlite
 import orjson
 
 from ..framework.errors import InvalidRequest, StoreError, StoreInUse
-from ..framework.files import sync_path
+from ..framework.host.files import sync_path
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
 from .checkpoint_scheduler import CheckpointScheduler

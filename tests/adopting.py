@@ -6,9 +6,9 @@ import json
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from caveau.server.adoption.migration import migrate_server
-from caveau.server.adoption.old_server import OldServer
-from caveau.server.adoption.report import Report
+from caveau.server.offline.adoption.migration import migrate_server
+from caveau.server.offline.adoption.old_server import OldServer
+from caveau.server.offline.adoption.report import Report
 from caveau.storage.vault_data import EntryCopy, OldBarrier
 from caveau.tests.server.harness import Server
 

@@ -20,12 +20,12 @@ import pytest
 from coverage import Coverage
 
 MEASURED = """
-    server/expiry server/grants server/identity server/leases server/logins server/pipeline server/policy
-    server/requests server/seal server/tokens server/test_self_revocation.py server/telemetry/test_tracing.py
-    server/integrity/test_damaged_entries.py server/integrity/test_lost_mounts.py
-    server/integrity/test_older_versions.py
+    server/access/expiry server/identity/grants server/identity server/access/leases server/access/logins server/pipeline server/access/policy
+    server/access/requests server/seal server/access/tokens server/test_self_revocation.py server/telemetry/test_tracing.py
+    server/maintenance/integrity/test_damaged_entries.py server/maintenance/integrity/test_lost_mounts.py
+    server/maintenance/integrity/test_older_versions.py
     server/namespaces/test_intents.py server/namespaces/test_namespaces.py server/namespaces/test_server.py
-    server/repair/test_revoked_tokens.py server/repair/test_unfinished_revocations.py
+    server/offline/repair/test_revoked_tokens.py server/offline/repair/test_unfinished_revocations.py
     server/sys/test_client_counting.py server/sys/test_grants.py server/sys/test_metrics.py server/sys/test_moves.py
     server/sys/test_policies.py server/sys/test_sealed_api.py
     storage/raft/consensus storage/seals storage/test_barrier.py storage/test_barrier_at_rest.py

@@ -24,10 +24,10 @@ _FORK_CONTEXT.set_forkserver_preload([
     "caveau.cli.help", "caveau.cli.main", "caveau.cli.server", "caveau.cli.token_store", "caveau.cli.tree",
     "caveau.engines.cubbyhole", "caveau.engines.kv",
     "caveau.server.cluster.cluster", "caveau.server.cluster.leadership", "caveau.server.cluster.request_forwarder",
-    "caveau.server.cluster.store", "caveau.server.core", "caveau.server.edge.access_log", "caveau.server.edge.edge",
+    "caveau.server.cluster.store", "caveau.server.core", "caveau.server.process.edge.access_log", "caveau.server.process.edge.edge",
     "caveau.server.http.listeners", "caveau.server.process.migration", "caveau.server.process.process",
     "caveau.server.process.dev_server",
-    "caveau.server.sys.usage", "caveau.server.unsealed", "caveau.server.workers.pool", "caveau.server.workers.worker",
+    "caveau.server.sys.usage", "caveau.server.unsealed", "caveau.server.process.workers.pool", "caveau.server.process.workers.worker",
     "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",
     "caveau.storage.raft.transport.tls",
 ])  # fmt: skip

@@ -35,7 +35,7 @@ USERS_OF_PRIVATE_PARTS = {
     "pysyncobj": "storage/raft/consensus/pysyncobj_adapter.py",
 }
 """The only module that may use undocumented parts of each library. It probes them: see
-``framework/library_parts.py``.
+``framework/host/library_parts.py``.
 """
 
 

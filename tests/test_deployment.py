@@ -17,8 +17,8 @@ from typing import Any
 import caveau
 import pytest
 import yaml
+from caveau.server.access.policy.parse import CAPABILITIES
 from caveau.server.cluster.settings import Settings
-from caveau.server.policy.parse import CAPABILITIES
 from caveau.server.process.process import DRAIN_SECONDS
 from caveau.testing import Server
 from caveau.tests.helm.rendered import config

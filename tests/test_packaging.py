@@ -217,7 +217,7 @@ def test_the_wheel_has_the_packages_and_nothing_else(release):
             "lab/timeline/page.html", "lab/timeline/page.js", "lab/timeline/nodes.js", "lab/timeline/start.js",
             "server/mounts/operation_answers.txt",
             "server/mounts/operation_names.txt", "systemd/caveau.service", "testing/py.typed"]  # fmt: skip
-    data += [str(file.relative_to(ROOT)) for file in ROOT.glob("server/ui/static/*")]
+    data += [str(file.relative_to(ROOT)) for file in ROOT.glob("server/http/ui/static/*")]
     modules = ["__init__.py", "__main__.py", "version.py"]
     modules += [file.relative_to(ROOT) for package in SHIPPED for file in (ROOT / package).rglob("*.py")]
     expected = {f"caveau/{name}" for name in data + modules}

@@ -63,7 +63,7 @@ class Aws(CloudMethod):
     def _fetch_identity_document(self) -> str:
         """Return the identity document of this instance. Raises NoCredentials."""
         from ...clouds.aws.identity import read_metadata
-        from ...framework.stdlib_http_client import StdlibHttpClient
+        from ...framework.clients.stdlib_http_client import StdlibHttpClient
 
         try:
             return asyncio.run(read_metadata(StdlibHttpClient(), self.address, "dynamic/instance-identity/pkcs7"))
@@ -79,8 +79,8 @@ class Aws(CloudMethod):
         The values are empty if the environment has credentials, which the signer then reads itself.
         """
         from ...clouds.aws.identity import AmbientCredentials
+        from ...framework.clients.stdlib_http_client import StdlibHttpClient
         from ...framework.clock import SystemClock
-        from ...framework.stdlib_http_client import StdlibHttpClient
 
         configured = dict(zip(_KEYS, (self.access_key, self.secret_key, self.session_token), strict=True))
         if any(configured.values()) or os.environ.get("AWS_ACCESS_KEY_ID"):

@@ -16,7 +16,7 @@ from ...cli.files import decode_text
 from ...framework.records import dataclass
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, SECONDS, TEXT
-from ...server.logs.logs import values
+from ...server.telemetry.logs.logs import values
 from .method import CREDENTIAL_POLL_SECONDS, Method, NoCredentials
 
 _log = logging.getLogger("caveau.agent.auth")

@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from ...framework.records import dataclass
-from ...server.logs.logs import values
+from ...server.telemetry.logs.logs import values
 from ..lifetimes import (
     PERMISSION_DENIED_MESSAGE,
     RenewalPlan,

@@ -15,8 +15,9 @@ from urllib.parse import parse_qs
 from multidict import CIMultiDictProxy
 
 from ...cli.client import Client
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ...framework.errors import InvalidRequest
+from ...framework.host.event_loop import loop_factory
 from ...framework.metrics import INTERVAL, Metrics, value
 from ...server.config import ConfigError, ListenerConfig
 from ...server.http.connection import Handler
@@ -24,9 +25,8 @@ from ...server.http.forwarded import client_address
 from ...server.http.http_request import HttpRequest
 from ...server.http.listeners import Listener
 from ...server.http.response import HttpResponse, StreamingResponse, build_error_response
-from ...server.logs.logs import values
-from ...server.runtime.event_loop import loop_factory
 from ...server.telemetry.exposition import expose
+from ...server.telemetry.logs.logs import values
 from ..config import AgentConfig, AgentListenerConfig
 from ..lifetimes import MAX_SLEEP_SECONDS
 from ..persistence import Persistence

@@ -12,9 +12,9 @@ import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ...framework.records import dataclass
-from ...server.logs.logs import values
+from ...server.telemetry.logs.logs import values
 from ..lifetimes import SuspendAwareClock, is_temporary
 from .upstream import Reply, Unreachable, json_object, static_cache_key
 

@@ -14,7 +14,7 @@ from ...cli.client import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
 from ...cli.reverse_proxy import is_login_redirect
 from ...cli.transport import TLS, Address, Headers, Proxy, TransportError, parse_address
-from ...framework.trust import accept_short_wildcards
+from ...framework.tls.trust import accept_short_wildcards
 from ..lifetimes import add_jitter
 
 if TYPE_CHECKING:

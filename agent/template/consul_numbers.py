@@ -7,7 +7,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
-from ...framework.gotemplate import TemplateError
+from ...framework.formats.gotemplate import TemplateError
 from .values import FunctionTable
 
 _MAX_LOOP_ITERATIONS = 1_000_000

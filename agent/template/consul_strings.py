@@ -11,9 +11,9 @@ import time
 from contextlib import suppress
 from typing import Any
 
-from ...framework.go_dates import format_go_time
-from ...framework.gotemplate import TemplateError
-from ...framework.regex import LegacyRegex, Regex, RegexError, compile_legacy
+from ...framework.formats.go_dates import format_go_time
+from ...framework.formats.gotemplate import TemplateError
+from ...framework.formats.regex import LegacyRegex, Regex, RegexError, compile_legacy
 from . import go_strings
 from .go_strings import to_bytes
 from .values import FunctionTable

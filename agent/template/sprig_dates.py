@@ -6,8 +6,8 @@ import time
 from typing import Any
 
 from ...cli import durations
-from ...framework.go_dates import format_go_time
-from ...framework.gotemplate import TemplateError
+from ...framework.formats.go_dates import format_go_time
+from ...framework.formats.gotemplate import TemplateError
 from ...framework.wire import format_duration, parse_duration
 from .values import FunctionTable, Time
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from ...framework import yamltext
+from ...framework.formats import yamltext
 from .go_strings import from_bytes, replace_invalid
 
 _TAG_PREFIX = "tag:yaml.org,2002:"

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Auth, Context, Field, NoParams, Params, Request, Response, View, update
-from ...framework.cidr import address_in
 from ...framework.errors import InvalidCredentials, InvalidRequest
+from ...framework.formats.cidr import address_in
 from ...framework.messages import tidying
 from ...framework.repair import RepairRules
 from ...framework.storage import ReadView

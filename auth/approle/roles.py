@@ -17,8 +17,8 @@ from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...framework import Context, Engine, Field, Params, Request, Response, View, delete, list_, read, update
-from ...framework.cidr import check_cidrs
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
+from ...framework.formats.cidr import check_cidrs
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams

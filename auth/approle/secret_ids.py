@@ -16,9 +16,9 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework import Field, Request, Response, View, delete, list_, update
-from ...framework.cidr import check_cidrs, within
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
+from ...framework.formats.cidr import check_cidrs, within
 from ...framework.memo import Memo
 from ...framework.records import dataclass
 from ...framework.storage import ReadView

@@ -12,8 +12,8 @@ import orjson
 from ...clouds.aws.arn import Principal
 from ...framework import Engine
 from ...framework.adoption import NewMount, OldMount, epoch_seconds, skip_on_error
-from ...framework.stored_config import KEY
 from ...framework.stored_record import stored_fields, to_stored
+from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import SECONDS
 from ..adoption import adopt_entry
 from . import identity

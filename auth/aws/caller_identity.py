@@ -14,9 +14,9 @@ from ...clouds.aws.api import FORM_CONTENT_TYPE, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...clouds.aws.config import normalize_url as url_of
 from ...clouds.aws_hosts import PARTITIONS, is_service_host, regional_host
-from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest
-from ...framework.jsontext import loads
+from ...framework.formats.base64text import decode
+from ...framework.formats.jsontext import loads
 from ...framework.records import dataclass
 from .client import Client
 

@@ -14,8 +14,8 @@ from cryptography.hazmat.primitives.asymmetric.dsa import DSAPublicKey
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
 from ...framework import Engine, Field, Params, Request, delete, list_, read, update
-from ...framework.base64text import decode_text
 from ...framework.errors import InvalidRequest, NotFound
+from ...framework.formats.base64text import decode_text
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams

@@ -10,7 +10,7 @@ from ...clouds.aws.rotation import AwsRoot
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import existing
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY
+from ...framework.toolkit.stored_config import KEY
 
 
 @dataclass(frozen=True, slots=True)

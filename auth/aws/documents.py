@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.dsa import DSAPublicKey
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 
-from ...framework.base64text import decode
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.optional_packages import extra
+from ...framework.formats.base64text import decode
+from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
 from .certificates import Key
 

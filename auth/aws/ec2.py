@@ -13,10 +13,10 @@ import orjson
 
 from ...framework import Auth, Request
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.limits import min_limit
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields, to_stored
+from ...framework.toolkit.limits import min_limit
 from ...framework.wire import format_duration
 from ..metadata import select_metadata
 from .certificates import Certificates

@@ -14,8 +14,8 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework import Field, Params, Request, Response, delete, list_, read, update
-from ...framework.base64text import decode_text
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode_text
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass

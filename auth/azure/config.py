@@ -12,7 +12,7 @@ from ...clouds.azure.rotation import RotatedApplication
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY
+from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import SIGNED_SECONDS
 
 _NANOSECOND_FIELDS = ("retry_delay", "max_retry_delay")

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 
 from ...clouds.azure.api import AzureClient
+from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest
-from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 
 _RESOURCE_ID = re.compile(

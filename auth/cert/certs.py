@@ -8,8 +8,8 @@ from typing import Annotated, Any
 from cryptography import x509
 
 from ...framework import Engine, Field, NoParams, Params, Request, delete, list_, read, update
-from ...framework.base64text import decode, decode_text
 from ...framework.errors import InvalidRequest, NotFound
+from ...framework.formats.base64text import decode, decode_text
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams

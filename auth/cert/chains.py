@@ -19,7 +19,7 @@ from cryptography.x509.verification import (
     VerificationError,
 )
 
-from ...framework.name_constraints import forbidden_names
+from ...framework.tls.name_constraints import forbidden_names
 
 _CLIENT_USAGES = {ExtendedKeyUsageOID.CLIENT_AUTH, ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE}
 _HANDLED_EXTENSIONS = {

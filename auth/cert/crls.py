@@ -11,8 +11,8 @@ import orjson
 from cryptography import x509
 
 from ...framework import Context, Field, Params, Request, View, delete, list_, read, update
+from ...framework.clients.http_client import HttpClient, TransportError
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import HttpClient, TransportError
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams

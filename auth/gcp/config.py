@@ -9,7 +9,7 @@ from ...clouds.gcp.rotation import GoogleRotation
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY
+from ...framework.toolkit.stored_config import KEY
 from ..metadata import MetadataFields
 
 _ACCOUNT_METADATA = ("project_id", "role", "service_account_id", "service_account_email")

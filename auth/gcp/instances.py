@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from urllib.parse import quote
 
 from ...clouds.gcp.api import GoogleClient
+from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest
-from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 
 _MAX_PAGES = 20  # Each page lists up to 500 instances.

@@ -8,8 +8,8 @@ from typing import Any
 
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
+from ...framework.formats.web_tokens import WebToken
 from ...framework.records import dataclass
-from ...framework.web_tokens import WebToken
 from ..jwt.config import Config as Issuer
 from ..jwt.keysets import KeySet
 from .instances import Instance

@@ -5,8 +5,8 @@ from __future__ import annotations
 import orjson
 
 from ...framework.adoption import NewMount, OldMount, seconds, skip_on_error
-from ...framework.cel import CEL_ROLES, CelEngine
 from ...framework.errors import CaveauError
+from ...framework.toolkit.cel import CEL_ROLES, CelEngine
 from ..adoption import adopt_entry
 from .cel import CelRole
 from .config import Config

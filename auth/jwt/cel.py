@@ -13,12 +13,12 @@ from typing import Annotated, Any, Final
 import orjson
 
 from ...framework import Auth, Field, Params, Request, Response, delete, list_, patch, read, update
-from ...framework.cel import CEL_ROLES, CelEngine, Message, ProgramParams, Schema
-from ...framework.cidr import check_cidrs
 from ...framework.errors import InvalidRequest, existing
+from ...framework.formats.cidr import check_cidrs
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import ReadView
+from ...framework.toolkit.cel import CEL_ROLES, CelEngine, Message, ProgramParams, Schema
 from ...framework.wire import LIMITS, LOWER_NAME, SIGNED_SECONDS
 from . import claims
 from .oidc import OidcLogins

@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from ...framework.errors import InvalidRequest
-from ...framework.globs import matches
+from ...framework.formats.globs import matches
 
 Claims = Mapping[str, Any]
 

@@ -12,7 +12,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.stored_record import later_field
-from ...framework.trust import client_context, public_keys
+from ...framework.tls.trust import client_context, public_keys
 from ...framework.wire import LIMITS, LINE, LIST, LOWER_NAME, OBJECT
 from .products import redact_provider_config
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from ...framework import Field, Params, Request, Response, update
 from ...framework.errors import InvalidRequest
-from ...framework.stored_config import KEY, ReadableConfig
+from ...framework.toolkit.stored_config import KEY, ReadableConfig
 from .config import Config
 from .keysets import KeyFetchError, KeySet
 from .products import unsupported_settings

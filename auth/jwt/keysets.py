@@ -6,13 +6,13 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ...framework.clients.http_client import HttpClient, TransportError
 from ...framework.clock import Clock
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import HttpClient, TransportError
-from ...framework.jsontext import parse_object
-from ...framework.offload import run_in_thread
+from ...framework.formats.jsontext import parse_object
+from ...framework.formats.web_tokens import Jws, WebToken, key_from_jwk
 from ...framework.server_files import NO_FILES, ServerFiles
-from ...framework.web_tokens import Jws, WebToken, key_from_jwk
 from ..refresher import Refresher
 from .claims import invalid_token
 from .config import ALGORITHMS, Config, parse_keys

@@ -20,7 +20,7 @@ import orjson
 
 from ...framework import Context, Field, Params, Request, Response, View, read, update
 from ...framework.errors import InvalidRequest
-from ...framework.redirect_uris import is_allowed_redirect
+from ...framework.formats.redirect_uris import is_allowed_redirect
 from ...framework.wire import LOWER_NAME
 from . import pages, states
 from .config import Config

@@ -9,11 +9,11 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
-from ...framework.base64text import encode_urlsafe
+from ...framework.clients.http_client import Response, TransportError
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, ServiceFailed
-from ...framework.http_client import Response, TransportError
-from ...framework.jsontext import parse_object
+from ...framework.formats.base64text import encode_urlsafe
+from ...framework.formats.jsontext import parse_object
 from . import claims
 from .config import Config
 from .keysets import KeySet

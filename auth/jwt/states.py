@@ -15,8 +15,8 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ...framework import View
-from ...framework.base64text import encode_urlsafe
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import encode_urlsafe
 from ...framework.records import dataclass
 from ...framework.stored_record import from_stored, to_stored
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from ...framework.clients.json_api import ApiError
+from ...framework.clients.kubernetes_api import ApiServer, path_of
 from ...framework.clock import Clock
 from ...framework.errors import LoginRefused, ServiceUnreachable
-from ...framework.json_api import ApiError
-from ...framework.kubernetes_api import ApiServer, path_of
 from .config import Config
 from .tokens import ServiceAccount
 

@@ -6,13 +6,13 @@ from dataclasses import field
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Request, Response, update
+from ...framework.clients.kubernetes_api import Cluster
 from ...framework.errors import InvalidRequest
-from ...framework.kubernetes_api import Cluster
-from ...framework.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
+from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ...framework.records import dataclass
 from ...framework.settings import Settings
-from ...framework.stored_config import KEY, ReadableConfig
-from ...framework.trust import certificates_in, public_keys
+from ...framework.tls.trust import certificates_in, public_keys
+from ...framework.toolkit.stored_config import KEY, ReadableConfig
 
 _ISSUER_WARNING = "the issuer of tokens is not checked: issuer needs disable_iss_validation=false"
 

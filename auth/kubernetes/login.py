@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import Annotated
 
 from ...framework import Auth, Context, Field, Params, Request, Response, update
+from ...framework.clients.kubernetes_api import selector_matches
 from ...framework.errors import InvalidRequest, LoginRefused
-from ...framework.globs import matches
-from ...framework.kubernetes_api import selector_matches
+from ...framework.formats.globs import matches
 from .api import TokenReviewer
 from .config import Config
 from .renewal import check_account, data_for_renewal

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from typing import Annotated, Any
 
 from ...framework import Field, Request, Response, update
+from ...framework.clients.kubernetes_api import parse_selector
 from ...framework.errors import InvalidRequest
-from ...framework.globs import matches
-from ...framework.kubernetes_api import parse_selector
+from ...framework.formats.globs import matches
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ..roles import RoleName, StoredRole, StoredRoles

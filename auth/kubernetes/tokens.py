@@ -7,9 +7,9 @@ from functools import lru_cache
 from typing import Any
 
 from ...framework.errors import LoginRefused
+from ...framework.formats.web_tokens import WebToken
 from ...framework.records import dataclass
-from ...framework.trust import public_keys
-from ...framework.web_tokens import WebToken
+from ...framework.tls.trust import public_keys
 from .config import Config
 
 _CLOCK_SKEW_SECONDS = 60.0

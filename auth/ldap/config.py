@@ -9,16 +9,23 @@ from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Request, Response, read, update
+from ...framework.clients.ldap import settings as shared
+from ...framework.clients.ldap.settings import DirectorySettings, split_urls
 from ...framework.errors import InvalidRequest
-from ...framework.ldap import settings as shared
-from ...framework.ldap.settings import DirectorySettings, split_urls
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
-from ...framework.schedules import Expression, Period, Schedule, ScheduleParams, Window, normalize_schedule_changes
 from ...framework.storage import View
-from ...framework.stored_config import KEY, StoredConfig, changed_address_warnings
 from ...framework.stored_record import later_field
 from ...framework.token_params import TokenParams
+from ...framework.toolkit.schedules import (
+    Expression,
+    Period,
+    Schedule,
+    ScheduleParams,
+    Window,
+    normalize_schedule_changes,
+)
+from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings
 from ..roles import StoredRole
 
 USER_FILTER = "({{.UserAttr}}={{.Username}})"

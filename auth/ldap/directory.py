@@ -15,7 +15,7 @@ from ldap3.core.exceptions import LDAPInvalidDnError
 from ldap3.utils.conv import escape_bytes, escape_filter_chars
 from ldap3.utils.dn import escape_rdn, parse_dn
 
-from ...framework.ldap.connection import (
+from ...framework.clients.ldap.connection import (
     INCONCLUSIVE_BIND_CODES,
     MATCH_ALL_FILTER,
     Busy,

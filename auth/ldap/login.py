@@ -8,9 +8,9 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 from ...framework import Auth, Context, Field, Params, Request, Response, update
+from ...framework.clients.ldap.threads import DirectoryThreads
 from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
-from ...framework.ldap.threads import DirectoryThreads
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 from ...framework.wire import LINE, name_wire
 from ..members import is_safe_to_forward, normalize_username
 from .config import Config
@@ -97,7 +97,7 @@ class LoginRoutes(Members):
         Raises ServiceFailed if the directory is unreachable. The cause is logged but not returned to the client.
         """
         with extra("ldap", "the auth method ldap"):
-            from ...framework.ldap.connection import DirectoryError
+            from ...framework.clients.ldap.connection import DirectoryError
             from .directory import Directory
         try:
             return await self._threads.run(Directory(config.effective_at(self.clock.time())), work)

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 import orjson
 
-from ...framework.http_client import HttpClient, TransportError
+from ...framework.clients.http_client import HttpClient, TransportError
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
 

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Request, Response, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY, StoredConfig, changed_address_warnings
 from ...framework.token_params import TokenParams
+from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings
 from ...framework.wire import LINE
 from ..roles import StoredRole
 

@@ -8,8 +8,8 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Auth, Context, Field, Params, Request, Response, read, update
+from ...framework.clients.http_client import HttpClient
 from ...framework.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied, ServiceUnreachable
-from ...framework.http_client import HttpClient
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, LINE

@@ -9,10 +9,10 @@ from typing import Annotated
 
 from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY, ReadableConfig, changed_address_warnings
 from ...framework.token_params import TokenParams
+from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings
 from ...framework.wire import LINE, SECONDS
 from ..roles import StoredRole
 

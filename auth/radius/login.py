@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from ...framework import Auth, Field, Params, Request, Response, update
 from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceUnreachable
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 from ...framework.storage import ReadView
 from ...framework.wire import LINE, name_wire
 from ..members import PolicyParams, Users, is_safe_to_forward, normalize_username

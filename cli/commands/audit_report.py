@@ -11,12 +11,12 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.anomalies.log import AuditLog
+    from ...server.audit.anomalies.log import AuditLog
 
 
 def report(run: Invocation) -> int:
     """Analyze audit log files: print their anomalies or, with ``-path``, the readers of a secret."""
-    from ...server.anomalies.log import AuditLog, UnreadableLog
+    from ...server.audit.anomalies.log import AuditLog, UnreadableLog
 
     log = AuditLog(run.args)
     secret = run.flags.get_string("path")
@@ -33,7 +33,7 @@ def report(run: Invocation) -> int:
 def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     """Print the identities that read the path ``secret`` according to the log, most recent first."""
     from ...framework.clock import rfc3339
-    from ...server.anomalies.access import Readers
+    from ...server.audit.anomalies.access import Readers
 
     secret = secret.lstrip("/").removeprefix("v1/")
     readers = Readers(secret)
@@ -65,7 +65,7 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
 
 def _print_anomalies(run: Invocation, log: AuditLog) -> int:
     """Run anomaly detection on the log and print the findings."""
-    from ...server.anomalies.detector import detect_anomalies
+    from ...server.audit.anomalies.detector import detect_anomalies
     from ...server.config.model import AnomalyDetectionConfig
 
     learning_period = run.flags.get_int("learning-period") / durations.SECOND

@@ -12,16 +12,16 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.apply.exporter import Files
+    from ...server.maintenance.apply.exporter import Files
 
 
 def export(run: Invocation) -> int:
     """Export the server's configuration, and optionally its KV secrets, to a new or empty directory."""
-    from ...server.apply import sops
-    from ...server.apply.api import ApiError
-    from ...server.apply.entry import ConfigFilesError
-    from ...server.apply.exporter import write_files
-    from ...server.apply.references import escape_references
+    from ...server.maintenance.apply import sops
+    from ...server.maintenance.apply.api import ApiError
+    from ...server.maintenance.apply.entry import ConfigFilesError
+    from ...server.maintenance.apply.exporter import write_files
+    from ...server.maintenance.apply.references import escape_references
 
     directory = Path(run.args[0])
     if directory.exists() and not (directory.is_dir() and not any(directory.iterdir())):
@@ -46,7 +46,7 @@ def export(run: Invocation) -> int:
 
 async def _fetch_files(run: Invocation, *, secrets: bool) -> tuple[Files, Files]:
     """Fetch the contents of the configuration files and of the secret files (empty unless ``secrets`` is set)."""
-    from ...server.apply.exporter import Exporter
+    from ...server.maintenance.apply.exporter import Exporter
     from ..http_api import HttpApi
 
     api = HttpApi(run.client)

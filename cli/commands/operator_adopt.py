@@ -16,7 +16,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.adoption.report import ProgressCallback, Report
+    from ...server.offline.adoption.report import ProgressCallback, Report
     from ...server.seal.shares import ShareConfig
     from ...storage.vault_data import OldStore, OpensOldData
 
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 def adopt(run: Invocation) -> int:
     """Migrate a Vault or OpenBao snapshot or storage directory into the new server's storage, and print a report."""
     from ...framework.errors import CaveauError
-    from ...server.adoption.run import adopt as take_over
     from ...server.config import ConfigError, check, load
-    from ...server.logs import logs
+    from ...server.offline.adoption.run import adopt as take_over
+    from ...server.telemetry.logs import logs
     from ...storage.vault_data import Unreadable, WrongKeys
 
     if not (paths := run.flags.get_strings("config")):
@@ -110,7 +110,7 @@ class _UnsealKeyReader:
 
         ``problem`` says why the previous shares were rejected. Only shares that were typed at a prompt can be retried.
         """
-        from ...server.adoption.old_keys import parse_shares
+        from ...server.offline.adoption.old_keys import parse_shares
 
         file = self._files.get(namespace, "")
         if not file and not namespace and not sys.stdin.isatty():
@@ -129,7 +129,7 @@ class _UnsealKeyReader:
     def _prompt_share(self, label: str, entered: Set[bytes]) -> Sequence[bytes]:
         """Prompt for an unseal key until the input is valid and is not one of the shares already ``entered``."""
         from ...framework.errors import InvalidRequest
-        from ...server.adoption.old_keys import parse_shares
+        from ...server.offline.adoption.old_keys import parse_shares
 
         while True:
             text = self._run.prompt(

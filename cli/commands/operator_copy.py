@@ -66,7 +66,7 @@ async def _copy(
     source: Client, target: Client, mounts: Collection[str], problems: list[str], *, allow_lost_restrictions: bool
 ) -> None:
     """Copy the given mounts, or everything if ``mounts`` is empty. Append what was not copied to ``problems``."""
-    from ...server.apply.api import ApiError
+    from ...server.maintenance.apply.api import ApiError
     from ..copying.namespaces import copy_namespace
     from ..copying.servers import NotCopied, ServerPair
     from ..http_api import HttpApi

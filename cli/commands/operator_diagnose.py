@@ -13,7 +13,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.diagnose import Check
+    from ...server.offline.diagnose import Check
 
 _SKIPPABLE = ("listener", "storage", "autounseal")
 _STATUS_LABELS = {"ok": "success", "warn": "warning", "error": "failure", "skipped": "skipped"}
@@ -28,7 +28,7 @@ def diagnose(run: Invocation) -> int:
 
     Returns 0 if all pass, 1 for errors, 2 for warnings, and 4 if the configuration cannot be parsed.
     """
-    from ...server.diagnose import run as checks
+    from ...server.offline.diagnose import run as checks
 
     skip = run.flags.get_strings("skip")
     if unknown := [name for name in skip if name not in _SKIPPABLE]:
@@ -43,7 +43,7 @@ def diagnose(run: Invocation) -> int:
 def validate(run: Invocation) -> int:
     """Check the configuration files without starting a server. Returns 1 if there are errors, and otherwise 0."""
     from ...server.config import ConfigError, check, ineffective_directives, load, unresolved_templates
-    from ...server.diagnose import Check
+    from ...server.offline.diagnose import Check
     from ...server.process.parts import find_config_errors
 
     result = Check(_VALIDATE_CHECK_NAME)

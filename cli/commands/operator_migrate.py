@@ -19,10 +19,10 @@ _log = logging.getLogger(__name__)
 def migrate(run: Invocation) -> int:
     """Copy all entries between the two storage backends in ``-config``, or abandon a migration with ``-reset``."""
     from ...server.config import ConfigError
-    from ...server.logs import logs
-    from ...server.logs.log_levels import LEVELS
     from ...server.mounts.entry_kinds import ordered
     from ...server.process import migration
+    from ...server.telemetry.logs import logs
+    from ...server.telemetry.logs.log_levels import LEVELS
 
     if not (path := run.flags.get_string("config")):
         raise CommandError("Must specify exactly one config path using -config", 1)

@@ -16,8 +16,8 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.repair.outcome import Outcome
-    from ...server.repair.run import Request
+    from ...server.offline.repair.outcome import Outcome
+    from ...server.offline.repair.run import Request
 
 _MAX_LINES_PER_SECTION = 40
 _ADVICE_FOR_MEMBERS = (
@@ -31,7 +31,7 @@ _ADVICE_FOR_MEMBERS = (
 def repair(run: Invocation) -> int:
     """Repair the storage and print the report. Returns 0 if the server can start afterwards."""
     from ...server.config import ConfigError
-    from ...server.repair import run as steps
+    from ...server.offline.repair import run as steps
 
     try:
         request = _build_request(run)
@@ -50,10 +50,10 @@ def repair(run: Invocation) -> int:
 def _build_request(run: Invocation) -> Request:
     """Find the storage and the seals from the arguments. Raises CommandError, ConfigError and StoreError."""
     from ...server.config import load
+    from ...server.offline.repair.keys import Credentials
+    from ...server.offline.repair.membership import ConfiguredNode
+    from ...server.offline.repair.run import Request
     from ...server.process.parts import make_disabled_seals, make_seal
-    from ...server.repair.keys import Credentials
-    from ...server.repair.membership import ConfiguredNode
-    from ...server.repair.run import Request
     from ...storage.repair.location import Location
     from ...storage.seals.group import SealGroup
 
@@ -109,7 +109,7 @@ def _read_shares(run: Invocation, kind: str, purpose: str, threshold: int) -> li
 
 
 def _print_report(run: Invocation, outcome: Outcome) -> None:
-    from ...server.repair.outcome import format_sections
+    from ...server.offline.repair.outcome import format_sections
 
     if report := format_sections(outcome, None if run.flags.get_bool("dry-run") else _MAX_LINES_PER_SECTION):
         run.echo(f"{report}\n")
@@ -129,8 +129,8 @@ def _report_and_offer_revocation(run: Invocation, outcome: Outcome) -> bool:
 
 def _conclusion(outcome: Outcome) -> list[str]:
     """Return the paragraphs that follow the report."""
-    from ...server.lost_writes import ACKNOWLEDGE_COMMAND
-    from ...server.repair.outcome import REKEY_ADVICE, REKEY_WARNING, Fate
+    from ...server.maintenance.integrity.lost_writes import ACKNOWLEDGE_COMMAND
+    from ...server.offline.repair.outcome import REKEY_ADVICE, REKEY_WARNING, Fate
     from ...storage.repair.replacement import REPORT_FILE_NAME
 
     paragraphs = []

@@ -20,7 +20,7 @@ from ..invocation import Invocation
 from .data import print_keys
 
 if TYPE_CHECKING:
-    from ...server.snapshots.reader import SnapshotReader
+    from ...server.maintenance.snapshots.reader import SnapshotReader
 
 _PATH = "sys/storage/raft/snapshot"
 _VAULT_MOUNT_KEY_DEPTH = 2
@@ -99,7 +99,7 @@ def inspect(run: Invocation) -> int:
         raise CommandError("-depth must not be negative", 1)
 
     async def read_snapshot() -> tuple[dict[str, Any], dict[str, Any]]:
-        from ...server.snapshots.reader import open_snapshot
+        from ...server.maintenance.snapshots.reader import open_snapshot
 
         # Keys can only unseal Caveau's own snapshots, so Vault's are accepted only without keys.
         async with open_snapshot(
@@ -142,7 +142,7 @@ def diff(run: Invocation) -> int:
     shares = read_shares(run)
 
     async def compare() -> dict[str, Any]:
-        from ...server.snapshots.reader import diff_snapshots, open_snapshot
+        from ...server.maintenance.snapshots.reader import diff_snapshots, open_snapshot
 
         older, newer = map(_snapshot_path, run.args)
         async with open_snapshot(older) as before, open_snapshot(newer) as after:
@@ -175,7 +175,7 @@ def recover(run: Invocation) -> int:
     shares = read_shares(run)
 
     async def read() -> tuple[list[str], list[tuple[str, str, dict[str, Any]]]]:
-        from ...server.snapshots.reader import SecretDeleted, open_snapshot
+        from ...server.maintenance.snapshots.reader import SecretDeleted, open_snapshot
 
         namespace_path = f"{namespace}/" if namespace else ""
         async with open_snapshot(_snapshot_path(file)) as snapshot:

@@ -19,7 +19,7 @@ from ..invocation import Invocation
 from .operator_snapshot import UNSEAL_FLAGS, read_shares, unseal_snapshot
 
 if TYPE_CHECKING:
-    from ...server.snapshots.reader import SnapshotReader
+    from ...server.maintenance.snapshots.reader import SnapshotReader
 
 _VERIFY_PATH, _REPAIR_PATH = "sys/storage/verify", "sys/storage/repair"
 _POLL_INTERVAL_SECONDS = 0.2
@@ -182,7 +182,7 @@ def _verify_path(run: Invocation, path: Path) -> tuple[dict[str, Any], dict[str,
     """Verify a snapshot or the storage of a stopped server, and return the report with the advice that applies."""
     from ...framework.errors import CaveauError, StoreInUse
     from ...server.config import ConfigError
-    from ...server.integrity.offline import verify_directory, verify_snapshot_file
+    from ...server.maintenance.integrity.offline import verify_directory, verify_snapshot_file
 
     shares = read_shares(run)
     has_keys = bool(shares or run.flags.get_strings("config"))

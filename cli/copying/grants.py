@@ -11,8 +11,8 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from functools import partial
 
 from ...framework.errors import CaveauError
-from ...server.policy import parse_policy
-from ...server.policy.kv_grants import (
+from ...server.access.policy import parse_policy
+from ...server.access.policy.kv_grants import (
     V1_ENDPOINTS,
     V2_ENDPOINTS,
     WRITER,
@@ -22,8 +22,8 @@ from ...server.policy.kv_grants import (
     parent_folders,
     reduces_access,
 )
-from ...server.policy.paths import has_wild_segment, specificity
-from ...server.policy.restrictions import matched_part, restricts
+from ...server.access.policy.paths import has_wild_segment, specificity
+from ...server.access.policy.restrictions import matched_part, restricts
 from .servers import Mount, NotCopied, ServerPair
 
 _ONLY_IN_CAVEAU = ("detailed-metadata/", "deleted/", "restore/")

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
-from ...server.apply.api import ApiError
+from ...server.maintenance.apply.api import ApiError
 from .. import values
 from .servers import Data, Mount, NotCopied, ServerPair
 

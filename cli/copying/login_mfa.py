@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
-from ...server.apply.api_schema import ApiSchema
+from ...server.maintenance.apply.api_schema import ApiSchema
 from .servers import Data, NotCopied, ServerPair, differs
 
 _METHODS_PATH = "identity/mfa/method"

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from ...server.apply.objects import as_written, request_for
+from ...server.maintenance.apply.objects import as_written, request_for
 from .keys import check_ssh_ca, copy_ssh_default_issuer, copy_transit_key, import_pki, import_ssh, revoke_pki
 from .secrets import copy_kv
 from .servers import Data, Mount, NotCopied, RequestConverter, ServerPair

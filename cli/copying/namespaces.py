@@ -6,9 +6,9 @@ import re
 from collections.abc import Collection
 from functools import partial
 
-from ...server.apply.api import ApiError
-from ...server.apply.api_schema import ApiSchema
-from ...server.apply.owned import BUILTIN_MOUNT_TYPES
+from ...server.maintenance.apply.api import ApiError
+from ...server.maintenance.apply.api_schema import ApiSchema
+from ...server.maintenance.apply.owned import BUILTIN_MOUNT_TYPES
 from ..http_api import HttpApi
 from .grants import copy_grants
 from .identity import copy_identity, map_identity_ids

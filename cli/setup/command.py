@@ -8,7 +8,7 @@ import sys
 from pathlib import Path
 
 from ... import __version__
-from ...framework.files import write_private
+from ...framework.host.files import write_private
 from .. import terminal
 from ..client import APIError, ClientError
 from ..command import Command
@@ -183,8 +183,8 @@ def _verify_snapshot(run: Invocation, site: Site, snapshot: Path) -> None:
     """
     from ...framework.errors import CaveauError
     from ...server.config import load
+    from ...server.maintenance.snapshots.reader import open_snapshot
     from ...server.process.parts import make_seal
-    from ...server.snapshots.reader import open_snapshot
     from ...storage.snapshots.archive import incomplete_reason
 
     async def read() -> str:

@@ -13,7 +13,7 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 from string import Template
 
-from ...framework.files import write_private
+from ...framework.host.files import write_private
 from .service import run_tool
 from .site import SERVICE_USER, Site
 

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 from ...framework.errors import CaveauError, StorageDamaged, StoreInUse
-from ...framework.files import sync_path
+from ...framework.host.files import sync_path
 from ..errors import CommandError
 from .service import Service
 from .site import Site
@@ -40,7 +40,7 @@ def _is_damaged(site: Site) -> bool:
     Raises CommandError if the check fails for a reason that says nothing about the data, such as a full disk.
     """
     from ...server.config import ConfigError
-    from ...server.repair.run import HasPeers
+    from ...server.offline.repair.run import HasPeers
 
     try:
         return _dry_run_finds_damage(site)
@@ -58,9 +58,9 @@ def _dry_run_finds_damage(site: Site) -> bool:
     """Run a repair that changes nothing, and return whether it finds damage. Raises CaveauError, ConfigError and
     OSError."""
     from ...server.config import load
+    from ...server.offline.repair.keys import Credentials, KeysDoNotFit
+    from ...server.offline.repair.run import NoData, Request, repair
     from ...server.process.parts import make_seal
-    from ...server.repair.keys import Credentials, KeysDoNotFit
-    from ...server.repair.run import NoData, Request, repair
     from ...storage.repair.alarm import Alarm
     from ...storage.repair.check import check_files
     from ...storage.repair.location import Location

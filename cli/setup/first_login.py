@@ -44,7 +44,7 @@ class LocalServer:
         With ``ca_file``, also wait until that CA verifies the certificate. Raises CommandError if the service stops or
         the timeout expires.
         """
-        from ...server.certificates.pair import CertificatePair
+        from ...server.process.certificates.pair import CertificatePair
 
         client = self._client
         if ca_file and ca_file.read_bytes():

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ... import __version__
-from ...framework.install_command import record_origin
+from ...framework.host.install_command import record_origin
 from ..errors import CommandError
 
 LINK_PATH = Path("/usr/local/bin/caveau")

@@ -8,7 +8,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from ...framework.files import write_private
+from ...framework.host.files import write_private
 from .. import terminal
 from ..invocation import Invocation
 from . import installation

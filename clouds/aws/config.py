@@ -8,8 +8,8 @@ from typing import Annotated, Self
 
 from ...framework.params import Field, Params
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation, normalize_schedule_changes
-from ...framework.stored_config import changed_address_warnings, check_url
+from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
+from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import LINE
 from ..aws_hosts import get_partition, is_service_host, partition_of, regional_host
 from .signature import Credentials

@@ -8,10 +8,10 @@ from collections.abc import AsyncIterator, Mapping
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
-from ...framework import json_api
+from ...framework.clients import json_api
+from ...framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient
 from ...framework.messages import NOTHING
 from ..server_credentials import Permission, check_recipients
 from . import identity

@@ -9,8 +9,8 @@ import uuid
 from collections.abc import Mapping
 from typing import Any
 
+from ...framework.clients.json_api import ApiError
 from ...framework.clock import rfc3339
-from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 from .api import AzureClient
 

@@ -11,8 +11,8 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.params import Field, Params
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation, normalize_schedule_changes
-from ...framework.stored_config import changed_address_warnings, check_url
+from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
+from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import LINE, SECONDS
 from ..azure_hosts import get_cloud
 

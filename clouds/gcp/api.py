@@ -13,17 +13,17 @@ from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 from urllib.parse import quote, urlencode
 
-from ...framework import json_api
+from ...framework.clients import json_api
+from ...framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, HttpClient
 from ...framework.clock import Clock
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
-from ...framework.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, HttpClient
-from ...framework.jsontext import parse_object
+from ...framework.formats.jsontext import parse_object
+from ...framework.host.optional_packages import extra
 from ...framework.messages import NOTHING
-from ...framework.optional_packages import extra
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
-from ...framework.stored_config import StoredConfig
+from ...framework.toolkit.stored_config import StoredConfig
 from ..server_credentials import Permission, check_recipients
 from .config import TOKEN_URL, GoogleConfig, parse_key
 

@@ -24,11 +24,11 @@ from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar
 
 from ...framework import Context, Engine, Intent, System
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, Conflict, Unavailable
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation
 from ...framework.storage import ReadView, View
-from ...framework.tasks import NamedLocks
+from ...framework.toolkit.schedules import AutomatedRotation
 from ..failures import notify_on_failure
 from .pending import Account, AccountError, PendingPasswords, complete_rotation, find_accepted_password
 

@@ -16,8 +16,8 @@ from ...framework import Context, Field, Intent, Params, Request, Response, reco
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.settings import Settings
-from ...framework.stored_config import KEY, StoredConfig, changed_address_warnings, check_url
 from ...framework.stored_record import from_stored, tuples
+from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings, check_url
 from ...framework.wire import LINE
 from ..client_tls import tls_context
 from .api import AclApi, RequestRejected

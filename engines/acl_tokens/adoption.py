@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b64encode
 
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
-from ...framework.stored_config import KEY
+from ...framework.toolkit.stored_config import KEY
 from .consul import Consul, ConsulAccess
 from .consul import Role as ConsulRole
 from .nomad import LEASE_CONFIG_KEY, LeaseConfig, Nomad, NomadAccess

@@ -13,10 +13,10 @@ from urllib.parse import quote, urlencode
 
 import orjson
 
-from ...framework.http_client import ConnectError, HttpClient, TransportError
-from ...framework.json_api import ApiError
+from ...framework.clients.http_client import ConnectError, HttpClient, TransportError
+from ...framework.clients.json_api import ApiError
+from ...framework.clients.retries import ApiRetries
 from ...framework.messages import NOTHING
-from ...framework.retries import ApiRetries
 
 _FORBIDDEN, _NOT_FOUND = 403, 404
 _TOKEN_NOT_FOUND = re.compile("ACL not found|nonexistent token")  # Consul and Nomad have no status code for this.

@@ -8,8 +8,8 @@ from typing import Annotated, Any, Self
 from uuid import uuid4
 
 from ...framework import Field, Lease, NoParams, Params, Request, Response, read, renew, revoke, update
-from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRINGS, Wire

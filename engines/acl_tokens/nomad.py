@@ -27,7 +27,7 @@ from ...framework.records import dataclass
 from ...framework.routes import Declaration, list_
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
-from ...framework.stored_config import KEY
+from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import SECONDS
 from ..name_templates import shorten_name
 from ..stored_roles import RoleName

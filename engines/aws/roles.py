@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
-from ...framework.jsontext import dumps, loads
+from ...framework.formats.jsontext import dumps, loads
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import LIMITS, PAIRS, SECONDS

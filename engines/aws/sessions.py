@@ -9,7 +9,7 @@ from urllib.parse import unquote
 from ...clouds.aws.api import AwsApi, AwsError, Element, parse_sts_credentials
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.jsontext import dumps, loads
+from ...framework.formats.jsontext import dumps, loads
 from .config import RootConfig
 from .roles import Role, minify_policy
 from .users import tag_params

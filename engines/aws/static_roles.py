@@ -12,14 +12,14 @@ from ...clouds.aws.api import AssumedRole, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...framework import Context, Field, Intent, Request, delete, list_, read, recover, update
 from ...framework.clock import rfc3339
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass
-from ...framework.schedules import Schedule, normalize_schedule_changes
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
-from ...framework.tasks import NamedLocks
+from ...framework.toolkit.schedules import Schedule, normalize_schedule_changes
 from ...framework.wire import PAIRS
 from ..failures import notify_on_failure
 from ..stored_roles import RoleName

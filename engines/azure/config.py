@@ -9,10 +9,10 @@ from ...clouds.azure.config import AzureAccess
 from ...clouds.azure.rotation import RotatedApplication
 from ...framework import Context, Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.clock import rfc3339
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY
-from ...framework.tasks import NamedLocks
+from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import SECONDS
 
 _NO_FEDERATION_WARNING = (

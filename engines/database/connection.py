@@ -13,12 +13,12 @@ from typing import Annotated, Any
 from urllib.parse import unquote
 
 from ...framework.errors import InvalidRequest
-from ...framework.globs import matches
-from ...framework.jsontext import dumps, loads
+from ...framework.formats.globs import matches
+from ...framework.formats.jsontext import dumps, loads
 from ...framework.params import Field
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation
 from ...framework.stored_record import from_stored, later_field, to_stored
+from ...framework.toolkit.schedules import AutomatedRotation
 from ...framework.wire import STRINGS, parse_bool
 
 _SECRET_SETTINGS = frozenset({"password", "private_key", "service_account_json", "pem_bundle", "pem_json"})

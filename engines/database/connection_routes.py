@@ -9,23 +9,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
-from ...framework import (
-    Context,
-    Field,
-    NoParams,
-    Params,
-    Request,
-    Response,
-    delete,
-    list_,
-    read,
-    tasks,
-    update,
-)  # fmt: skip
+from ...framework import Context, Field, NoParams, Params, Request, Response, delete, list_, read, update  # fmt: skip
+from ...framework.concurrency import tasks  # fmt: skip
+from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.schedules import normalize_schedule_changes
 from ...framework.storage import ReadView, View
-from ...framework.tasks import wait_at_most
+from ...framework.toolkit.schedules import normalize_schedule_changes
 from .. import passwords
 from ..accounts import Account, AccountEngine, PasswordRotator, RotationEvent, find_accepted_password
 from ..name_templates import render

@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
+from ...framework.concurrency.offload import run_keygen
 from ...framework.errors import InvalidRequest
-from ...framework.offload import run_keygen
 from .servers import Credential, DatabaseServer
 
 _SETTINGS_BY_TYPE = {

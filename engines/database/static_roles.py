@@ -12,9 +12,9 @@ from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import to_stored
+from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.wire import LINE, STRINGS
 from ..accounts import PasswordRotator, RotationEvent
 from ..stored_roles import RoleName

@@ -17,10 +17,10 @@ from ...clouds.gcp.keys import (
     was_created_around,
 )
 from ...framework import Context, Intent, Request, recover
-from ...framework.json_api import ApiError, settle_if_rejected
+from ...framework.clients.json_api import ApiError, settle_if_rejected
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.records import dataclass
 from ...framework.storage import View
-from ...framework.tasks import NamedLocks
 from .config import ConfigRoutes
 
 

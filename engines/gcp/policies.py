@@ -10,8 +10,8 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from ...clouds.gcp.api import GoogleClient
+from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest
-from ...framework.json_api import ApiError
 from .resources import Resource
 
 Roles = Mapping[str, Collection[str]]

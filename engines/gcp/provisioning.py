@@ -14,8 +14,8 @@ from ...clouds.gcp.api import GoogleClient, account_path
 from ...clouds.gcp.config import parse_key
 from ...clouds.gcp.keys import delete_key, key_file
 from ...framework import Intent, Request, recover
+from ...framework.clients.json_api import ApiError
 from ...framework.errors import CaveauError, InvalidRequest
-from ...framework.json_api import ApiError
 from ...framework.storage import ReadView, View
 from . import policies, resources
 from .accounts import Account

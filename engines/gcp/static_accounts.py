@@ -8,8 +8,8 @@ from typing import Annotated, Any
 
 from ...clouds.gcp.api import GoogleClient, ServiceAccount
 from ...framework import Field, Request, Response, delete, list_, read, update
+from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.json_api import ApiError
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View

@@ -9,10 +9,10 @@ from typing import Any
 
 from ...framework import Engine
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
+from ...framework.clients.kubernetes_api import path_of
 from ...framework.errors import InvalidRequest
-from ...framework.kubernetes_api import path_of
-from ...framework.stored_config import KEY
 from ...framework.stored_record import tuples
+from ...framework.toolkit.stored_config import KEY
 from .config import Config
 from .manifests import rbac_path, service_accounts_path
 from .roles import Role, validate_role_syntax

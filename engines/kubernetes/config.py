@@ -8,12 +8,12 @@ from typing import Annotated, Any
 
 from ...clouds.server_credentials import check_recipients
 from ...framework import Context, Field, NoParams, Params, Request, Response, System, delete, read, update
+from ...framework.clients.kubernetes_api import ApiServer, Cluster
 from ...framework.errors import InvalidRequest, NotSet
-from ...framework.kubernetes_api import ApiServer, Cluster
-from ...framework.pod import api_address
+from ...framework.host.pod import api_address
 from ...framework.records import dataclass
-from ...framework.stored_config import KEY, ReadableConfig, changed_address_warnings, check_url
-from ...framework.trust import certificates_in
+from ...framework.tls.trust import certificates_in
+from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings, check_url
 
 _RBAC = "rbac.authorization.k8s.io"
 _REQUIRED_PERMISSIONS = (

@@ -7,11 +7,11 @@ from functools import partial
 from typing import Annotated, Any
 
 from ...framework import Context, Field, Lease, Request, Response, revoke, update
+from ...framework.clients.json_api import ApiError
+from ...framework.clients.kubernetes_api import ApiServer, parse_selector, path_of, selector_matches
+from ...framework.concurrency.offload import run_in_thread
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import InvalidRequest
-from ...framework.json_api import ApiError
-from ...framework.kubernetes_api import ApiServer, parse_selector, path_of, selector_matches
-from ...framework.offload import run_in_thread
-from ...framework.tasks import NamedLocks
 from ...framework.wire import SECONDS, format_duration
 from ..failures import notify_on_failure
 from . import manifests

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.kubernetes_api import path_of
+from ...framework.clients.kubernetes_api import path_of
 from .rbac_rules import parse_rules
 from .roles import Role
 

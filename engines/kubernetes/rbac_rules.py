@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
-from ...framework.yamltext import loads
+from ...framework.formats.yamltext import loads
 
 _FIELDS = {name.lower(): name for name in ("verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs")}
 _MAX_WARNINGS = 10

@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Annotated, Any, Self
 
 from ...framework import Field, Params, Request, Response, delete, list_, read, update
+from ...framework.clients.kubernetes_api import parse_selector
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest, existing
-from ...framework.kubernetes_api import parse_selector
 from ...framework.listing import list_response
 from ...framework.messages import NOTHING
-from ...framework.offload import run_in_thread
 from ...framework.params import PageParams
 from ...framework.records import dataclass
 from ...framework.settings import Settings

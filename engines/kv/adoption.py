@@ -13,8 +13,8 @@ from itertools import islice
 
 from ...framework.adoption import NewMount, OldMount
 from ...framework.clock import exact_rfc3339
-from ...framework.jsontext import loads
-from ...framework.protobuf import Timestamp
+from ...framework.formats.jsontext import loads
+from ...framework.formats.protobuf import Timestamp
 from ...framework.storage import View
 from . import authors, proto, v1
 from .authors import Author

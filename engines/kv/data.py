@@ -10,11 +10,11 @@ import orjson
 
 from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, NotFound, PermissionDenied
-from ...framework.jsontext import MAX_DEPTH, loads
-from ...framework.kv_backend import noop_handler
+from ...framework.formats.jsontext import MAX_DEPTH, loads
 from ...framework.messages import NOT_ASKED, Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, patch, read, update
+from ...framework.toolkit.kv_backend import noop_handler
 from ...framework.wire import INT, MAP, Wire
 from .authors import author, prune_authors
 from .paths import check_writable

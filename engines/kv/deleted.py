@@ -17,11 +17,11 @@ from typing import Any
 
 from ...framework.clock import rfc3339
 from ...framework.errors import NotFound, PermissionDenied, existing
-from ...framework.intact_reads import get_intact, is_stored
-from ...framework.kv_backend import ExportedSecret, noop_handler
 from ...framework.messages import Request
 from ...framework.routes import delete, list_, read, update
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import get_intact, is_stored
+from ...framework.toolkit.kv_backend import ExportedSecret, noop_handler
 from . import paths
 from .records import Secret, SecretWithHistory, mark_destroyed, unpack_version
 from .secrets import FolderParams, SecretPath

@@ -9,9 +9,9 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework.clock import rfc3339
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
-from ...framework.jsontext import dumps
+from ...framework.formats.jsontext import dumps
 from ...framework.messages import Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, list_, patch, read, scan, update

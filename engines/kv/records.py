@@ -12,11 +12,11 @@ from typing import Annotated, Any, NamedTuple
 import orjson
 
 from ...framework.clock import parse_rfc3339
-from ...framework.limits import min_limit
 from ...framework.params import Field
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.stored_record import LATER, check_known
+from ...framework.toolkit.limits import min_limit
 from ...framework.wire import INT, SECONDS, SIGNED_SECONDS, Wire, format_duration
 from . import authors
 from .authors import Author

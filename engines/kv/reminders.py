@@ -9,8 +9,8 @@ from __future__ import annotations
 from contextlib import suppress
 
 from ...framework.clock import rfc3339
-from ...framework.kv_backend import EXPIRES, KvBackend, expiry
 from ...framework.storage import View
+from ...framework.toolkit.kv_backend import EXPIRES, KvBackend, expiry
 from .records import Secret
 
 TASK_PREFIX = "reminders/"

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from ...framework.clock import rfc3339
-from ...framework.intact_reads import get_intact
 from ...framework.repair import Fate, LostEntry, RepairRules
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import get_intact
 from .records import Config, Secret, make_version, mark_destroyed, unpack_version
 
 _METADATA, _VERSIONS = "metadata/", "versions/"

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from math import inf
 
-from ...framework.jsonpieces import loads_stored
+from ...framework.formats.jsonpieces import loads_stored
 
 _USER = r"(?:user|login|e-?mail)(?:[ _-]?(?:name|address))?"
 _ADDRESS = r"ur[il]|web ?site|host(?:[ _-]?name)?|address"

@@ -24,12 +24,12 @@ from typing import Annotated
 from ...framework.clock import parse_rfc3339, rfc3339
 from ...framework.engine import Context
 from ...framework.errors import DamagedEntry
-from ...framework.intact_reads import IntactView, get_intact
-from ...framework.kv_backend import KvBackend
 from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import IntactView, get_intact
+from ...framework.toolkit.kv_backend import KvBackend
 from . import reminders, v1
 from .records import (
     Config,

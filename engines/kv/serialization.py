@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...framework import jsonpieces
-from ...framework.jsontext import dumps_as_sent
+from ...framework.formats import jsonpieces
+from ...framework.formats.jsontext import dumps_as_sent
 from ...framework.messages import Request
 
 

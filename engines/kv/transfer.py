@@ -11,12 +11,12 @@ from typing import Any, Final
 
 from orjson import Fragment
 
-from ...framework import jsonpieces
 from ...framework.clock import parse_rfc3339, rfc3339
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.kv_backend import ExportedSecret, noop_handler
+from ...framework.formats import jsonpieces
 from ...framework.messages import Caller, Request
 from ...framework.storage import ReadView
+from ...framework.toolkit.kv_backend import ExportedSecret, noop_handler
 from .records import Config, Secret, SecretWithHistory, is_readable, make_version, unpack_version, with_deletion_time
 from .secrets import SecretStore
 

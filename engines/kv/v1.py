@@ -16,13 +16,13 @@ import orjson
 from ...framework.clock import rfc3339
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest, NotFound, Unavailable, existing
-from ...framework.intact_reads import get_intact, is_stored
-from ...framework.jsontext import loads
-from ...framework.kv_backend import ExportedSecret, KvBackend
+from ...framework.formats.jsontext import loads
 from ...framework.messages import Caller, Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import delete, list_, read, scan, update
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import get_intact, is_stored
+from ...framework.toolkit.kv_backend import ExportedSecret, KvBackend
 from ...framework.wire import parse_duration
 from . import paths
 from .records import Secret, SecretWithHistory

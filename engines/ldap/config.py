@@ -8,12 +8,12 @@ from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...framework import Field
+from ...framework.clients.ldap import settings as shared
+from ...framework.clients.ldap.settings import DirectorySettings
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.ldap import settings as shared
-from ...framework.ldap.settings import DirectorySettings
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation
+from ...framework.toolkit.schedules import AutomatedRotation
 
 KEY = "config"
 _USER_ATTRIBUTE_BY_SCHEMA = {"openldap": "cn", "ad": "userPrincipalName", "racf": "racfid"}

@@ -10,13 +10,13 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
 from ...framework import Context, Intent, NoParams, Params, Request, Response, delete, read, recover, update
+from ...framework.clients.ldap.threads import DirectoryThreads
 from ...framework.errors import InvalidRequest, existing
-from ...framework.ldap.threads import DirectoryThreads
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
-from ...framework.schedules import normalize_schedule_changes
 from ...framework.storage import ReadView, View
-from ...framework.stored_config import changed_address_warnings
+from ...framework.toolkit.schedules import normalize_schedule_changes
+from ...framework.toolkit.stored_config import changed_address_warnings
 from .. import passwords
 from ..accounts import AccountEngine, AccountError, ChangeRejected, PasswordRotator, RotationEvent
 from .config import KEY, Config
@@ -134,7 +134,7 @@ class ConfigRoutes(AccountEngine):
         for invalid settings or accounts.
         """
         with extra("ldap", "the secrets engine ldap"):
-            from ...framework.ldap.connection import DirectoryError, NoResponse
+            from ...framework.clients.ldap.connection import DirectoryError, NoResponse
             from .directory import Directory
         config, bind_passwords = await self._load_bind_config()
         try:

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from textwrap import dedent
 
-from ...framework import base64text
 from ...framework.errors import InvalidRequest
+from ...framework.formats import base64text
 from ...framework.records import dataclass
 from .. import name_templates
 

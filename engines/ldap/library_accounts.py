@@ -8,8 +8,8 @@ from urllib.parse import quote
 
 from ...framework import Request
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.schedules import AutomatedRotation
 from ..accounts import PasswordRotator, RotationEvent
 from .config_routes import ConfigRoutes, check_encrypted
 

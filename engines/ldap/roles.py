@@ -6,8 +6,8 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Field, Request, Response, delete, list_, read, update
-from ...framework.base64text import decode_text
 from ...framework.errors import InvalidRequest, existing
+from ...framework.formats.base64text import decode_text
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRING

@@ -9,8 +9,8 @@ from ...framework import Field
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.schedules import AutomatedRotation
 from ...framework.wire import LINE
 from ..accounts import PasswordRotator, RotationEvent
 from .config_routes import ConfigRoutes, check_encrypted

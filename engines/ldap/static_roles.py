@@ -8,8 +8,8 @@ from typing import Any
 from ...framework import Context, Intent, Request, Response, delete, list_, read, recover, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ...framework.schedules import normalize_schedule_changes
 from ...framework.storage import View
+from ...framework.toolkit.schedules import normalize_schedule_changes
 from .config_routes import ConfigRoutes
 from .managed import check_unclaimed, claim_dn, release
 from .names import FolderParams, NestedName, list_folder

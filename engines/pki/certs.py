@@ -8,7 +8,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from ...framework.clock import rfc3339
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import NotFound, existing
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params

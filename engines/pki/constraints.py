@@ -10,9 +10,9 @@ from urllib.parse import urlsplit
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from ...framework.cidr import network
 from ...framework.errors import InvalidRequest
-from ...framework.name_constraints import forbidden_names
+from ...framework.formats.cidr import network
+from ...framework.tls.name_constraints import forbidden_names
 from .authorities import Issuer, is_issued_by_parent
 from .names import Address, Names, host_name
 from .x509_extensions import Extensions

@@ -20,10 +20,10 @@ from typing import Any
 import orjson
 from cryptography import x509
 
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.engine import Context
 from ...framework.errors import CaveauError, InvalidRequest
-from ...framework.offload import run_in_thread
 from ...framework.storage import ReadView, View
 from ...framework.wire import parse_duration
 from . import crl_builder

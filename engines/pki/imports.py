@@ -8,9 +8,9 @@ from typing import Annotated, Any
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
-from ...framework.offload import run_in_thread
 from ...framework.params import Field, Params
 from ...framework.routes import update
 from . import pem

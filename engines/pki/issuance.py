@@ -16,10 +16,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client
-from ...framework.offload import run_in_thread
 from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ...framework.jsontext import dumps
+from ...framework.formats.jsontext import dumps
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, patch, read, update

@@ -7,8 +7,8 @@ from functools import cache
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from ...framework.concurrency.offload import run_keygen
 from ...framework.errors import InvalidRequest
-from ...framework.offload import run_keygen
 
 PrivateKey = (
     rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey | mldsa.MLDSA44PrivateKey

@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterable, Sequence
 from fnmatch import fnmatchcase
 
-from ...framework.cidr import address_in
 from ...framework.errors import InvalidRequest
+from ...framework.formats.cidr import address_in
 from .names import HOST_LABEL, Names, email_address, host_name, ip_address, parse_other_sans
 from .role_fields import RoleFields
 

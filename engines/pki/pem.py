@@ -19,8 +19,8 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 from pybase64 import b64decode
 
+from ...framework.concurrency.offload import run_in_thread, run_keygen
 from ...framework.errors import InvalidRequest
-from ...framework.offload import run_in_thread, run_keygen
 from ...framework.records import dataclass
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent

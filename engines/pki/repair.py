@@ -8,10 +8,10 @@ from __future__ import annotations
 import orjson
 
 from ...framework.errors import CorruptEntry
-from ...framework.intact_reads import get_intact
 from ...framework.repair import Fate, LostEntry, RepairRules
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored
+from ...framework.toolkit.intact_reads import get_intact
 from .crl_builder import Revocation
 from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_BY
 

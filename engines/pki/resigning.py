@@ -9,8 +9,8 @@ from typing import Annotated, Any
 
 from cryptography import x509
 
-from ...framework import base64text
 from ...framework.errors import InvalidRequest
+from ...framework.formats import base64text
 from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update

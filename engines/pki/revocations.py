@@ -7,12 +7,12 @@ from typing import Annotated, Any
 from cryptography import x509
 
 from ...framework.clock import rfc3339
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
-from ...framework.kv_backend import noop_handler
 from ...framework.messages import Request, Response
-from ...framework.offload import run_in_thread
 from ...framework.params import Field, Params
 from ...framework.routes import update
+from ...framework.toolkit.kv_backend import noop_handler
 from . import pem
 from .authorities import Issuer, format_serial, is_issued_by_parent, spki
 from .crl_store import CrlStore, can_sign_crls

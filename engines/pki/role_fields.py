@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any
 
-from ...framework.cidr import network
 from ...framework.errors import InvalidRequest
+from ...framework.formats.cidr import network
 from ...framework.params import Field, Params
 from ...framework.wire import LIMITS, LIST, SECONDS, Wire
 from . import signature_algorithms, subject, x509_extensions

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...framework.concurrency.offload import run_external, run_in_thread
 from ...framework.errors import InvalidRequest
-from ...framework.offload import run_external, run_in_thread
 from ...framework.records import dataclass
 from ..external_keys import ExternalPrivateKey
 from . import der

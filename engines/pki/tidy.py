@@ -16,8 +16,8 @@ from typing import Annotated, Any
 import orjson
 from cryptography import x509
 
-from ...framework import tasks
 from ...framework.clock import rfc3339
+from ...framework.concurrency import tasks
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response, tidying, with_warning

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ...framework import Engine
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
-from ...framework.stored_config import KEY
+from ...framework.toolkit.stored_config import KEY
 from .config import LEASE_CONFIG_KEY, LeaseConfig
 from .connection import Connection
 from .roles import Role, build_role

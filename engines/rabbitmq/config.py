@@ -7,12 +7,12 @@ from dataclasses import replace
 from typing import Annotated, Any, TypeVar
 
 from ...framework import Context, Field, Intent, NoParams, Params, Request, read, recover, update
+from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest, existing
-from ...framework.json_api import ApiError
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.storage import ReadView, View
-from ...framework.stored_config import KEY, StoredConfig, check_url
+from ...framework.toolkit.stored_config import KEY, StoredConfig, check_url
 from ...framework.wire import SECONDS
 from .. import passwords
 from ..accounts import AccountEngine, AccountError, ChangeRejected, PasswordRotator, RotationEvent

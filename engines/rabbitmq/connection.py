@@ -8,7 +8,7 @@ from typing import Annotated
 
 from ...framework.params import Field
 from ...framework.records import dataclass
-from ...framework.schedules import AutomatedRotation
+from ...framework.toolkit.schedules import AutomatedRotation
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
-from ...framework.offload import run_in_thread
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.storage import View
 from .issuers import Issuer, Issuers
 from .keys import parse_private

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Final
 
+from ...framework.concurrency.offload import run_keygen
 from ...framework.errors import InvalidRequest, existing
 from ...framework.messages import Request, Response
-from ...framework.offload import run_keygen
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import compile_template, delete, list_, read, update
 from .issuers import DEFAULT, Issuer, Issuers

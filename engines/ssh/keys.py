@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_public_key,
 )  # fmt: skip
 
+from ...framework.concurrency.offload import run_keygen
 from ...framework.errors import InvalidRequest
-from ...framework.offload import run_keygen
 from ...framework.records import dataclass
 from ..rsa_keys import is_consistent
 

@@ -12,8 +12,8 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework import Context, Lease, Request, Response, View, delete, read, revoke, update
-from ...framework.cidr import address_in
 from ...framework.errors import InvalidRequest, NotFound
+from ...framework.formats.cidr import address_in
 from ...framework.params import Field, NoParams, Params
 from .role_fields import OTP, RoleFields, split_names
 from .roles import RoleName

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import field
 from typing import Annotated, Any
 
-from ...framework.cidr import check_cidrs
 from ...framework.errors import InvalidRequest
+from ...framework.formats.cidr import check_cidrs
 from ...framework.params import Field, Params
 from ...framework.wire import COMMA_INTS, COMMA_TEXT, OBJECT, PAIRS, SECONDS
 from .certificates import RSA_ALGORITHMS

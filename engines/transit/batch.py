@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from time import perf_counter
 from typing import Annotated, Any
 
-from ...framework.base64text import decode_input
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode_input
 from ...framework.messages import Response
 from ...framework.params import Field, Params
 from ...framework.wire import LIST, STRING, Wire, type_name
@@ -17,7 +17,7 @@ Item = Mapping[str, Any]
 ItemHandler = Callable[[Item], dict[str, Any]]
 """Returns the result of one item, or raises InvalidRequest."""
 ThreadRunner = Callable[..., Awaitable[Any]]
-"""Runs slow work in a thread, off the event loop. See ``framework/offload.py``."""
+"""Runs slow work in a thread, off the event loop. See ``framework/concurrency/offload.py``."""
 
 _TIME_SLICE_SECONDS = 0.005  # Yield to other requests after this long.
 _BATCH = Wire("slice", {"type": "array", "items": {"type": "object"}}, LIST.parse, lambda: None)

@@ -11,13 +11,13 @@ from typing import Annotated, Any
 
 from pybase64 import b64encode_as_string
 
-from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.kv_backend import noop_handler
+from ...framework.formats.base64text import decode
 from ...framework.messages import NOT_ASKED, Request, Response, with_warning
 from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.storage import View
+from ...framework.toolkit.kv_backend import noop_handler
 from ...framework.wire import INT
 from . import batch, batch_fast_path
 from .encryption import get_cipher

@@ -12,12 +12,12 @@ from typing import Annotated, Any, cast
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import load_der_private_key
 
-from ...framework.base64text import decode
+from ...framework.concurrency.offload import run_in_thread, run_keygen
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest, NotFound
+from ...framework.formats.base64text import decode
 from ...framework.memo import Memo
 from ...framework.messages import Request
-from ...framework.offload import run_in_thread, run_keygen
 from ...framework.params import Field, NoParams
 from ...framework.routes import read, update
 from ...framework.storage import View

@@ -9,13 +9,13 @@ from typing import Annotated, Any
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
 
-from ...framework import tools
-from ...framework.base64text import decode_input
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode_input
 from ...framework.messages import Request, Response
-from ...framework.offload import run_in_thread
 from ...framework.params import Field
 from ...framework.routes import update
+from ...framework.toolkit import tools
 from ...framework.wire import INT
 from . import batch
 from .named_key import Key, encode_versioned

@@ -6,12 +6,12 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Any, ClassVar
 
-from ...framework.base64text import decode, decode_input
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode, decode_input
 from ...framework.messages import Request, Response, with_warning
 from ...framework.params import Field
 from ...framework.routes import update
-from ...framework.tools import THREAD_THRESHOLD_BYTES
+from ...framework.toolkit.tools import THREAD_THRESHOLD_BYTES
 from . import batch, batch_fast_path
 from .encryption import MISSING_CONTEXT_MESSAGE
 from .external import resolve_external_keys, thread_runner

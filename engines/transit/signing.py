@@ -20,8 +20,8 @@ from cryptography.hazmat.primitives.asymmetric.utils import (
 )
 from pybase64 import b64encode_as_string
 
-from ...framework.base64text import decode, decode_unpadded, encode_urlsafe
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode, decode_unpadded, encode_urlsafe
 from ...framework.records import dataclass
 from ..external_keys import ExternalPrivateKey, digest
 from .named_key import PrivateKey, PublicKey

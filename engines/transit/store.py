@@ -18,10 +18,10 @@ from typing import Annotated, Any, TypeVar
 import orjson
 
 from ...framework.clock import rfc3339
+from ...framework.concurrency.offload import run_keygen
 from ...framework.engine import Context, Engine
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.memo import Memo
-from ...framework.offload import run_keygen
 from ...framework.params import Field, Params
 from ...framework.storage import ReadView, View
 from .keytypes import KeyType

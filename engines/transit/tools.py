@@ -6,7 +6,7 @@ from ...framework.engine import Engine
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.routes import update
-from ...framework.tools import HashParams, RandomParams, hash_input, random_bytes
+from ...framework.toolkit.tools import HashParams, RandomParams, hash_input, random_bytes
 
 
 class ToolRoutes(Engine):

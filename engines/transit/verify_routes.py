@@ -7,13 +7,13 @@ from typing import Annotated, Any
 
 from cryptography.exceptions import InvalidSignature
 
-from ...framework.base64text import decode, decode_input
+from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode, decode_input
 from ...framework.messages import Request, Response
-from ...framework.offload import run_in_thread
 from ...framework.params import Field
 from ...framework.routes import update
-from ...framework.tools import THREAD_THRESHOLD_BYTES
+from ...framework.toolkit.tools import THREAD_THRESHOLD_BYTES
 from . import batch
 from .macs import check_cmac, compute_cmac, compute_hmac, item_mac_length, macs_equal
 from .named_key import BAD_CONTEXT, Key

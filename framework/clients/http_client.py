@@ -12,10 +12,10 @@ from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
-from .messages import NOTHING
-from .records import dataclass
+from ..messages import NOTHING
+from ..records import dataclass
+from ..tls.trust import client_context
 from .retries import Retries
-from .trust import client_context
 
 if TYPE_CHECKING:
     from ssl import SSLContext

@@ -9,13 +9,13 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from .engine import System
-from .errors import InvalidRequest, ServiceFailed
+from ..engine import System
+from ..errors import InvalidRequest, ServiceFailed
+from ..formats.jsontext import parse_object
+from ..messages import NOTHING, Intent
+from ..storage import View
 from .http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, TransportError
-from .jsontext import parse_object
-from .messages import NOTHING, Intent
 from .retries import TIMEOUT, ApiRetries
-from .storage import View
 
 T = TypeVar("T")
 

@@ -9,17 +9,17 @@ from functools import lru_cache
 from typing import Annotated, Any
 from urllib.parse import quote
 
+from ..clock import Clock
+from ..formats.yamltext import loads
+from ..host.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
+from ..params import Field
+from ..records import dataclass
+from ..settings import Settings
 from . import json_api
-from .clock import Clock
 from .http_client import HttpClient
 from .json_api import ApiError
-from .params import Field
-from .pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
-from .records import dataclass
-from .settings import Settings
-from .yamltext import loads
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.framework.kubernetes_api")
 
 _MAX_CONCURRENT_REQUESTS = 32  # thousands of pods may start at the same moment
 _REREAD_SECONDS = 60.0  # Kubernetes replaces the files of a pod long before they expire

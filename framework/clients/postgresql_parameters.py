@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Mapping
 from urllib.parse import parse_qsl, quote, unquote
 
-from .errors import InvalidRequest
+from ..errors import InvalidRequest
 
 _VARIABLES = {
     "application_name": "PGAPPNAME",

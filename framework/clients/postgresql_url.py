@@ -19,12 +19,12 @@ from urllib.parse import urlencode
 
 import asyncpg
 
-from .messages import NOTHING
+from ..messages import NOTHING
+from ..server_files import ServerFiles
+from ..tls.trust import without_certificate
 from .postgresql_parameters import hosts_and_ports, invalid_url, parse_connection_string, with_defaults
-from .server_files import ServerFiles
-from .trust import without_certificate
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.framework.postgresql_url")
 
 COMMAND_TIMEOUT_SECONDS = 60.0
 """A connection that is silent for this time counts as broken."""

@@ -30,9 +30,9 @@ from urllib.request import AbstractHTTPHandler, BaseHandler, OpenerDirector, Pro
 
 from multidict import CIMultiDict
 
+from ..tls.trust import accept_short_wildcards, client_context
 from .dialing import connect_blocking
 from .http_client import BaseHttpClient, Response, TransportError, describe_error
-from .trust import accept_short_wildcards, client_context
 
 
 class StdlibHttpClient(BaseHttpClient):

@@ -9,9 +9,9 @@ from contextlib import suppress
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
-from .errors import CaveauError, forget_traceback
+from ..errors import CaveauError, forget_traceback
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.framework.tasks")
 
 T = TypeVar("T")
 

@@ -6,7 +6,7 @@ import ipaddress
 from collections.abc import Sequence
 from functools import lru_cache
 
-from .errors import InvalidRequest
+from ..errors import InvalidRequest
 
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 

@@ -17,9 +17,9 @@ from typing import Any, Final
 
 import orjson
 
-from ..framework.errors import InvalidRequest
-from ..framework.records import dataclass
-from ..framework.regex import DEFAULT_MAX_MEMORY_BYTES, Regex, RegexError, compile_legacy
+from ..errors import InvalidRequest
+from ..records import dataclass
+from .regex import DEFAULT_MAX_MEMORY_BYTES, Regex, RegexError, compile_legacy
 
 Entry = Mapping[str, Any]
 Predicate = Callable[[Entry], bool]

@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias, TypeVar
 
-from .records import dataclass
+from ..records import dataclass
 
 T = TypeVar("T")
 

@@ -8,8 +8,8 @@ import re
 from dataclasses import fields
 from typing import Any
 
+from ..records import dataclass
 from . import jsontext
-from .records import dataclass
 
 MAX_DEPTH = jsontext.MAX_DEPTH - 10
 """The most levels that a request may have. Responses need a few more for their envelope."""

@@ -18,8 +18,8 @@ from dataclasses import fields
 from time import perf_counter
 from typing import Any
 
+from ..concurrency.cooperative_yield import CooperativeYield, long_step
 from . import jsontext
-from .cooperative_yield import CooperativeYield, long_step
 from .jsonlimits import LimitExceeded, Limits, Reader
 
 MAX_PIECE_BYTES = 64 << 10

@@ -8,10 +8,10 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from .engine import Engine
+from ..engine import Engine
+from ..params import Spec
+from ..routes import METHODS, Route
 from .operation_names import Names, shape_of, type_name
-from .params import Spec
-from .routes import METHODS, Route
 
 _METHODS = frozenset(METHODS.values())
 _LIST_OPERATIONS: Final = ("list", "scan")

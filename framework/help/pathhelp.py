@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import textwrap
 
-from .engine import Engine
-from .routes import Route
+from ..engine import Engine
+from ..routes import Route
 
 
 def mount_help(engine: type[Engine]) -> str:

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from importlib.metadata import version
 
-from .errors import CaveauError
+from ..errors import CaveauError
 
 
 @contextmanager

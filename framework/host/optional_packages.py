@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from .errors import InvalidRequest
+from ..errors import InvalidRequest
 
 
 class MissingExtra(InvalidRequest):

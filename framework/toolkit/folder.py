@@ -6,10 +6,10 @@ from collections.abc import AsyncIterator, Mapping
 from types import MappingProxyType
 from typing import Generic, TypeVar
 
-from .cooperative_yield import CooperativeYield
-from .memo import Memo
-from .storage import ReadView, View
-from .stored_record import StoredRecord
+from ..concurrency.cooperative_yield import CooperativeYield
+from ..memo import Memo
+from ..storage import ReadView, View
+from ..stored_record import StoredRecord
 
 R = TypeVar("R", bound=StoredRecord)
 

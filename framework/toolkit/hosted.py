@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from .adoption import NewMount, OldMount
-from .engine import Engine
-from .storage import View
+from ..adoption import NewMount, OldMount
+from ..engine import Engine
+from ..storage import View
 
 
 class HostedEngine(Engine):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from .errors import CorruptEntry, DamagedEntry, ReadOnlyStorage
-from .storage import ReadView
+from ..errors import CorruptEntry, DamagedEntry, ReadOnlyStorage
+from ..storage import ReadView
 
 Decrypt = Callable[[str, bytes], bytes]
 """Returns the value of an entry, given its key and its ciphertext. Raises CorruptEntry."""

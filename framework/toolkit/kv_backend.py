@@ -10,11 +10,11 @@ from abc import abstractmethod
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, ClassVar
 
-from .clock import parse_rfc3339
-from .engine import Engine
-from .messages import Caller, Request
-from .records import dataclass
-from .storage import ReadView
+from ..clock import parse_rfc3339
+from ..engine import Engine
+from ..messages import Caller, Request
+from ..records import dataclass
+from ..storage import ReadView
 
 
 async def noop_handler(req: Request, p: Any) -> None:

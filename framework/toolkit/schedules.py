@@ -7,12 +7,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any, Self
 
-from . import cron
-from .errors import InvalidRequest
-from .params import Field, Params
-from .records import dataclass
-from .settings import Settings
-from .wire import SECONDS
+from ..errors import InvalidRequest
+from ..formats import cron
+from ..params import Field, Params
+from ..records import dataclass
+from ..settings import Settings
+from ..wire import SECONDS
 
 _MIN_PERIOD_SECONDS = 5
 _MIN_WINDOW_SECONDS = 3600

@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any, ClassVar, Generic, TypeVar
 from urllib.parse import urlsplit
 
-from .engine import Engine
-from .errors import InvalidRequest, existing
-from .memo import Memo
-from .messages import Request
-from .params import NoParams, Params
-from .routes import read
-from .settings import Settings
-from .storage import ReadView
+from ..engine import Engine
+from ..errors import InvalidRequest, existing
+from ..memo import Memo
+from ..messages import Request
+from ..params import NoParams, Params
+from ..routes import read
+from ..settings import Settings
+from ..storage import ReadView
 
 KEY = "config"
 _CACHE_SIZE = 100

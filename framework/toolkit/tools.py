@@ -9,11 +9,11 @@ import secrets
 from collections.abc import Callable
 from typing import Annotated
 
-from .base64text import decode_input
-from .errors import InvalidRequest
-from .messages import Response
-from .params import Field, Params
-from .wire import NUMBER_OR_WORD
+from ..errors import InvalidRequest
+from ..formats.base64text import decode_input
+from ..messages import Response
+from ..params import Field, Params
+from ..wire import NUMBER_OR_WORD
 
 HASHES = {f"sha{family}-{bits}": f"sha{bits}" if family == 2 else f"sha3_{bits}"
           for family in (2, 3) for bits in (224, 256, 384, 512)}  # fmt: skip

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from enum import IntEnum
 
-from ...framework.protobuf import Empty, Message, Timestamp, field
+from ...framework.formats.protobuf import Empty, Message, Timestamp, field
 from . import Method
 
 BACKEND_TYPE_SECRET, BACKEND_TYPE_AUTH = 1, 2

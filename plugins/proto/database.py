@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ...framework.protobuf import Empty, Message, Timestamp, field
+from ...framework.formats.protobuf import Empty, Message, Timestamp, field
 from . import Method
 from .struct import Struct
 

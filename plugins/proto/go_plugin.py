@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...framework.protobuf import Empty, Message, field
+from ...framework.formats.protobuf import Empty, Message, field
 from . import Method
 
 SERVING = 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ...framework.protobuf import Empty, Message, field
+from ...framework.formats.protobuf import Empty, Message, field
 from . import Method
 from .backend import Alias, ResponseWrapInfo
 from .struct import Struct

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...framework.protobuf import Message, field
+from ...framework.formats.protobuf import Message, field
 
 
 class Value(Message):

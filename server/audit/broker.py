@@ -23,9 +23,9 @@ from .record import Record
 
 if TYPE_CHECKING:
     from ...storage.store import Store
+    from ..access.requests.request import LogicalRequest
     from ..config import ServerConfig
     from ..namespaces.tenant import Tenant
-    from ..requests.request import LogicalRequest
     from .record import Entries
 
 

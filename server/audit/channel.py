@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from time import perf_counter
 from typing import Final
 
-from ...framework.files import describe_os_error
+from ...framework.host.files import describe_os_error
 from ...framework.metrics import Metrics
 from .device import Device
 

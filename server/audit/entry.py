@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
-from ...framework import Response, jsontext
+from ...framework import Response
 from ...framework.clock import rfc3339
 from ...framework.errors import (
     CaveauError,
@@ -25,18 +25,19 @@ from ...framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from ...framework.formats import jsontext
+from ...framework.formats.filters import apply_exclusions, compile_filter, parse_exclusions
+from ...framework.formats.regex import RegexError
 from ...framework.messages import WrapInfo
-from ...framework.regex import RegexError
-from ..filters import apply_exclusions, compile_filter, parse_exclusions
 from . import jsonx
 from .hashing import Hash, Hasher, hash_values, no_hash
 from .options import Options
 from .record import Entries, Frame
 
 if TYPE_CHECKING:
+    from ..access.policy import Decision
+    from ..access.tokens.tokens import TokenEntry
     from ..mounts.mounts import Mount
-    from ..policy import Decision
-    from ..tokens.tokens import TokenEntry
     from .record import Record
 
 _DENIED_ANONYMOUS_AUTH: Final[Mapping[str, Any]] = {"token_type": "default"}

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from ...framework.errors import InvalidRequest
-from ..logs.logs import rotated_files
+from ..telemetry.logs.logs import rotated_files
 from . import page_cache
 from .device import Device
 from .disk import DiskMonitor

@@ -10,7 +10,7 @@ from typing import Any
 
 from orjson import Fragment
 
-from ...framework import jsontext
+from ...framework.formats import jsontext
 
 _BLOCK_BYTES = 64  # block size of SHA-256 in bytes
 _PREFIX = "hmac-sha256:"

@@ -16,7 +16,7 @@ import orjson
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from ...framework.trust import client_context, read_certificates
+from ...framework.tls.trust import client_context, read_certificates
 from .batch import RETRYABLE_STATUSES, ElasticsearchBatch, EntryRejected, JsonLinesBatch, SplunkBatch
 from .options import Options
 

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ...framework import jsontext
+from ...framework.formats import jsontext
 
 _SPECIAL: Final = re.compile("[<>&\"'\x00-\x1f\ud800-\udfff\ufffe\uffff]")
 _REFERENCES: Final = {"<": "&lt;", ">": "&gt;", "&": "&amp;", **{char: f"&#{ord(char)};" for char in "\"'\t\n\r"}}

@@ -16,12 +16,12 @@ from ...framework.errors import (
 from ...framework.records import dataclass
 
 if TYPE_CHECKING:
+    from ..access.policy import Decision
+    from ..access.requests.request import CoreRequest, LogicalRequest
+    from ..access.tokens.tokens import TokenEntry
     from ..mounts.layout import Namespace
     from ..mounts.mounts import Mount
     from ..namespaces.tenant import Tenant
-    from ..policy import Decision
-    from ..requests.request import CoreRequest, LogicalRequest
-    from ..tokens.tokens import TokenEntry
     from .channel import WriteGroup
 
 

@@ -6,7 +6,7 @@ import socket
 from collections.abc import Sequence
 from typing import Self
 
-from ...framework.dialing import connect_blocking
+from ...framework.clients.dialing import connect_blocking
 from ...framework.errors import InvalidRequest
 from ...framework.wire import is_port
 from . import datagrams

@@ -17,8 +17,8 @@ import orjson
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode
 from ...storage.raft.interface import Server
 from ...storage.seals.shamir import ShamirSeal
 from ..config import split_address

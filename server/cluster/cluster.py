@@ -10,8 +10,8 @@ from dataclasses import replace
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from ...framework import tasks
 from ...framework.clock import Clock
+from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, Unavailable
 from ...framework.metrics import Metrics
 from ...storage.barrier import Barrier

@@ -14,9 +14,9 @@ from .role import LocalServer, Role
 
 if TYPE_CHECKING:
     from ...framework.clock import Clock
+    from ..access.requests.request import LogicalRequest
     from ..config import ServerConfig
     from ..http.http_request import HttpRequest
-    from ..requests.request import LogicalRequest
 
 
 class _Server(LocalServer, Protocol):

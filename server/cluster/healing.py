@@ -14,7 +14,7 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, Sealed, StorageDamaged, Unavailable
 from ...storage.barrier import CorruptEntry
 from ...storage.health import Finding

@@ -40,10 +40,10 @@ if TYPE_CHECKING:
     from ...framework.metrics import Timing
     from ...framework.routes import Route
     from ...storage.store import Store
+    from ..access.requests.request import LogicalRequest
     from ..audit import Broker
     from ..http.http_request import HttpRequest
     from ..namespaces.namespaces import Namespaces
-    from ..requests.request import LogicalRequest
     from ..seal.unseal import SealCore
     from .engine import ClusterEngine
     from .healing import Healer

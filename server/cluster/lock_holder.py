@@ -9,8 +9,8 @@ from .role import LocalServer, Role
 
 if TYPE_CHECKING:
     from ...framework.routes import Route
+    from ..access.requests.request import LogicalRequest
     from ..http.http_request import HttpRequest
-    from ..requests.request import LogicalRequest
 
 
 @runtime_checkable

@@ -18,9 +18,9 @@ from urllib.parse import urlsplit
 import orjson
 
 from ... import VAULT_VERSION
-from ...framework import tasks
+from ...framework.clients.dialing import connect_tls
 from ...framework.clock import Clock
-from ...framework.dialing import connect_tls
+from ...framework.concurrency import tasks
 from ...framework.errors import StoredByNewer
 from ...framework.metrics import Metrics
 from ...framework.stored_record import from_stored, to_stored

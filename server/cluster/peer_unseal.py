@@ -23,10 +23,10 @@ import orjson
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from ...framework import tasks
-from ...framework.certificates import key_pem, new_key
+from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StoreError
-from ...framework.files import write_private
+from ...framework.host.files import write_private
+from ...framework.tls.certificates import key_pem, new_key
 from ...storage.raft.interface import Server
 from .certificates import Credentials, get_admission_id
 from .hello import CallbackProtocol

@@ -13,7 +13,7 @@ from pathlib import Path
 import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.files import decode_file_text
+from ...framework.host.files import decode_file_text
 from ...storage.raft.interface import Server
 from ...storage.raft.repair import force
 from ..config import split_address

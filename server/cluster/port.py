@@ -9,7 +9,7 @@ import socket
 import ssl
 from collections.abc import Callable
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ..http.listening_sockets import BACKLOG, listening_socket
 from .hello import CallbackProtocol
 

@@ -20,8 +20,8 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from ...framework import tasks
 from ...framework.clock import Clock
+from ...framework.concurrency import tasks
 from ...framework.errors import AlreadyInitialized, CaveauError, NoActiveNode, StoreError
 from ...framework.metrics import Metrics
 from ...storage.barrier import Barrier

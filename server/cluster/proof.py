@@ -13,8 +13,8 @@ from typing import Annotated
 import orjson
 
 from ...framework import Field
-from ...framework.base64text import encode_urlsafe
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import encode_urlsafe
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 

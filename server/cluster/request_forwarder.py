@@ -21,12 +21,12 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from ...framework import Response
 from ...framework.errors import NoActiveNode, NotActive, StoreError, Unavailable
 from ...framework.records import dataclass
+from ..access.requests.request import LogicalRequest
 from ..config import ListenerConfig
 from ..config.directives import settings_when_forwarded
 from ..http.connection import Server
 from ..http.http_request import HttpRequest
 from ..http.response import Handle, HttpResponse, build_error_response
-from ..requests.request import LogicalRequest
 from .standby_routing import READ_OPERATIONS
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ from ...framework import Response
 
 if TYPE_CHECKING:
     from ...storage.store import Store
+    from ..access.requests.request import LogicalRequest
     from ..http.http_request import HttpRequest
-    from ..requests.request import LogicalRequest
 
 
 class LocalServer(Protocol):

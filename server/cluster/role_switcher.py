@@ -11,7 +11,7 @@ from contextlib import suppress
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ...framework.errors import StoredByNewer, StoreUnreachable, Unavailable
 from ...storage.barrier import WrongRootKey
 from ...storage.raft.interface import MembershipRefused

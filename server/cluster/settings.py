@@ -14,9 +14,9 @@ import orjson
 
 from ...framework import Field
 from ...framework.errors import InvalidRequest
-from ...framework.files import UNREADABLE_ERRNOS, decode_file_text
+from ...framework.host.files import UNREADABLE_ERRNOS, decode_file_text
 from ...framework.records import dataclass
-from ...framework.trust import read_certificates
+from ...framework.tls.trust import read_certificates
 from ...framework.wire import is_port, parse_bool, parse_duration
 from ...storage.unknown_settings import warn_of_unknown
 

@@ -15,10 +15,10 @@ from weakref import WeakSet
 
 from ...framework.errors import NotActive, StoredByNewer, StoreError, Unavailable
 from ...storage.barrier import KEYRING, ROOT, WrongRootKey
+from ..access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from ..audit.devices import HEADERS_KEY
+from ..config.settings import Setting, setting_prefix_of
 from ..mounts.layout import NAMESPACES
-from ..settings import Setting, setting_prefix_of
-from ..tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 
 if TYPE_CHECKING:
     from ...storage.store import Store

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final
 from ...framework.errors import CaveauError, NotFound
 
 if TYPE_CHECKING:
+    from ..access.requests.request import LogicalRequest
     from ..namespaces.namespaces import Namespaces
-    from ..requests.request import LogicalRequest
 
 READ_OPERATIONS: Final = frozenset({"read", "list", "scan", "header", "help"})
 

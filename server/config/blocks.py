@@ -7,7 +7,7 @@ from collections.abc import Container, Iterator
 from dataclasses import replace
 from typing import Any
 
-from ...framework.hcl import Block, Item, Value
+from ...framework.formats.hcl import Block, Item, Value
 from . import ignored_directives
 from .directives import directives
 from .errors import with_location

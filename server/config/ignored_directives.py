@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias
 
-from ...framework.hcl import Value
+from ...framework.formats.hcl import Value
 
 Level: TypeAlias = Literal["debug", "warn", "error"]
 IgnoredDirectives: TypeAlias = "dict[str, tuple[Level, str]]"

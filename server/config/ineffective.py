@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from dataclasses import fields
 from typing import Any, Final
 
-from ...framework.jsonlimits import MAX_DEPTH
+from ...framework.formats.jsonlimits import MAX_DEPTH
 from .listener import ListenerConfig
 from .model import SHARE_OPERATIONS, ServerConfig, TelemetryConfig
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 from typing import Any
 
-from ...framework.hcl import Block
+from ...framework.formats.hcl import Block
 from ...framework.records import dataclass
 from .values import to_plain
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
 
-from ...framework.files import decode_file_text
+from ...framework.host.files import decode_file_text
 from ...framework.wire import parse_bool
 from . import acme
 from .decode import decode

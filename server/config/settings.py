@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Any, Generic, TypeVar
 
-from ..framework.intact_reads import IntactView
-from ..framework.storage import ReadView
-from ..framework.stored_record import StoredRecord
+from ...framework.storage import ReadView
+from ...framework.stored_record import StoredRecord
+from ...framework.toolkit.intact_reads import IntactView
 
 T = TypeVar("T")
 R = TypeVar("R", bound=StoredRecord)

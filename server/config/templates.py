@@ -15,8 +15,8 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from ...framework.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
-from ...framework.regex import Regex, RegexError, compile_legacy
+from ...framework.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
+from ...framework.formats.regex import Regex, RegexError, compile_legacy
 
 _log = logging.getLogger(__name__)
 

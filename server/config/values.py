@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 
 import orjson
 
-from ...framework.hcl import Block, Octal, Value
+from ...framework.formats.hcl import Block, Octal, Value
 from ...framework.records import dataclass
 from ...framework.wire import INT, parse_bool, parse_duration, type_name
 

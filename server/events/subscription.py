@@ -8,17 +8,17 @@ from collections import deque
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
-from ...framework.globs import matches
-from ...framework.tasks import wait_at_most
-from ..filters import compile_filter
+from ...framework.formats.filters import compile_filter
+from ...framework.formats.globs import matches
+from ..access.policy import ACL
+from ..access.requests.request import CoreRequest, LogicalRequest
+from ..access.tokens.entry import TokenEntry
 from ..mounts.canonical import resolve_any
 from ..mounts.path_names import PathName
-from ..policy import ACL
-from ..requests.request import CoreRequest, LogicalRequest
-from ..tokens.entry import TokenEntry
-from .events import Event
+from ..namespaces.events import Event
 
 if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from multidict import CIMultiDictProxy
 
-from ...framework.library_parts import needs
+from ...framework.host.library_parts import needs
 from .head_normalizer import HeadNormalizer
 
 _PACKAGE_NAME = "aiohttp"

@@ -13,7 +13,7 @@ from contextlib import suppress
 from dataclasses import field
 
 from ...framework.errors import Unavailable
-from ...framework.machine import system_memory
+from ...framework.host.machine import system_memory
 from ...framework.records import dataclass
 from ..config import ServerConfig
 

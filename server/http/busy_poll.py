@@ -11,7 +11,7 @@ import asyncio
 import os
 from time import perf_counter
 
-from ...framework.machine import available_cpus
+from ...framework.host.machine import available_cpus
 
 _POLL_WINDOW_SECONDS = 200e-6
 """How long after a response to poll for the next request, if the previous one arrived within this time."""

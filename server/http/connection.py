@@ -14,8 +14,8 @@ from contextlib import suppress
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
+from ..access.requests.request import InFlightRequest
 from ..config import ListenerConfig
-from ..requests.request import InFlightRequest
 from .busy_poll import BusyPoll
 from .head_cache import HeadCache
 from .http_request import HTTP_1_1, HttpRequest

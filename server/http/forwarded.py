@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from urllib.parse import unquote_to_bytes
 
 from ...framework.errors import InvalidRequest
-from ...framework.trust import certificates_in
+from ...framework.tls.trust import certificates_in
 from ..config import ListenerConfig
 from ..config.values import Network
 from .http_request import HttpRequest

@@ -20,10 +20,10 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
+from ..access.requests.request import InFlightRequest
 from ..config import ConfigError, ListenerConfig, join_address
 from ..config.directives import reloadable_settings
-from ..requests.request import InFlightRequest
 from .client_socket import address_of
 from .connection import Handler, Server
 from .listening_sockets import BACKLOG, tcp_socket, unix_socket

@@ -10,7 +10,7 @@ import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from ...framework.owners import resolve_owner
+from ...framework.host.owners import resolve_owner
 from ..config import ConfigError, ListenerConfig, split_address
 
 BACKLOG = 1024

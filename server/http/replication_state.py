@@ -9,7 +9,7 @@ from __future__ import annotations
 import base64
 from typing import NamedTuple
 
-from ...framework import jsontext
+from ...framework.formats import jsontext
 
 INDEX, INCONSISTENT = "X-Vault-Index", "X-Vault-Inconsistent"
 POLICIES = frozenset({"", "fail", "forward-active-node"})

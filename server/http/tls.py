@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from ...framework.trust import diagnose_pem_file
+from ...framework.tls.trust import diagnose_pem_file
 from ..config import ConfigError, ListenerConfig
 from . import key_exchange
 

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import METADATA, AliasFormatter, check_metadata, list_response
 from .credentials import Event, revoke
 from .directory import Directory, T

@@ -11,9 +11,9 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, PAIRS
+from ..access.policy.policies import normalize_policy_names
+from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount
-from ..policy.policies import normalize_policy_names
-from ..requests.request import CoreRequest
 from .directory import Directory, T
 from .records import Alias
 

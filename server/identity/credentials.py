@@ -19,9 +19,9 @@ from ...framework.storage import View
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store
 from ...storage.transaction import on_commit
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, transactional
-from ..tokens.tokens import TokenStore
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, transactional
+from ..access.tokens.tokens import TokenStore
 from .mfa.changes import remove_factors
 from .records import Entity
 from .refresh_grants import SESSIONS_FOLDER, RefreshGrant

@@ -11,10 +11,10 @@ from typing import TypeVar
 
 import orjson
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.folder import Folder
-from ...framework.intact_reads import get_intact
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.folder import Folder
+from ...framework.toolkit.intact_reads import get_intact
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from .records import Entity, Group, name_key
 

@@ -9,7 +9,7 @@ from ...framework import Engine, Field, NoParams, Params, Response, delete, list
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.wire import ANY_CASE
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import (
     METADATA,
     AliasFormatter,

@@ -18,9 +18,9 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidCredentials, InvalidRequest, existing
 from ...framework.wire import MAP
 from ...storage.prefix import PrefixView
+from ..access.requests.request import CoreRequest
+from ..access.tokens.tokens import TokenEntry, random_id
 from ..mounts.mounts import Mount
-from ..requests.request import CoreRequest
-from ..tokens.tokens import TokenEntry, random_id
 from .mfa.changes import Change, Enrollment, change_factors, close_enrollment
 from .mfa.records import PASSKEY_METHOD_ID
 from .mfa.status import account_name, two_factor_status

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from ...framework import Engine, update
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests
 from .credentials import Event, revoke
 from .mfa.records import PASSKEY_METHOD_ID
 from .mfa.status import enrollable_at_login

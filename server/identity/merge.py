@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, Params, Response, update
 from ...framework.errors import InvalidRequest, MultipleErrors
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import AliasFormatter
 from .credentials import Event, revoke
 from .mfa.requirements import merge_factors, save_entity

@@ -15,7 +15,7 @@ from functools import partial
 from typing import Any, Final
 
 from ...framework import Response, update
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
@@ -24,11 +24,11 @@ from ...framework.errors import (
     UnsupportedPath,
     existing,
 )
-from ...framework.kv_backend import noop_handler
+from ...framework.toolkit.kv_backend import noop_handler
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests
+from ..access.tokens.entry import TokenEntry
 from ..mounts.mounts import Mount
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests
-from ..tokens.entry import TokenEntry
 from .credentials import Event, revoke
 from .mfa.requirements import release_entity
 from .oidc.assignments import AssignmentRoutes

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from ...framework import Engine, Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import MAP
-from ..requests.request import CoreRequest, LogicalRequest, Outcome, ParentRequest
+from ..access.requests.request import CoreRequest, LogicalRequest, Outcome, ParentRequest
 from .passkeys import ceremonies
 from .passkeys.accounts import Account, bound_account
 from .passkeys.ceremonies import PasskeyRejected

@@ -15,7 +15,7 @@ import orjson
 
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord, from_stored, later_field, tuples
-from ..policy.kv_grants import KvGrant
+from ..access.policy.kv_grants import KvGrant
 
 INTERNAL, EXTERNAL = "internal", "external"
 """Types of groups. The members of internal groups are set manually, and those of external groups by auth methods at

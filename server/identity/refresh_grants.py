@@ -18,9 +18,9 @@ from typing import Final
 from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord, later_field
-from ..expiry.expiry_index import is_due
+from ..access.expiry.expiry_index import is_due
+from ..access.tokens.entry import TokenEntry
 from ..mounts.layout import token_namespace_prefix
-from ..tokens.entry import TokenEntry
 
 MAX_GRANTS_PER_ENTITY: Final = 100
 SESSIONS_FOLDER: Final = "identity/refresh-session/"

@@ -8,9 +8,9 @@ from typing import Annotated, Any, Final
 from ...framework import Engine, Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, constant_handler
-from ..tokens.entry import TokenEntry
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, constant_handler
+from ..access.tokens.entry import TokenEntry
 from .credentials import Event, revoke
 from .records import Entity
 from .sessions import EntityId, caller_lineage, entity_by_id, password_logins, revoke_sessions, sessions_of

@@ -10,14 +10,14 @@ from collections.abc import Collection, Sequence
 from typing import Annotated, Final
 
 from ...framework import Field, Params
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import existing
 from ...framework.storage import View
 from ...storage.store import MAX_ATTEMPTS
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, constant_handler
+from ..access.tokens.entry import TokenEntry
 from ..mounts.mounts import Mount, MountEntry
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, constant_handler
-from ..tokens.entry import TokenEntry
 from .mfa.status import auth_mounts
 from .records import Alias, Entity
 

@@ -29,9 +29,9 @@ from dataclasses import replace
 
 from ...framework.clock import Clock
 from ...framework.errors import PermissionDenied
-from ...framework.folder import Folder
 from ...framework.messages import NOTHING
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.folder import Folder
 from ...storage.store import Store, Watch, unchanged
 from ...storage.transaction import on_commit
 from ..mounts.mounts import MountEntry

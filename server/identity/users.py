@@ -9,11 +9,11 @@ from typing import Annotated, Any, Final
 
 from ...framework import Engine, Field, Params, Response, update
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
-from ...framework.kv_backend import noop_handler
+from ...framework.toolkit.kv_backend import noop_handler
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, transactional
+from ..access.tokens.tokens import random_id
 from ..mounts.mounts import Mount
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, transactional
-from ..tokens.tokens import random_id
 from .credentials import Event, revoke
 from .invitations import invite
 from .mfa import self_service

@@ -6,7 +6,7 @@ import re
 from functools import cache
 from importlib.resources import files
 
-from ...framework.operation_names import Names
+from ...framework.help.operation_names import Names
 from .mounts import MountEntry
 
 _TYPE_ALIASES = {"auth/oidc": "auth/jwt", "mounts/openldap": "mounts/ldap", "mounts/generic": "mounts/kv-v1"}

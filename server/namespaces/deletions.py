@@ -13,16 +13,17 @@ import asyncio
 import logging
 from dataclasses import replace
 
-from ...framework import View, tasks
+from ...framework import View
 from ...framework.clock import Clock, rfc3339
+from ...framework.concurrency import tasks
 from ...framework.errors import StoreError
-from ...framework.folder import Folder
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
+from ...framework.toolkit.folder import Folder
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
-from ..expiry.expiry_index import DueEntry
+from ..access.expiry.expiry_index import DueEntry
 from ..mounts.mounts import MountEntry
 
 _log = logging.getLogger("caveau.server.deletions")

@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 import orjson
 
 from ...framework.clock import Clock, rfc3339
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.records import dataclass
 from ..mounts.mounts import Mount, Router
 

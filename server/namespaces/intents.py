@@ -23,18 +23,18 @@ from typing import TYPE_CHECKING, Any
 
 from ...framework import Intent, Request, View
 from ...framework.clock import rfc3339
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoreError
-from ...framework.folder import Folder
-from ...framework.intact_reads import IntactView
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
-from ...framework.tasks import NamedLocks
+from ...framework.toolkit.folder import Folder
+from ...framework.toolkit.intact_reads import IntactView
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
-from ..expiry.expiry_index import DueEntry
-from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS, MAX_ERROR_LENGTH, failure_message, retry_delay
+from ..access.expiry.expiry_index import DueEntry
+from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, MAX_ERROR_LENGTH, failure_message, retry_delay
+from ..access.tokens.tokens import random_id
 from ..mounts.mounts import Mount, MountEntry
-from ..tokens.tokens import random_id
 from .server import IntentHolder
 
 if TYPE_CHECKING:

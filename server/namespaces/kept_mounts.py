@@ -1,6 +1,6 @@
 """Enables migrated mounts for which no engine was available at the time of the migration.
 
-``server/adoption/new_mount.py`` retains their data, and describes the format.
+``server/offline/adoption/new_mount.py`` retains their data, and describes the format.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from uuid import uuid4
 from ...framework import View
 from ...framework.adoption import NotAdopted
 from ...framework.errors import CaveauError, StoreUnreachable
-from ...framework.hosted import HostedEngine
 from ...framework.records import dataclass
+from ...framework.toolkit.hosted import HostedEngine
 from ...plugins import Kind
 from ...storage.prefix import PrefixView
 from ...storage.store import MAX_ATTEMPTS, Transaction
-from ..expiry.lease_index import unescape
+from ..access.expiry.lease_index import unescape
 from ..mounts import catalog, plugins
 from ..mounts.old_entry import OldEntry
 

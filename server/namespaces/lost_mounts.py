@@ -9,10 +9,10 @@ from dataclasses import replace
 from uuid import uuid4
 
 from ...framework.errors import CorruptEntry
-from ...framework.intact_reads import IntactView, get_intact
 from ...framework.listing import list_recursive
 from ...framework.repair import Fate, LostEntry, RepairRules, Risk
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import IntactView, get_intact
 from ..mounts.layout import NAMESPACES, REPAIR_LOCK, ROOT_NAMESPACE_ID, Namespace
 from ..mounts.mounts import SINGLETONS, MountEntry, stored_mounts
 from .deletions import FOLDER, Deletion

@@ -19,10 +19,10 @@ from ...framework.stored_record import stored_fields
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
-from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS
-from ..policy.templating import render
-from ..requests.request import CoreRequest
-from ..requests.wrapping import wrap
+from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
+from ..access.policy.templating import render
+from ..access.requests.request import CoreRequest
+from ..access.requests.wrapping import wrap
 from . import scheduled_work
 
 if TYPE_CHECKING:

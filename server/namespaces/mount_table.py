@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING
 
 from ...framework import Context, Engine, View
 from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, StoreUnreachable
-from ...framework.hosted import HostedEngine
-from ...framework.intact_reads import IntactView
 from ...framework.server_files import ServerFiles
 from ...framework.storage import ReadView
+from ...framework.toolkit.hosted import HostedEngine
+from ...framework.toolkit.intact_reads import IntactView
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
+from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..identity.credentials import revoke_for_disabled_mount
-from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..mounts import plugins
 from ..mounts.layout import ROOT
 from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, stored_mounts

@@ -13,23 +13,27 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from ...framework import View, tasks
+from ...framework import View
 from ...framework.clock import Clock
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency import tasks
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, Sealed, Unavailable
-from ...framework.intact_reads import IntactView
 from ...framework.listing import list_recursive
 from ...framework.metrics import Metrics
+from ...framework.toolkit.intact_reads import IntactView
 from ...storage.barrier import Barrier
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit
-from ..events.events import Events
-from ..expiry.expiry_index import ExpiryIndex
-from ..expiry.lease_index import LeaseIndexes
+from ..access.expiry.expiry_index import ExpiryIndex
+from ..access.expiry.lease_index import LeaseIndexes
+from ..access.leases.leases import LEASE_KIND
+from ..access.leases.revocations import Revocations, schedule_token_lease_revocation
+from ..access.requests.quotas import LeaseCount
+from ..access.requests.request import LogicalRequest
+from ..access.requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY, WRAPPING_TOKEN_PATHS
+from ..access.tokens.tokens import EXPIRY_KIND, TokenEntry, TokenStore, random_id
 from ..identity.mfa.enforcer import MfaEnforcer
 from ..identity.refresh_grants import revoke_session_grants
-from ..leases.leases import LEASE_KIND
-from ..leases.revocations import Revocations, schedule_token_lease_revocation
 from ..mounts.layout import (
     NAMESPACES,
     NO_NAMESPACES,
@@ -42,12 +46,9 @@ from ..mounts.layout import (
     visited_namespaces_prefix,
 )
 from ..mounts.mounts import InFlightCounter
-from ..requests.quotas import LeaseCount
-from ..requests.request import LogicalRequest
-from ..requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY, WRAPPING_TOKEN_PATHS
-from ..tokens.tokens import EXPIRY_KIND, TokenEntry, TokenStore, random_id
 from . import deletions
 from .deletions import Deletions
+from .events import Events
 from .reaper import Reaper
 from .registered_plugins import RegisteredPlugins
 from .server import CurrentValues, IntentHolder, ServerHooks

@@ -8,11 +8,11 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
 from ...framework.clock import Clock
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import NotFound, StoreError, Unavailable
-from ...framework.tasks import wait_at_most
 from ...storage.store import Store
-from ..expiry.expiry_index import ExpiryIndex
+from ..access.expiry.expiry_index import ExpiryIndex
 from ..mounts.layout import ROOT, Namespace
 
 if TYPE_CHECKING:

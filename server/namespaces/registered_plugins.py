@@ -9,16 +9,16 @@ from typing import TYPE_CHECKING
 from ...framework import Auth, Context, Lease, Request
 from ...framework.adoption import NewMount, OldMount
 from ...framework.errors import InvalidRequest, Unavailable
-from ...framework.hosted import HostedEngine
+from ...framework.host.protection import hide_memory
 from ...framework.leases import renew, revoke
 from ...framework.routes import Route
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.hosted import HostedEngine
 from ...plugins import Kind, PluginSpec
 from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount, MountEntry
 from ..mounts.plugin_directory import PluginDirectory
 from ..mounts.plugin_versions import normalize_version
-from ..runtime.protection import hide_memory
 
 if TYPE_CHECKING:
     from ...plugins.process import ProcessPool

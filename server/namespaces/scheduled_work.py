@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 from ...framework.errors import CaveauError
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
-from ..expiry.expiry_index import DueEntry
-from ..expiry.lease_index import escape, unescape
+from ..access.expiry.expiry_index import DueEntry
+from ..access.expiry.lease_index import escape, unescape
 from ..mounts.mounts import stored_mounts
 
 if TYPE_CHECKING:

@@ -9,11 +9,11 @@ from ...framework.records import dataclass
 
 if TYPE_CHECKING:
     from ...framework import Context, Engine, Response
+    from ..access.logins.lockout import Lockout
+    from ..access.requests.quotas import Quotas
+    from ..access.requests.request import LogicalRequest
     from ..config import ServerConfig
-    from ..logins.lockout import Lockout
     from ..mounts.layout import Namespace
-    from ..requests.quotas import Quotas
-    from ..requests.request import LogicalRequest
 
 
 class CurrentValues(Protocol):

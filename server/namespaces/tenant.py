@@ -9,25 +9,26 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
-from ...framework import View, tasks
+from ...framework import View
 from ...framework.clock import Clock
+from ...framework.concurrency import tasks
 from ...framework.errors import PermissionDenied, StorageDamaged
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
 from ...storage.prefix import PrefixView
 from ...storage.store import MAX_ATTEMPTS
-from ..expiry.expiry import Expiry
-from ..external_keys.external_keys import ExternalKeys
-from ..external_keys.plugin import Host
+from ..access.expiry.expiry import Expiry
+from ..access.leases.leases import Leases
+from ..access.leases.revocations import Revocations
+from ..access.policy import ACL, builtin
+from ..access.policy.passwords import PasswordPolicies
+from ..access.policy.policies import POLICY_KIND, PolicyStore
+from ..access.tokens.tokens import EXPIRY_KIND, ROOT_PATH, TokenEntry
 from ..identity.store import IdentityStore
-from ..leases.leases import Leases
-from ..leases.revocations import Revocations
+from ..mounts.external_keys.external_keys import ExternalKeys
+from ..mounts.external_keys.plugin import Host
 from ..mounts.layout import Namespace
 from ..mounts.mounts import InFlightCounter, MountEntry, Router
-from ..policy import ACL, builtin
-from ..policy.passwords import PasswordPolicies
-from ..policy.policies import POLICY_KIND, PolicyStore
-from ..tokens.tokens import EXPIRY_KIND, ROOT_PATH, TokenEntry
 from . import deletions, kept_mounts, scheduled_work
 from .intents import Intents
 from .mount_table import MountTable

@@ -7,22 +7,22 @@ from dataclasses import replace
 from typing import Any, Final, NoReturn
 
 from ...framework import Response
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework.params import PageParams
 from ...framework.routes import Route
 from ...framework.storage import ReadView
 from ...framework.wire import INT
 from ...storage.store import Transaction
+from ..access.policy import Decision
+from ..access.policy.templating import fill_filter_path
+from ..access.requests.control_group import NeedsApproval
+from ..access.requests.request import CoreRequest, LogicalRequest
+from ..access.requests.wrapping import invalid_token_error
+from ..access.tokens.tokens import TokenEntry
 from ..mounts.canonical import resolve_any
 from ..mounts.layout import visited_namespaces_prefix
 from ..namespaces.tenant import Tenant
-from ..policy import Decision
-from ..policy.templating import fill_filter_path
-from ..requests.control_group import NeedsApproval
-from ..requests.request import CoreRequest, LogicalRequest
-from ..requests.wrapping import invalid_token_error
-from ..tokens.tokens import TokenEntry
 from .denial_hints import denial_hint
 
 DENIED: Final = MultipleErrors("permission denied").args[0]

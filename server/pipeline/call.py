@@ -11,12 +11,12 @@ from ...framework.messages import Caller
 from ...framework.records import dataclass
 from ...framework.routes import Route
 from ...storage.prefix import PrefixView
+from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
+from ..access.requests.subrequests import Subrequests
+from ..access.tokens.tokens import TokenEntry
 from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName
 from ..namespaces.tenant import Tenant
-from ..requests.request import AfterCommit, CoreRequest, LogicalRequest
-from ..requests.subrequests import Subrequests
-from ..tokens.tokens import TokenEntry
 from .passthrough import passthrough_headers
 
 WRITES: Final = frozenset({"create", "update", "patch"})

@@ -8,10 +8,10 @@ from urllib.parse import unquote
 
 from ...framework import Response, View
 from ...framework.errors import DamagedEntry, PermissionDenied
-from ...framework.intact_reads import IntactView
+from ...framework.toolkit.intact_reads import IntactView
 from ...storage.store import Transaction
-from ..requests.request import AfterCommit, CoreRequest, LogicalRequest
-from ..tokens.entry import TokenEntry
+from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
+from ..access.tokens.entry import TokenEntry
 from .authorization import authenticate, load_policies
 from .call import Call, Restart
 

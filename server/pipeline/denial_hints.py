@@ -12,9 +12,9 @@ import re
 from typing import Final
 
 from ...framework.routes import Route
+from ..access.policy import ACL, Decision
+from ..access.tokens.tokens import TokenEntry
 from ..namespaces.tenant import Tenant
-from ..policy import ACL, Decision
-from ..tokens.tokens import TokenEntry
 
 _RESULTANT_ACL_PATH: Final = "sys/internal/ui/resultant-acl"
 _CAPABILITIES: Final = {"create": '"create", "update"', "update": '"create", "update"'}

@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 
 from ... import VAULT_VERSION
-from ...framework import Response, openapi
+from ...framework import Response
 from ...framework.errors import MultipleErrors, PermissionDenied, UnsupportedPath
-from ...framework.hosted import HostedEngine
-from ...framework.pathhelp import mount_help, path_help
+from ...framework.help import openapi
+from ...framework.help.pathhelp import mount_help, path_help
+from ...framework.toolkit.hosted import HostedEngine
+from ..access.requests.request import LogicalRequest
+from ..access.requests.wrapping import invalid_token_error
 from ..mounts.mounts import Mount
 from ..mounts.operation_names import operation_names
 from ..namespaces.tenant import Tenant
-from ..requests.request import LogicalRequest
-from ..requests.wrapping import invalid_token_error
 from .authorization import DENIED
 from .token_uses import TokenUses
 

@@ -10,11 +10,11 @@ from ..namespaces.server import ServerHooks
 
 if TYPE_CHECKING:
     from ...framework import Context, Engine, Response
-    from ..clients.config import ClientCounting
+    from ..access.requests.request import LogicalRequest
+    from ..audit.client_counts.config import ClientCounting
+    from ..events.webhooks.webhooks import Webhooks
     from ..http.listeners import Listener
     from ..mounts.layout import Namespace
-    from ..requests.request import LogicalRequest
-    from ..webhooks.webhooks import Webhooks
     from .pipeline import Pipeline
 
 

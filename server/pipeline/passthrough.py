@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
-from ..requests.request import LogicalRequest
+from ..access.requests.request import LogicalRequest
 
 _CREDENTIAL_HEADERS: Final = frozenset({"x-vault-token", "x-vault-mfa"})
 _GENERATED_TOKEN: Final = re.compile(r"(?<![\w.-])(?:hv[sbr]\.[\w-]{24}|[sbr]\.[A-Za-z0-9]{24}|b\.AAAA[\w-]{20})")

@@ -10,8 +10,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
+from ..access.requests.request import LogicalRequest
 from ..mounts.canonical import ResolvedPath, path_problem
-from ..requests.request import LogicalRequest
 
 
 def complete_path(request: LogicalRequest, resolved: ResolvedPath) -> LogicalRequest:

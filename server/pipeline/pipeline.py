@@ -36,23 +36,17 @@ from ...framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from ...framework.limits import min_limit
 from ...framework.metrics import Timing
+from ...framework.toolkit.limits import min_limit
 from ...storage.store import Transaction
-from ..audit import Broker
-from ..clients.counter import ClientCounter
-from ..logins.logins import attempt_login, log_in
-from ..mounts.canonical import ResolvedPath, path_problem, resolve
-from ..mounts.mounts import Mount
-from ..namespaces.namespaces import Namespaces
-from ..namespaces.tenant import Tenant
-from ..policy import Decision
-from ..requests import control_group
-from ..requests.control_group import NeedsApproval
-from ..requests.quota_enforcement import enforce_lease_quota, enforce_rate_limit
-from ..requests.request import AfterCommit, CoreRequest, LogicalRequest
-from ..requests.uncancelled import run_to_completion
-from ..requests.wrapping import (
+from ..access.logins.logins import attempt_login, log_in
+from ..access.policy import Decision
+from ..access.requests import control_group
+from ..access.requests.control_group import NeedsApproval
+from ..access.requests.quota_enforcement import enforce_lease_quota, enforce_rate_limit
+from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
+from ..access.requests.uncancelled import run_to_completion
+from ..access.requests.wrapping import (
     WRAPPING_POLICY,
     WRAPPING_TOKEN_PATHS,
     check_wrapping_token,
@@ -60,6 +54,12 @@ from ..requests.wrapping import (
     invalid_token_error,
     wrap,
 )
+from ..audit import Broker
+from ..audit.client_counts.counter import ClientCounter
+from ..mounts.canonical import ResolvedPath, path_problem, resolve
+from ..mounts.mounts import Mount
+from ..namespaces.namespaces import Namespaces
+from ..namespaces.tenant import Tenant
 from .authorization import (
     DENIED,
     authenticate,

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
 from ...framework.errors import Unavailable
+from ..access.requests.request import LogicalRequest
+from ..access.requests.wrapping import invalid_token_error
+from ..access.tokens.tokens import TokenEntry
 from ..namespaces.tenant import Tenant
-from ..requests.request import LogicalRequest
-from ..requests.wrapping import invalid_token_error
-from ..tokens.tokens import TokenEntry
 from .authorization import authenticate
 
 

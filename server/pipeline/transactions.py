@@ -9,8 +9,8 @@ from typing import TypeAlias
 from ...framework import Response
 from ...framework.errors import Sealed, Unavailable
 from ...storage.store import Transaction
-from ..leases.lease import EXTERNAL_TIMEOUT_SECONDS, failure_message
-from ..requests.request import AfterCommit
+from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, failure_message
+from ..access.requests.request import AfterCommit
 from .call import Call, Restart
 
 Execute: TypeAlias = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[Response | Restart]]

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from ... import __version__
 from ..config import ServerConfig, cluster_address
-from ..logs import logs
+from ..telemetry.logs import logs
 
 if TYPE_CHECKING:
     from ..http.listeners import Listener

@@ -16,12 +16,12 @@ from typing import Any
 import orjson
 
 from ...framework.errors import CaveauError
-from ...framework.files import write_private
+from ...framework.host.files import write_private
 from ...framework.records import dataclass
-from ..apply.api import ApiError
-from ..apply.internal_api import InternalApi
 from ..config import ConfigError, ListenerConfig, ServerConfig, StorageConfig
 from ..core import Core
+from ..maintenance.apply.api import ApiError
+from ..maintenance.apply.internal_api import InternalApi
 from ..mounts.mounts import MountEntry
 from ..seal.init import initialize
 from ..seal.root_key import WrongShares
@@ -184,7 +184,7 @@ async def _seed(core: Core, token: str, options: DevOptions) -> None:
     """Write the ``-dev-seed`` secrets, or apply its declarative configuration. Raises ConfigError on failure."""
     api = InternalApi(core.handle, token)
     if isinstance(options.seed, Path):
-        from ..apply.applier import apply
+        from ..maintenance.apply.applier import apply
 
         try:
             await apply(api, options.seed, anywhere=True)

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from ...framework.certificates import alternative_names, certificate, common_name, key_pem, new_key
-from ...framework.files import write_private
+from ...framework.host.files import write_private
+from ...framework.tls.certificates import alternative_names, certificate, common_name, key_pem, new_key
 from ..config import ConfigError, split_address
 from .dev import CA_FILE, CERT_FILE, KEY_FILE
 

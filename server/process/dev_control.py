@@ -32,15 +32,15 @@ from urllib.parse import unquote
 
 import orjson
 
+from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import CaveauError, InvalidRequest, NotFound
-from ...framework.tasks import wait_at_most
 from ...storage.inmem import InmemStore
-from ..apply.api import ApiError
-from ..apply.internal_api import InternalApi
 from ..core import Core
 from ..http.connection import Handler
 from ..http.http_request import HttpRequest
 from ..http.response import HttpResponse
+from ..maintenance.apply.api import ApiError
+from ..maintenance.apply.internal_api import InternalApi
 from ..seal.shares import decode_share
 from .dev import DevKeys
 from .dev_faults import Fault, drop_connection, kv_secret_path

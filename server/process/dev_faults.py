@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from ...framework.errors import CaveauError, InvalidRequest
-from ...framework.globs import matches
+from ...framework.formats.globs import matches
 from ...framework.records import dataclass
 from ..http.http_request import HttpRequest
 from ..http.request_headers import RequestHeaders

@@ -19,11 +19,11 @@ import orjson
 from ...framework import Field, Params
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, NotFound
-from ...framework.jsontext import parse_object
+from ...framework.formats.jsontext import parse_object
 from ...framework.wire import OBJECT
-from ..apply.api import Api
 from ..http.response import HttpResponse
 from ..identity.oidc import signing
+from ..maintenance.apply.api import Api
 
 _ALGORITHM = "RS256"
 _AUDIENCE = "vault"

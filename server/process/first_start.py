@@ -19,10 +19,10 @@ import orjson
 
 from ...framework import Response, View
 from ...framework.errors import AlreadyInitialized, CaveauError, InvalidRequest, StoreError
+from ..access.requests.envelope import envelope
+from ..access.requests.request import LogicalRequest, new_request_id
 from ..config.init_requests import APPLY, OPERATIONS, InitRequest, find_references
 from ..core import Core
-from ..requests.envelope import envelope
-from ..requests.request import LogicalRequest, new_request_id
 from ..seal.init import initialize
 
 _log = logging.getLogger("caveau.server.first_start")
@@ -147,8 +147,8 @@ class _InitRequestRunner:
         resolved = self._resolved_requests[name] = await self._resolve_references(fields)
         progress = self._serialize_progress(name)
         if APPLY in resolved:
-            from ..apply.applier import apply
-            from ..apply.internal_api import InternalApi
+            from ..maintenance.apply.applier import apply
+            from ..maintenance.apply.internal_api import InternalApi
 
             await apply(InternalApi(self._core.handle, self._progress["root_token"]), Path(resolved[APPLY]))
         elif resolved.get("when", True) not in (False, "false"):

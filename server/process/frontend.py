@@ -13,13 +13,13 @@ from . import certificate_watcher
 from .reload import reload
 
 if TYPE_CHECKING:
-    from ...framework import tasks
-    from ..certificates.renewer import CertificateRenewer
+    from ...framework.concurrency import tasks
     from ..config import ListenerConfig
     from ..core import Core
     from ..http.connection import Handler
     from ..http.listeners import Listener
-    from ..workers.pool import WorkerPool
+    from .certificates.renewer import CertificateRenewer
+    from .workers.pool import WorkerPool
 
 _log = logging.getLogger("caveau.server.process")
 
@@ -65,8 +65,8 @@ class Frontend:
 
     def _create_handler(self, core: Core, listener: Listener) -> Handler:
         """Build the request handler for a listener, wrapped by the middleware."""
-        from ..edge.access_log import build_handler
-        from ..edge.edge import Edge
+        from .edge.access_log import build_handler
+        from .edge.edge import Edge
 
         handler = build_handler(Edge(core, listener.config), listener.config, core.config, core.role.node)
         for wrap in self.middleware:
@@ -81,7 +81,7 @@ class Frontend:
             renewer.notify_reload()
         for listener in self.listeners:
             if listener.config.tls_acme_domains and listener not in self._renewers:
-                from ..certificates.renewer import CertificateRenewer
+                from .certificates.renewer import CertificateRenewer
 
                 renewer = self._renewers[listener] = CertificateRenewer(
                     core, listener, self._restart_workers, self._renewal_lock
@@ -107,7 +107,7 @@ class Frontend:
 
 def _ensure_certificate(listener: Listener) -> None:
     """Create a temporary self-signed certificate if the listener has none yet. Raises ConfigError on failure."""
-    from ..certificates.pair import load_or_create_pair
+    from .certificates.pair import load_or_create_pair
 
     pair = load_or_create_pair(listener.config)
     if pair.is_temporary:

@@ -18,8 +18,8 @@ from typing import Any
 import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.files import decode_file_text
-from ...framework.hcl import HclError, parse
+from ...framework.formats.hcl import HclError, parse
+from ...framework.host.files import decode_file_text
 from ...framework.records import dataclass
 from ...framework.storage import Physical, ReadsAhead
 from ..config import ConfigError, StorageConfig, env_variable

@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ..config import ConfigError, ServerConfig, ineffective_directives
-from ..logs import logs
-from ..logs.log_levels import LEVELS
+from ..telemetry.logs import logs
+from ..telemetry.logs.log_levels import LEVELS
 
 _log = logging.getLogger("caveau.server.process")
 _MACOS_OPEN_MAX = 10240

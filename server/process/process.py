@@ -20,9 +20,11 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...framework import tasks
 from ...framework.clock import SystemClock
+from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
+from ...framework.host import memory
+from ...framework.host.event_loop import loop_factory
 from ...framework.metrics import INTERVAL
 from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
 from ...storage.repair.location import RepairNeeded, location_of, repair_advice
@@ -30,8 +32,6 @@ from ..cluster.ha_lock import HaLock
 from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
 from ..core import Core
-from ..runtime import memory
-from ..runtime.event_loop import loop_factory
 from ..sys import usage
 from ..telemetry.tracing import Tracing, tracing
 from . import parts
@@ -45,11 +45,11 @@ if TYPE_CHECKING:
     from ...storage.seals.group import SealGroup, ServerSeal
     from ..cluster.cluster import Cluster
     from ..cluster.node import ClusterNode
-    from ..workers.pool import WorkerPool
     from .dev import DevOptions
     from .dev_cluster import DevNode
     from .dev_server import DevServer
     from .registration import Registration
+    from .workers.pool import WorkerPool
 
 _log = logging.getLogger("caveau.server.process")
 
@@ -118,7 +118,7 @@ def _create_worker_pool(config: ServerConfig, dev: DevOptions | None) -> WorkerP
     possible = not config.telemetry.otlp_endpoint and sys.platform != "darwin"  # see without_effect
     if not config.worker_processes or not possible or controlled:
         return None
-    from ..workers.pool import WorkerPool
+    from .workers.pool import WorkerPool
 
     return WorkerPool(config)
 
@@ -222,7 +222,7 @@ class _Process:
 
         if self.ha is not None:
             from ..cluster.request_forwarder import FORWARDED_LISTENER
-            from ..edge.edge import Edge
+            from .edge.edge import Edge
 
             self.ha.handle_forwarded = Edge(core, FORWARDED_LISTENER, between_nodes=True).handle
         async with core.seal.lock:  # a server that is already serving must not be unsealed before this check
@@ -255,7 +255,7 @@ class _Process:
         if isinstance(self.physical, LockedStore):
             self.tasks.spawn(self.watch_storage_lock(self.physical, core))
         for applied_config in self.config.applied:
-            from ..apply.watcher import Watcher
+            from ..maintenance.apply.watcher import Watcher
 
             watcher = Watcher(core, applied_config, core.clock, core.metrics)
             core.watched_directories.append(watcher.status)

@@ -15,12 +15,12 @@ from urllib.parse import quote
 import orjson
 
 from ... import VAULT_VERSION
-from ...framework import tasks
+from ...framework.clients.http_client import TransportError
+from ...framework.clients.stdlib_http_client import StdlibHttpClient
+from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, Unavailable
-from ...framework.http_client import TransportError
-from ...framework.jsontext import parse_object
-from ...framework.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
-from ...framework.stdlib_http_client import StdlibHttpClient
+from ...framework.formats.jsontext import parse_object
+from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ..config import RegistrationConfig, join_address
 from ..core import Core
 

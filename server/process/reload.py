@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING
 from ..config import ConfigError, ServerConfig, load
 from ..config.directives import reloadable_settings
 from ..config.ineffective import unauthenticated_access_warning
-from ..logs import logs
-from ..logs.log_levels import LEVELS
+from ..telemetry.logs import logs
+from ..telemetry.logs.log_levels import LEVELS
 from .os_integration import notify_systemd, print_line
 from .parts import check_audits
 
@@ -72,7 +72,7 @@ async def reload(
         listener.update_config(changed)
         try:
             if changed.tls_acme_domains and not listener.config.tls_acme_domains:
-                from ..certificates.pair import load_or_create_pair
+                from .certificates.pair import load_or_create_pair
 
                 await asyncio.to_thread(load_or_create_pair, changed)
             await listener.reload(changed)

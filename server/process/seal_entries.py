@@ -5,7 +5,7 @@ from __future__ import annotations
 from ...framework.storage import Physical
 from ...storage.barrier import KEYRING, ROOT
 from ...storage.repair.location import Location, RepairNeeded
-from ..integrity.seal_config import parse_seal_config
+from ..maintenance.integrity.seal_config import parse_seal_config
 from ..seal.root_key import SEAL_CONFIG, STORED_ROOT
 
 REQUIRED_KEYS = (KEYRING, STORED_ROOT, SEAL_CONFIG)

@@ -13,8 +13,8 @@ from dataclasses import field
 from typing import Any
 from uuid import uuid4
 
-from ...framework.base64text import decode_unpadded
 from ...framework.errors import CaveauError, InvalidRequest
+from ...framework.formats.base64text import decode_unpadded
 from ...framework.records import dataclass
 from ...storage.pgp import PgpKey, check_cost
 from .shares import ShareCollector, check_nonce, decode_share

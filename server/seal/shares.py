@@ -7,8 +7,8 @@ import hmac
 from base64 import b64encode
 from collections.abc import Sequence
 
-from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest
+from ...framework.formats.base64text import decode
 from ...framework.records import dataclass
 from ...storage import shamir
 from ...storage.pgp import PgpKey, parse_keys

@@ -10,8 +10,8 @@ from typing import Any
 from uuid import uuid4
 
 from ... import __version__
-from ...framework import tasks
 from ...framework.clock import Clock
+from ...framework.concurrency import tasks
 from ...framework.errors import AlreadyInitialized, InvalidRequest, Sealed, StorageDamaged, StoreError, Unavailable
 from ...framework.records import dataclass
 from ...framework.storage import Physical, SharedDatabase

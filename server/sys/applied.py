@@ -16,14 +16,14 @@ from typing import TYPE_CHECKING, Annotated, Any, Protocol
 import orjson
 
 from ...framework import Field, NoParams, Params, Response, read, update
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest
 from ...framework.wire import MAP
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..apply.status import WatchStatus
+    from ..maintenance.apply.status import WatchStatus
 
 _MAX_OBJECTS = 1000
 

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
 from ...framework.wire import ANY_CASE, PAIRS, PATH_NAME, name_wire
+from ..access.requests.request import CoreRequest
 from ..audit.devices import Entry
 from ..audit.record import Record
 from ..mounts.mounts import clean_path
-from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:

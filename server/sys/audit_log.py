@@ -14,18 +14,18 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 from ...framework import Field, NoParams, Params, read
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ..anomalies.access import Access
-from ..anomalies.log import last_requests
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import is_allowed_in_namespace
+from ..audit.anomalies.access import Access
+from ..audit.anomalies.log import last_requests
 from ..audit.file import FileDevice
 from ..mounts.layout import ROOT
 from ..namespaces.tenant import Tenant
-from ..requests.request import CoreRequest
-from ..requests.subrequests import is_allowed_in_namespace
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..anomalies.watcher import AnomalyWatcher
     from ..audit import Broker
+    from ..audit.anomalies.watcher import AnomalyWatcher
 
 _MAX_READERS: Final = 20
 _MAX_SCAN_BYTES: Final = 128 << 20

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Annotated
 
 from ...framework import Field, Params, Response, update
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
-from ..logins.token_auth import token_by_accessor
+from ..access.logins.token_auth import token_by_accessor
+from ..access.requests.request import CoreRequest
+from ..access.tokens.tokens import TokenEntry
 from ..mounts.canonical import resolve_any
-from ..requests.request import CoreRequest
-from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
 from .explain import split_namespace
 

@@ -16,19 +16,19 @@ from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.wire import INT, MOMENT
-from ..clients import ledger
-from ..clients.config import CHOICES, CONFIG_KEY, ClientCounting
-from ..clients.ledger import Client, Group, Month, add_months, month_of, start_of
-from ..clients.report import Report
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import is_allowed_in_namespace
+from ..audit.client_counts import ledger
+from ..audit.client_counts.config import CHOICES, CONFIG_KEY, ClientCounting
+from ..audit.client_counts.ledger import Client, Group, Month, add_months, month_of, start_of
+from ..audit.client_counts.report import Report
 from ..identity.records import Entity
 from ..mounts.layout import ROOT, Namespace
 from ..mounts.mounts import MountEntry
-from ..requests.request import CoreRequest
-from ..requests.subrequests import is_allowed_in_namespace
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..clients.counter import ClientCounter
+    from ..audit.client_counts.counter import ClientCounter
 
 _MAX_RETENTION_MONTHS: Final = 60
 _EARLIEST_MONTH: Final = "0001-01"

@@ -6,9 +6,9 @@ from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, update
 from ...framework.errors import MultipleErrors
-from ..requests import control_group
-from ..requests.request import CoreRequest
-from ..tokens.tokens import TokenEntry
+from ..access.requests import control_group
+from ..access.requests.request import CoreRequest
+from ..access.tokens.tokens import TokenEntry
 from .base import SystemRoutes
 
 

@@ -8,8 +8,8 @@ from typing import Annotated, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import MultipleErrors
+from ..access.requests.request import CoreRequest
 from ..http.cors import HEADERS, Cors
-from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 CORS_KEY = "core/cors"

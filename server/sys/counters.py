@@ -11,7 +11,7 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Params, read
 from ...framework.errors import NotFound
 from ...framework.storage import ReadView
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes, unsupported_path
 
 _PAGE_SIZE = 5000

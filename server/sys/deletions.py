@@ -9,12 +9,12 @@ from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, delete, list_, update
 from ...framework.errors import InvalidRequest, NotFound, existing
-from ...framework.kv_backend import noop_handler
+from ...framework.toolkit.kv_backend import noop_handler
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, is_allowed_in_namespace
 from ..mounts.mounts import MountEntry, clean_path, stored_mounts
 from ..namespaces.deletions import Deletion
 from ..namespaces.lost_mounts import FOREVER, stored_kv_version
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, is_allowed_in_namespace
 from .base import SystemRoutes
 from .mounts import (
     PROTECTED_PREFIXES,

@@ -8,8 +8,8 @@ from ...framework import Field, Params, Response, read
 from ...framework.errors import InvalidRequest
 from ...framework.messages import JSON_LINES
 from ...framework.wire import TRIMMED
+from ..access.requests.request import CoreRequest
 from ..events.subscription import Subscription
-from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
 

@@ -9,14 +9,14 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.wire import SECONDS
-from ..logins.logins import identity_policies
-from ..logins.token_auth import token_by_accessor
+from ..access.logins.logins import identity_policies
+from ..access.logins.token_auth import token_by_accessor
+from ..access.policy import Decision
+from ..access.policy.merged_rule import OPERATIONS
+from ..access.requests.request import CoreRequest
+from ..access.tokens.tokens import TokenEntry
 from ..mounts.canonical import resolve
 from ..namespaces.tenant import Tenant
-from ..policy import Decision
-from ..policy.merged_rule import OPERATIONS
-from ..requests.request import CoreRequest
-from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
 
 _ANY_PATH = "{path:path}"

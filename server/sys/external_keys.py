@@ -10,9 +10,9 @@ from ...framework import Field, Params, delete, list_, patch, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.params import PageParams
 from ...framework.wire import PATH_NAME
-from ..external_keys.external_keys import StoredKey
-from ..external_keys.plugin import PLUGIN_NAMES, check_address_change
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
+from ..mounts.external_keys.external_keys import StoredKey
+from ..mounts.external_keys.plugin import PLUGIN_NAMES, check_address_change
 from .base import SystemRoutes
 
 _REDACTED_SETTINGS = ("client_secret", "credentials", "pin", "secret_key", "session_token", "token")

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, list_, read, update
 from ...framework.errors import NotFound
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes
 
 _DEDUPLICATION = "force-identity-deduplication"

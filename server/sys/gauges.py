@@ -11,12 +11,12 @@ from ...framework.metrics import Metrics, Value, value
 from ..telemetry import runtime
 
 if TYPE_CHECKING:
+    from ..access.logins.lockout import Lockout
+    from ..access.requests.quotas import Quotas
+    from ..access.requests.request import InFlightRequest
     from ..audit import Broker
-    from ..logins.lockout import Lockout
     from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
-    from ..requests.quotas import Quotas
-    from ..requests.request import InFlightRequest
     from ..seal.unseal import SealCore
 
 _TABLE_LABELS = {"auth": "auth", "mounts": "logical"}

@@ -8,17 +8,17 @@ from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
-from ...framework.kv_backend import noop_handler
+from ...framework.toolkit.kv_backend import noop_handler
 from ...framework.wire import ANY_CASE
-from ..grants import holders
-from ..grants.conversion import conversion_problems
-from ..grants.generated_policies import GeneratedPolicy, recognize
-from ..grants.holders import Holder
+from ..access.policy.kv_grants import EDITOR, MountGrants, endpoints_of, is_folder
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, constant_handler
 from ..identity.base import policy_fields
+from ..identity.grants import holders
+from ..identity.grants.conversion import conversion_problems
+from ..identity.grants.generated_policies import GeneratedPolicy, recognize
+from ..identity.grants.holders import Holder
 from ..identity.records import display_policies
-from ..policy.kv_grants import EDITOR, MountGrants, endpoints_of, is_folder
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, constant_handler
 from .base import SystemRoutes
 
 _KINDS: Final = ("entity", "group")

@@ -12,15 +12,15 @@ from ...framework import Field, NoParams, Params, Response, read
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, Sealed, StoreError
 from ...framework.wire import parse_bool
+from ..access.requests.request import CoreRequest
 from ..cluster.ha_lock import HaLock
-from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..audit import Broker
     from ..cluster.node import ClusterNode
     from ..cluster.role import Role
-    from ..integrity.monitor import StorageMonitor
+    from ..maintenance.integrity.monitor import StorageMonitor
     from ..seal.unseal import SealCore
 
 

@@ -11,8 +11,8 @@ import orjson
 from ... import VAULT_VERSION, __version__
 from ...framework import NoParams, list_, read
 from ...framework.clock import rfc3339
+from ..access.requests.request import CoreRequest
 from ..config import ListenerConfig, SealConfig
-from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
 

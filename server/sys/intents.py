@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, delete, list_, update
 from ...framework.errors import existing
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes
 
 

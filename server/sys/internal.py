@@ -11,17 +11,18 @@ from typing import Annotated, Any
 import orjson
 
 from ... import VAULT_VERSION
-from ...framework import Field, NoParams, Params, openapi, read, update
+from ...framework import Field, NoParams, Params, read, update
 from ...framework.errors import CaveauError, PermissionDenied
-from ...framework.hosted import HostedEngine
-from ...framework.jsontext import dumps
+from ...framework.formats.jsontext import dumps
+from ...framework.help import openapi
 from ...framework.messages import Response
+from ...framework.toolkit.hosted import HostedEngine
+from ..access.requests.request import CoreRequest
+from ..access.requests.wrapping import invalid_token_error
+from ..access.tokens.tokens import TokenEntry
 from ..mounts.mounts import Mount
 from ..mounts.operation_names import operation_names
 from ..namespaces.tenant import Tenant
-from ..requests.request import CoreRequest
-from ..requests.wrapping import invalid_token_error
-from ..tokens.tokens import TokenEntry
 from .base import SystemRoutes
 from .explain import explain_decision
 from .mounts import MountPath, describe

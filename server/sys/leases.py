@@ -9,8 +9,8 @@ from ...framework import Field, NoParams, Params, Response, list_, read, update
 from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import tidying
 from ...framework.wire import SECONDS
+from ..access.requests.request import CoreRequest
 from ..mounts.canonical import LEASE_ID, LEASE_PREFIX, resolve_lease_path
-from ..requests.request import CoreRequest
 from .base import SystemRoutes, measured
 
 _DEFAULT_LIMIT = 10_000  # irrevocable leases per response

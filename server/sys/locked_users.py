@@ -8,9 +8,9 @@ from typing import Annotated, Any
 from ...framework import Field, Params, read, update
 from ...framework.errors import NotFound, PermissionDenied
 from ...framework.wire import name_wire
-from ..logins.lockout import lockout_name, namespaces_with_lockouts
-from ..requests.request import CoreRequest
-from ..requests.subrequests import is_allowed_in_namespace
+from ..access.logins.lockout import lockout_name, namespaces_with_lockouts
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import is_allowed_in_namespace
 from .base import SystemRoutes
 
 

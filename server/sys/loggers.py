@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
 from ...framework.messages import JSON_LINES
-from ..logs import log_levels, logs
-from ..logs.log_levels import LEVEL_NAMES
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
+from ..telemetry.logs import log_levels, logs
+from ..telemetry.logs.log_levels import LEVEL_NAMES
 from ..telemetry.monitor import Monitor
 from .base import CommonDependencies, SystemRoutes
 

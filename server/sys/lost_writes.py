@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Protocol
 
 from ...framework import NoParams, delete
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..lost_writes import LostWrites
+    from ..maintenance.integrity.lost_writes import LostWrites
 
 
 class Dependencies(CommonDependencies, Protocol):

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 
 from ...framework import Field, NoParams, Params, Response, read
 from ...framework.clock import rfc3339
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from ..telemetry.exposition import expose
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..requests.request import InFlightRequest
+    from ..access.requests.request import InFlightRequest
 
 
 class MetricsFormat(Params):

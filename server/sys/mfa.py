@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.wire import MAP
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes
 
 

@@ -13,14 +13,14 @@ from ...framework.params import specs_of
 from ...framework.storage import ReadView
 from ...framework.wire import INT, MAP, PAIRS, PATH_NAME, parse_bool, parse_duration
 from ...plugins import Kind
+from ..access.requests.handler_checks import authorize_as
+from ..access.requests.request import CoreRequest
 from ..config.model import LOCKOUT_TYPES
-from ..grants.following import check_mount_change
+from ..identity.grants.following import check_mount_change
 from ..mounts import catalog
 from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, clean_path
 from ..mounts.plugin_versions import normalize_version
 from ..namespaces.mount_table import has_leases
-from ..requests.handler_checks import authorize_as
-from ..requests.request import CoreRequest
 from .base import SystemRoutes
 
 SYSTEM_TYPES = frozenset(

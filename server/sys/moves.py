@@ -9,18 +9,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
 
 from ...framework import Field, Params, Response, update
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
-from ...framework.jsonpieces import MAX_PIECE_BYTES
-from ...framework.kv_backend import KvBackend
+from ...framework.formats.jsonpieces import MAX_PIECE_BYTES
 from ...framework.storage import View
+from ...framework.toolkit.kv_backend import KvBackend
 from ...storage.prefix import PrefixView
-from ..grants.moving import GrantMove, Location
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests
 from ..http.body_budget import BodyBudget, BodyReservation
+from ..identity.grants.moving import GrantMove, Location
 from ..mounts.canonical import path_problem
 from ..mounts.mounts import Mount
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:

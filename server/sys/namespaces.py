@@ -11,10 +11,10 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, scan, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import MAP, PATH_NAME
+from ..access.requests.handler_checks import uses_sudo
+from ..access.requests.request import CoreRequest
+from ..access.tokens.tokens import random_id
 from ..mounts.layout import REPAIR_LOCK, Namespace, hash_unlock_key
-from ..requests.handler_checks import uses_sudo
-from ..requests.request import CoreRequest
-from ..tokens.tokens import random_id
 from .base import SystemRoutes, measured
 
 _RESERVED_NAMES = frozenset({"root", "sys", "audit", "auth", "cubbyhole", "identity"})

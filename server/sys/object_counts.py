@@ -10,16 +10,16 @@ from heapq import nlargest
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.intact_reads import IntactView, decrypt_intact
-from ...framework.kv_backend import KvBackend
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.metrics import Value, value
+from ...framework.toolkit.intact_reads import IntactView, decrypt_intact
+from ...framework.toolkit.kv_backend import KvBackend
 from ...storage.prefix import PrefixView
-from ..logins.logins import ttl_bucket
+from ..access.logins.logins import ttl_bucket
+from ..access.requests.wrapping import WRAPPING_POLICY
+from ..access.tokens.entry import TokenEntry
 from ..mounts.layout import Namespace
 from ..mounts.mounts import stored_mounts
-from ..requests.wrapping import WRAPPING_POLICY
-from ..tokens.entry import TokenEntry
 from .counters import count_keys
 
 if TYPE_CHECKING:

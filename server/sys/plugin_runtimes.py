@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, Params, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotFound
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes, unsupported_path
 
 _CONTAINER = "container"

@@ -10,12 +10,12 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, UnsupportedOperation, existing
 from ...plugins import Kind
+from ..access.requests.handler_checks import authorize_as
+from ..access.requests.request import CoreRequest
 from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount
 from ..mounts.plugin_versions import normalize_version, version_sort_key
 from ..namespaces import kept_mounts
-from ..requests.handler_checks import authorize_as
-from ..requests.request import CoreRequest
 from .base import SystemRoutes, unsupported_path
 from .plugin_registration import RegisterParams, detect_type_and_version, parse_registration
 

@@ -6,16 +6,16 @@ import re
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
-from ...framework.base64text import decode_text
 from ...framework.clock import rfc3339
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
-from ...framework.kv_backend import KvBackend
+from ...framework.formats.base64text import decode_text
+from ...framework.toolkit.kv_backend import KvBackend
 from ...framework.wire import INT, MOMENT, SECONDS, name_wire
+from ..access.policy import Policy
+from ..access.policy.policies import StoredPolicy
+from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount, Router
-from ..policy import Policy
-from ..policy.policies import StoredPolicy
-from ..requests.request import CoreRequest
 from .base import SystemRoutes, measured
 
 _MAX_NAME_LENGTH = 512

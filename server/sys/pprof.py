@@ -8,7 +8,7 @@ from typing import Annotated
 from ...framework import Field, NoParams, Params, Response, read
 from ...framework.errors import InvalidRequest, RateLimited
 from ...framework.wire import NUMBER
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from ..telemetry import profiles
 from .base import SystemRoutes, unsupported_path
 

@@ -8,8 +8,8 @@ from typing import Annotated, Any
 from ...framework import Engine, Field, NoParams, Params, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import STRINGS
-from ..requests.quotas import CONFIG_KEY, FOLDER, LeaseCount, Quota, QuotaConfig, RateLimit, stored_quotas
-from ..requests.request import CoreRequest
+from ..access.requests.quotas import CONFIG_KEY, FOLDER, LeaseCount, Quota, QuotaConfig, RateLimit, stored_quotas
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes
 
 _MAX_EXEMPT_PATHS = 1000

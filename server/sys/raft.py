@@ -11,10 +11,10 @@ from ...framework.clock import rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework.params import specs_of
 from ...framework.wire import BOOL, INT, SECONDS, format_duration
+from ..access.requests.request import CoreRequest
 from ..cluster.autopilot import AutopilotSettings, MemberHealth
 from ..cluster.proof import JoinRequest
 from ..cluster.settings import JoinTarget
-from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:

@@ -12,12 +12,12 @@ import zlib
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, delete, list_, read, update
-from ...framework.base64text import decode
 from ...framework.errors import InvalidRequest, NotFound, existing
+from ...framework.formats.base64text import decode
 from ...framework.params import PageParams
 from ...framework.wire import name_wire
 from ...storage.barrier import KEYRING, ROOT
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from ..seal.rekey import BACKUP_KEYS
 from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
 from .base import SystemRoutes, unsupported_path

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from ..seal.rekey import Rekey, rotate_status
 from .base import CommonDependencies, SystemRoutes
 from .seal import PGP_KEYS, ShareParams, supplied_params

@@ -10,10 +10,10 @@ from typing import Annotated, Any
 
 from ...framework import Context, Field, Params, Response, read, update
 from ...framework.errors import InvalidRequest, existing
-from ..grants.following import check_mount_change
+from ..access.requests.request import CoreRequest
+from ..identity.grants.following import check_mount_change
 from ..mounts.mounts import SINGLETONS, Mount, clean_path
 from ..namespaces.mount_table import has_leases
-from ..requests.request import CoreRequest
 from .base import SystemRoutes
 from .mounts import PROTECTED_PREFIXES
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import Unavailable
 from ...framework.wire import BOOL, INT, SECONDS
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from ..seal.generate_root import decode_token, to_openbao_format
 from ..seal.init import init_status, initialize
 from ..seal.rotation import configure_rotation, key_status, rotate, rotation_config
@@ -20,7 +20,7 @@ from .base import CommonDependencies, SystemRoutes, measured
 
 if TYPE_CHECKING:
     from ..cluster.role import Role
-    from ..integrity.monitor import StorageMonitor
+    from ..maintenance.integrity.monitor import StorageMonitor
     from ..namespaces.tenant import Tenant
     from ..seal.generate_root import GenerateRoot
     from ..seal.unseal import SealCore

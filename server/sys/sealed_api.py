@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from ...framework import Context, Response
 from ...framework.errors import Sealed
-from ..requests.request import CoreRequest, LogicalRequest
-from ..requests.uncancelled import run_to_completion
+from ..access.requests.request import CoreRequest, LogicalRequest
+from ..access.requests.uncancelled import run_to_completion
 from . import health, metrics, pprof, raft, rekey, seal, snapshots
 
 if TYPE_CHECKING:

@@ -14,17 +14,17 @@ from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, read
 from ...framework.clock import rfc3339
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest
-from ...framework.kv_backend import KvBackend, expiry, noop_handler
 from ...framework.messages import NOTHING
 from ...framework.records import dataclass
+from ...framework.toolkit.kv_backend import KvBackend, expiry, noop_handler
 from ...framework.wire import SECONDS
 from ...storage.prefix import PrefixView
+from ..access.policy import Decision
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, constant_handler
 from ..mounts.canonical import path_problem
-from ..policy import Decision
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, constant_handler
 from .base import SystemRoutes
 from .who_can import EntityAccess
 

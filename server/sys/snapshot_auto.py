@@ -11,14 +11,14 @@ from ...framework import Field, NoParams, Params, Response, delete, list_, read,
 from ...framework.clock import optional_rfc3339
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import SECONDS
-from ..requests.request import CoreRequest
-from ..snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX, Schedule
-from ..snapshots.target import LocalDirectory
+from ..access.requests.request import CoreRequest
+from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX, Schedule
+from ..maintenance.snapshots.target import LocalDirectory
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..snapshots.schedule import Schedules
-    from ..snapshots.server_snapshots import ServerSnapshots
+    from ..maintenance.snapshots.schedule import Schedules
+    from ..maintenance.snapshots.server_snapshots import ServerSnapshots
 
 _STORAGE_TYPES = ("local", "aws-s3")
 _CREDENTIAL_FIELDS = ("aws_access_key_id", "aws_secret_access_key", "aws_session_token")

@@ -10,14 +10,14 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ..requests.request import CoreRequest
-from ..snapshots.target import INCOMPLETE_SUFFIX
+from ..access.requests.request import CoreRequest
+from ..maintenance.snapshots.target import INCOMPLETE_SUFFIX
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
+    from ..access.requests.request import LogicalRequest
+    from ..maintenance.snapshots.server_snapshots import ServerSnapshots
     from ..namespaces.tenant import Tenant
-    from ..requests.request import LogicalRequest
-    from ..snapshots.server_snapshots import ServerSnapshots
 
 
 class RestoreParams(Params):

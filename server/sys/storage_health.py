@@ -10,14 +10,14 @@ from ...framework import Field, NoParams, Params, read, update
 from ...framework.clock import optional_rfc3339
 from ...framework.errors import InvalidRequest, Sealed
 from ...framework.wire import PAIRS
-from ..integrity.repair import repair_entries
+from ..access.requests.request import CoreRequest
+from ..maintenance.integrity.repair import repair_entries
 from ..mounts.entry_names import EntryNames
-from ..requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..integrity.monitor import StorageMonitor
-    from ..lost_writes import LostWrites
+    from ..maintenance.integrity.lost_writes import LostWrites
+    from ..maintenance.integrity.monitor import StorageMonitor
     from ..namespaces.namespaces import Namespaces
     from ..seal.unseal import SealCore
 

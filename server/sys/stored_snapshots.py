@@ -15,15 +15,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.kv_backend import noop_handler
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests
-from ..snapshots.stored import list_snapshots, read_snapshot
+from ...framework.toolkit.kv_backend import noop_handler
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests
+from ..maintenance.snapshots.stored import list_snapshots, read_snapshot
 from . import snapshot_auto, snapshots
 from .base import SystemRoutes
 
 if TYPE_CHECKING:
-    from ..snapshots.schedule import Schedule
+    from ..maintenance.snapshots.schedule import Schedule
 
 _RESTORE_PATH: Final = "sys/storage/raft/snapshot"
 _MAX_LISTED_SNAPSHOTS: Final = 1000  # of each schedule

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from ...framework import Response, update
-from ...framework.tools import HashParams, RandomParams, hash_input, random_bytes
-from ..requests.request import CoreRequest
+from ...framework.toolkit.tools import HashParams, RandomParams, hash_input, random_bytes
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes
 
 

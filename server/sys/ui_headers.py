@@ -14,7 +14,7 @@ from ...framework import Field, NoParams, Params, Response, delete, list_, read,
 from ...framework.errors import InvalidRequest, existing
 from ...framework.storage import ReadView
 from ...framework.wire import STRINGS, name_wire
-from ..requests.request import CoreRequest
+from ..access.requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 UI_HEADERS_KEY: Final = "core/ui-headers"

@@ -9,13 +9,13 @@ from typing import Annotated, Any, Final, Protocol
 from ...framework import Field, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotActive, PermissionDenied, existing
 from ...framework.params import PageParams
-from ..requests.handler_checks import uses_sudo
-from ..requests.request import CoreRequest
-from ..tokens.entry import CREATOR
-from ..tokens.tokens import random_id
-from ..webhooks.authorization import Owner, authorization_problem, describe_owner, is_owner
-from ..webhooks.webhook import Webhook
-from ..webhooks.webhooks import Webhooks, stored_webhooks
+from ..access.requests.handler_checks import uses_sudo
+from ..access.requests.request import CoreRequest
+from ..access.tokens.entry import CREATOR
+from ..access.tokens.tokens import random_id
+from ..events.webhooks.authorization import Owner, authorization_problem, describe_owner, is_owner
+from ..events.webhooks.webhook import Webhook
+from ..events.webhooks.webhooks import Webhooks, stored_webhooks
 from .base import CommonDependencies, SystemRoutes
 
 _MAX_WEBHOOKS: Final = 100  # per namespace

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, Response, read
-from ...framework.cooperative_yield import CooperativeYield
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
@@ -19,17 +19,17 @@ from ...framework.errors import (
     UnsupportedPath,
     existing,
 )
-from ...framework.kv_backend import KvBackend, noop_handler
 from ...framework.records import dataclass
+from ...framework.toolkit.kv_backend import KvBackend, noop_handler
+from ..access.policy import ACL
+from ..access.policy.merged_rule import OPERATIONS
+from ..access.policy.policies import normalize_policy_names
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests, constant_handler
 from ..identity.sessions import tokens_of
 from ..mounts.canonical import ResolvedPath, resolve, resolve_by_route
 from ..mounts.mounts import Mount
 from ..namespaces.tenant import Tenant
-from ..policy import ACL
-from ..policy.merged_rule import OPERATIONS
-from ..policy.policies import normalize_policy_names
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests, constant_handler
 from .base import SystemRoutes
 from .explain import split_namespace
 

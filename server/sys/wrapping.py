@@ -7,8 +7,8 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Response, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ..requests import control_group, wrapping
-from ..requests.request import CoreRequest
+from ..access.requests import control_group, wrapping
+from ..access.requests.request import CoreRequest
 from .base import SystemRoutes
 
 

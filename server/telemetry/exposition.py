@@ -13,7 +13,7 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from ...framework import jsontext
+from ...framework.formats import jsontext
 from ...framework.metrics import INTERVAL, Key, Metrics, Summary, Value, quantile
 from ...framework.records import dataclass
 from ..config import TelemetryConfig

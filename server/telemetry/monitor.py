@@ -7,8 +7,8 @@ import logging
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 
-from ...framework.tasks import wait_at_most
-from ..logs import log_levels
+from ...framework.concurrency.tasks import wait_at_most
+from .logs import log_levels
 
 _MAX_BUFFERED_LINES = 1024
 """Maximum number of buffered lines. A client that falls further behind is disconnected."""

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from ... import __version__
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import TracerProvider

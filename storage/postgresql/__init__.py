@@ -6,7 +6,7 @@
 defines, and ``lease_writer`` commits under that lease.
 """
 
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 
 with extra("postgresql", 'storage "postgresql"'):
     import asyncpg  # noqa: F401 - the modules of this package import it without a check

@@ -14,7 +14,7 @@ from contextlib import suppress
 from math import inf
 from typing import Any
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ...framework.errors import StoreError, StoreUnreachable
 from ..raft.consensus.timeouts import boot_time
 from ..raft.interface import Configuration, MembershipRefused, NotLeader, Role, Server, Status

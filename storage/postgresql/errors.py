@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncpg
 
+from ...framework.clients.postgresql_url import NOT_WRITABLE
 from ...framework.errors import StoreError, StoreUnreachable
-from ...framework.postgresql_url import NOT_WRITABLE
 
 DATABASE_ERRORS = (
     asyncpg.PostgresError,

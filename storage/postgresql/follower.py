@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection
 from secrets import randbelow
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ...framework.errors import StoreUnreachable
 from ..raft.consensus.timeouts import boot_time
 from ..raft.interface import Listener

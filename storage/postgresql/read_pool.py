@@ -9,7 +9,7 @@ from typing import Any
 
 import asyncpg
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
 from ...framework.errors import StoreError
 from .errors import is_disconnect
 

@@ -8,7 +8,7 @@ from secrets import randbits
 
 import asyncpg
 
-from ...framework.postgresql_url import COMMAND_TIMEOUT_SECONDS, Url
+from ...framework.clients.postgresql_url import COMMAND_TIMEOUT_SECONDS, Url
 
 LOCK_TIMEOUT_SECONDS = 10.0
 """How long a read or a commit waits for a lock."""

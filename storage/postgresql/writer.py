@@ -17,9 +17,9 @@ import logging
 import asyncpg
 from sqlalchemy import select, update
 
-from ...framework import tasks
+from ...framework.concurrency import tasks
+from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
-from ...framework.tasks import wait_at_most
 from .commits import LOST_WRITES, Commit
 from .database import Database
 from .errors import DATABASE_ERRORS, is_disconnect, require_writable

@@ -16,9 +16,9 @@ from pathlib import Path
 from secrets import SystemRandom
 from typing import cast
 
+from ...framework.concurrency.tasks import SharedFuture
 from ...framework.errors import StorageDamaged, StoreError
 from ...framework.storage import Batch
-from ...framework.tasks import SharedFuture
 from ..data_file import StoredRows
 from . import restore
 from .consensus import membership

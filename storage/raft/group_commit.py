@@ -7,9 +7,9 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from ...framework.concurrency.tasks import SharedFuture
 from ...framework.errors import StoreError
 from ...framework.storage import Batch
-from ...framework.tasks import SharedFuture
 from .consensus.proposals import Proposal
 from .consensus.raft import Raft
 from .interface import Overloaded

@@ -12,7 +12,7 @@ from functools import partial
 from pathlib import Path
 
 from ...framework.errors import DamagedFile, StorageDamaged, StoreError
-from ...framework.files import sync
+from ...framework.host.files import sync
 from ..schema import FORMAT
 from ..table import sqlite_store_error
 from . import quarantine

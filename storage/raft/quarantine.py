@@ -13,7 +13,7 @@ from contextlib import closing
 from pathlib import Path
 
 from ...framework.errors import StoredByNewer
-from ...framework.files import UNREADABLE_ERRNOS, sync_path
+from ...framework.host.files import UNREADABLE_ERRNOS, sync_path
 from ..table import PUT_SQL, is_corruption
 from .log.disk import Disk
 from .log.wal import INCOMPLETE_MARKER, SEGMENT_SUFFIX, mark_incomplete

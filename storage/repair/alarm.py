@@ -10,7 +10,7 @@ from pathlib import Path
 
 import orjson
 
-from ...framework.files import sync_path, write_private
+from ...framework.host.files import sync_path, write_private
 from ...framework.records import dataclass
 from .location import Location
 

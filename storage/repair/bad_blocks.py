@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from mmap import mmap
 from pathlib import Path
 
-from ...framework.files import UNREADABLE_ERRNOS
+from ...framework.host.files import UNREADABLE_ERRNOS
 from ..raft.log.salvage import SegmentData
 from ..raft.log.wal import SEGMENT_SUFFIX
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY

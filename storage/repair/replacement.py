@@ -23,7 +23,7 @@ from pathlib import Path
 
 import orjson
 
-from ...framework.files import sync_path, write_private
+from ...framework.host.files import sync_path, write_private
 from .location import Location
 
 _BUILDING, _SAVING, _INSTALLING = "repair-building", "repair-saving", "repair-installing"

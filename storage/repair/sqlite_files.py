@@ -15,7 +15,7 @@ import time
 from contextlib import suppress
 
 from ...framework.clock import rfc3339
-from ...framework.files import sync_path
+from ...framework.host.files import sync_path
 from ..sqlite_wal import has_wal, read_only, wal_path
 from .alarm import ALARM_FILE_NAME, Alarm
 from .commit_counter import find_loss

@@ -18,12 +18,12 @@ from ...clouds.aws.identity import AmbientCredentials
 from ...clouds.aws.signature import Credentials, sign_request
 from ...clouds.aws_hosts import regional_host
 from ...clouds.server_credentials import Permission, check_recipients
+from ...framework.clients.http_client import TransportError
+from ...framework.clients.retries import AwsRetries
 from ...framework.clock import SystemClock
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.http_client import TransportError
-from ...framework.jsontext import parse_object
+from ...framework.formats.jsontext import parse_object
 from ...framework.messages import NOTHING
-from ...framework.retries import AwsRetries
 from . import rest
 from .keeper import REQUEST_SECONDS
 

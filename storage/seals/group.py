@@ -10,8 +10,8 @@ from typing import Final, TypeVar
 
 import orjson
 
-from ...framework import base64text
 from ...framework.errors import InvalidRequest, StoreError
+from ...framework.formats import base64text
 from ...framework.records import dataclass
 from . import Seal, Versioned, WrongSealKey
 from .shamir import ShamirSeal

@@ -8,8 +8,8 @@ from typing import ClassVar, Self
 from urllib.parse import urlsplit
 
 from ...framework.errors import InvalidRequest
-from ...framework.optional_packages import extra
-from ...framework.trust import client_context, read_certificates
+from ...framework.host.optional_packages import extra
+from ...framework.tls.trust import client_context, read_certificates
 from .keeper import REQUEST_SECONDS, KmsSeal
 from .settings import Settings
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from ...framework.errors import InvalidRequest
-from ...framework.optional_packages import extra
+from ...framework.host.optional_packages import extra
 from ...framework.wire import parse_bool
 from .keeper import KmsSeal
 from .pkcs11_token import Pkcs11Token

@@ -14,9 +14,9 @@ from typing import ClassVar, Self
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ...framework import base64text
 from ...framework.errors import InvalidRequest
-from ...framework.files import decode_file_text
+from ...framework.formats import base64text
+from ...framework.host.files import decode_file_text
 from . import WrongSealKey
 from .settings import Settings
 

@@ -10,9 +10,9 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Self
 from urllib.parse import quote
 
-from ...framework import base64text
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.trust import client_context, read_certificates
+from ...framework.formats import base64text
+from ...framework.tls.trust import client_context, read_certificates
 from ...framework.wire import parse_bool
 from . import WrongSealKey
 from .settings import Settings

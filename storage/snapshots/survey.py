@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import field
 
-from ...framework.intact_reads import decrypt_intact
 from ...framework.records import dataclass
+from ...framework.toolkit.intact_reads import decrypt_intact
 from ..damaged_keys import original_key
 from ..data_file import Row
 from ..entry_stream import entry_size

@@ -10,8 +10,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
-from ...framework.files import decode_file_text
-from ...framework.hcl import parse
+from ...framework.formats.hcl import parse
+from ...framework.host.files import decode_file_text
 
 _PROC_DIR = Path("/proc")  # only Linux has it
 _STORAGE_BLOCKS = ("storage", "backend")

@@ -7,8 +7,8 @@ from collections.abc import Callable
 
 import asyncpg
 
+from ...framework.clients.postgresql_url import Url
 from ...framework.errors import InvalidRequest
-from ...framework.postgresql_url import Url
 from ..postgresql.errors import DATABASE_ERRORS
 from ..postgresql.tables import quote_identifier
 from .copy import EntryCopy

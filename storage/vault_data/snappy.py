@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...framework.varint import decode_varint
+from ...framework.formats.varint import decode_varint
 
 _COMPRESSED, _PLAIN = 0, 1
 

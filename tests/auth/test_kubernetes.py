@@ -8,10 +8,10 @@ import time
 
 import pytest
 from caveau.auth.kubernetes import roles
-from caveau.framework import kubernetes_api as api_server
-from caveau.framework import pod
+from caveau.framework.clients import kubernetes_api as api_server
+from caveau.framework.clients.http_client import HttpClient
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.framework.http_client import HttpClient
+from caveau.framework.host import pod
 from caveau.tests.rsa_keys import OTHER_RSA
 from caveau.tests.server.harness import Server
 

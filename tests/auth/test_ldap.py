@@ -465,7 +465,7 @@ async def test_users_log_in_during_a_rotation(server, ldap, monkeypatch):
 
 async def test_a_directory_that_finishes_the_change_later(server, ldap, monkeypatch):
     from caveau.auth.ldap.directory import Directory
-    from caveau.framework.ldap.connection import DirectoryError
+    from caveau.framework.clients.ldap.connection import DirectoryError
 
     real, new_passwords = Directory.replace_password, []
 
@@ -489,7 +489,7 @@ async def test_a_cancelled_request_sends_no_password(ldap):
     """Even if it is cancelled before there is a connection."""
     from caveau.auth.ldap.config import Config
     from caveau.auth.ldap.directory import Directory
-    from caveau.framework.ldap.connection import DirectoryError
+    from caveau.framework.clients.ldap.connection import DirectoryError
 
     directory = Directory(Config(url=ldap.url, userdn=PEOPLE, userattr="uid"))
     directory.abort()

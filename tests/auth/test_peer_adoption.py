@@ -10,15 +10,15 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.adoption.migration import migrate_server
-from caveau.server.adoption.old_server import OldServer
+from caveau.server.offline.adoption.migration import migrate_server
+from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage.vault_data import OldBarrier
 from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
 from caveau.storage.vault_data.sources import read_old_entries
 from caveau.tests.adopting import InMemoryCopy
 from caveau.tests.peers import bao_server_sealed, free_port
-from caveau.tests.server.adoption.test_peer import CONFIG, Bao, SourceSnapshot
 from caveau.tests.server.harness import Server
+from caveau.tests.server.offline.adoption.test_peer import CONFIG, Bao, SourceSnapshot
 
 from .test_cert import CA, PEM, Identity, revocation_list
 from .test_jwt import pem, token

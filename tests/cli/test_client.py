@@ -12,8 +12,8 @@ from caveau.cli import transport, values
 from caveau.cli.client import APIError, Client, ClientError, Settings, SetupError, normalize_path
 from caveau.cli.flags import Flags, parse
 from caveau.cli.global_flags import HTTP
-from caveau.server.certificates.pair import load_or_create_pair
 from caveau.server.config import ListenerConfig
+from caveau.server.process.certificates.pair import load_or_create_pair
 from caveau.tests.peers import REFUSING_ADDRESS, Server
 
 from .conftest import Files, Runner

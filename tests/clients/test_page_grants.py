@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ..server.grants.test_conversion import generated_reader
+from ..server.identity.grants.test_conversion import generated_reader
 from ..waiting import until
 from .conftest import log_in
 

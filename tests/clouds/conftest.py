@@ -7,7 +7,7 @@ import os
 from typing import Any
 
 import pytest
-from caveau.framework.http_client import HttpClient, Response, TransportError
+from caveau.framework.clients.http_client import HttpClient, Response, TransportError
 from caveau.tests.auth.loopback import only_loopback
 
 _PREFIXES = ("AWS_", "AZURE_", "CLOUDSDK_", "GCE_", "GOOGLE_", "IDENTITY_", "IMDS_", "MSI_")

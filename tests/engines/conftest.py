@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.engine import Context, Engine
-from caveau.framework.jsontext import dumps, loads
+from caveau.framework.formats.jsontext import dumps, loads
 from caveau.framework.messages import Request, Response
 from caveau.storage.inmem import InmemStore
 from caveau.storage.prefix import PrefixView

@@ -6,10 +6,10 @@ import pytest
 from caveau.engines.cubbyhole import Cubbyhole
 from caveau.engines.kv import KvV1, KvV2
 from caveau.framework.engine import Engine
+from caveau.framework.help.openapi import document, paths
+from caveau.framework.help.pathhelp import mount_help, path_help
 from caveau.framework.messages import Request
-from caveau.framework.openapi import document, paths
 from caveau.framework.params import Field, NoParams, Params
-from caveau.framework.pathhelp import mount_help, path_help
 from caveau.framework.routes import delete, list_, patch, read, update
 from caveau.framework.wire import SECONDS
 

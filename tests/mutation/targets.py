@@ -14,9 +14,9 @@ class Target(NamedTuple):
 # Modules of which only these functions are mutated, because the target's quick tests do not cover the others.
 SELECTED_FUNCTIONS = {
     "storage/raft/consensus/raft.py": {"Raft.step", "Raft._requires_cycle"},
-    "server/integrity/objects.py": {"Objects.missing"},
-    "server/integrity/offline.py": {"verify_snapshot_file"},
-    "server/repair/run.py": {"_save_alarm"},
+    "server/maintenance/integrity/objects.py": {"Objects.missing"},
+    "server/maintenance/integrity/offline.py": {"verify_snapshot_file"},
+    "server/offline/repair/run.py": {"_save_alarm"},
     "storage/postgresql/commits.py": {"fence_sql"},
     "storage/postgresql/coordinator.py": {
         f"Coordinator.{name}" for name in ("is_leader", "has_lease", "_on_state", "_take_over", "_send_heartbeat")
@@ -34,7 +34,7 @@ def _files(directory: str, names: str) -> list[str]:
 
 # Of these modules, only the functions that decide access are mutated.
 SELECTED_FUNCTIONS |= {
-    "server/grants/holders.py": {
+    "server/identity/grants/holders.py": {
         "may_see",
         "authorize_reading",
         "may_grant",
@@ -107,39 +107,48 @@ TARGETS = {
         shares_database=True,
     ),
     "repair": Target(
-        ["server/integrity/engine.py", "server/repair/run.py", "engines/kv/repair.py", "engines/pki/repair.py"],
-        [*_files("server/integrity", "test_engine test_revocations test_rules"), "server/repair/test_alarm.py"],
+        [
+            "server/maintenance/integrity/engine.py",
+            "server/offline/repair/run.py",
+            "engines/kv/repair.py",
+            "engines/pki/repair.py",
+        ],
+        [
+            *_files("server/maintenance/integrity", "test_engine test_revocations test_rules"),
+            "server/offline/repair/test_alarm.py",
+        ],
     ),
     "verification": Target(
-        _files("server/integrity", "objects offline"), _files("server/integrity", "test_engine test_offline")
+        _files("server/maintenance/integrity", "objects offline"),
+        _files("server/maintenance/integrity", "test_engine test_offline"),
     ),
     "tokens": Target(
-        _files("server/tokens", "entry tokens token_trees accessors"),
+        _files("server/access/tokens", "entry tokens token_trees accessors"),
         _files(
-            "server/tokens",
+            "server/access/tokens",
             "test_entry test_accessors test_token_store test_damaged_tokens test_frontier test_tokens",
         ),
     ),
     "leases": Target(
-        [*_files("server/leases", "lease leases revocations"), "server/expiry/ttl.py"],
-        [*_files("server/leases", "test_lease test_records"), "server/expiry/test_ttl.py"],
+        [*_files("server/access/leases", "lease leases revocations"), "server/access/expiry/ttl.py"],
+        [*_files("server/access/leases", "test_lease test_records"), "server/access/expiry/test_ttl.py"],
     ),
     "wrapping": Target(
-        ["server/requests/wrapping.py"],
-        _files("server/requests", "test_wrapping test_wrapped_responses"),
+        ["server/access/requests/wrapping.py"],
+        _files("server/access/requests", "test_wrapping test_wrapped_responses"),
     ),
     "acl": Target(
-        _files("server/policy", "acl paths merged_rule templating respelled"),
-        _files("server/policy", "test_acl test_decisions test_paths test_respelled test_templating"),
+        _files("server/access/policy", "acl paths merged_rule templating respelled"),
+        _files("server/access/policy", "test_acl test_decisions test_paths test_respelled test_templating"),
     ),
     "grants": Target(
         [
-            *_files("server/policy", "kv_grants restrictions"),
-            *_files("server/grants", "following moving conversion holders"),
+            *_files("server/access/policy", "kv_grants restrictions"),
+            *_files("server/identity/grants", "following moving conversion holders"),
         ],
         [
-            *_files("server/policy", "test_kv_grants test_restrictions"),
-            *_files("server/grants", "test_following test_moving test_conversion"),
+            *_files("server/access/policy", "test_kv_grants test_restrictions"),
+            *_files("server/identity/grants", "test_following test_moving test_conversion"),
             "server/sys/test_grants.py",
         ],
     ),
@@ -165,7 +174,10 @@ TARGETS = {
         _files("server/identity/passkeys", "test_login test_enrollment test_second_factor"),
     ),
     "authorization": Target(
-        [*_files("server/pipeline", "authorization token_uses"), "server/requests/subrequests.py"],
-        [*_files("server/pipeline", "test_authorization test_token_uses"), "server/requests/test_subrequests.py"],
+        [*_files("server/pipeline", "authorization token_uses"), "server/access/requests/subrequests.py"],
+        [
+            *_files("server/pipeline", "test_authorization test_token_uses"),
+            "server/access/requests/test_subrequests.py",
+        ],
     ),
 }

@@ -20,7 +20,7 @@ from caveau.plugins.engine import engine_factory
 from caveau.plugins.errors import PluginNotStarted
 from caveau.plugins.process import PluginProcess, ProcessPool
 from caveau.plugins.storage import PluginStorage
-from caveau.server.leases.leases import Leases
+from caveau.server.access.leases.leases import Leases
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
 from caveau.tests.plugins.building import rooms

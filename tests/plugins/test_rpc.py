@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.protobuf import Message, field
+from caveau.framework.formats.protobuf import Message, field
 from caveau.plugins import http2, rpc
 from caveau.plugins.http2 import Connection
 from caveau.plugins.proto import Method

@@ -11,12 +11,12 @@ from caveau.framework import Response
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import PermissionDenied
 from caveau.framework.storage import Batch
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.mounts import plugins
 from caveau.server.mounts.mounts import Mount, MountEntry
 from caveau.server.namespaces.tenant import Tenant
-from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal

@@ -8,9 +8,9 @@ import stat
 from pathlib import Path
 
 from caveau.framework.clock import FakeClock
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
-from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.sqlite import SqliteStore

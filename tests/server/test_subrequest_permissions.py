@@ -22,10 +22,10 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework.errors import CaveauError, PermissionDenied
-from caveau.framework.jsontext import dumps
-from caveau.server.apply.api import ApiError
-from caveau.server.apply.exporter import Exporter
-from caveau.server.apply.internal_api import InternalApi
+from caveau.framework.formats.jsontext import dumps
+from caveau.server.maintenance.apply.api import ApiError
+from caveau.server.maintenance.apply.exporter import Exporter
+from caveau.server.maintenance.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server
 
 EXAMPLES = int(os.environ.get("CAVEAU_GATE_EXAMPLES", "40"))

@@ -8,9 +8,9 @@ import re
 
 import pytest
 from caveau.framework.errors import CaveauError, PermissionDenied
-from caveau.framework.kv_backend import noop_handler
+from caveau.framework.toolkit.kv_backend import noop_handler
+from caveau.server.access.requests.request import ParentRequest
 from caveau.server.mounts import plugins
-from caveau.server.requests.request import ParentRequest
 from caveau.tests.server.harness import Server
 
 ENGINES = tuple(name for name in plugins.installed("secret") if name != "cubbyhole")  # reads files

@@ -21,17 +21,17 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework import offload
+from caveau.framework.clients.http_client import HttpClient
 from caveau.framework.clock import SystemClock
-from caveau.framework.http_client import HttpClient
+from caveau.framework.concurrency import offload
 from caveau.lab.simulation.hosts import SYNC_SECONDS
 from caveau.lab.simulation.loop import SimulatedLoop
 from caveau.lab.simulation.worker import SimulatedWorker, Stopwatch
+from caveau.server.access.requests import request
 from caveau.server.audit import channel
 from caveau.server.audit.disk import DiskMonitor
 from caveau.server.cluster import joining, request_forwarder
 from caveau.server.http.connection import Connection
-from caveau.server.requests import request
 from caveau.storage.raft import node_storage
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.log.raft_log import RaftLog

@@ -10,7 +10,7 @@ import orjson
 import pytest
 from caveau.framework import Params
 from caveau.framework.stored_record import LATER
-from caveau.server.policy.policies import _decode
+from caveau.server.access.policy.policies import _decode
 from caveau.tests.server.harness import Server
 
 from .test_stored_fields import stored_records

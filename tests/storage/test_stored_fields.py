@@ -16,9 +16,9 @@ import caveau
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
 from caveau.framework.stored_record import LATER
+from caveau.server.access.requests.control_group import Approval, Factor
+from caveau.server.access.requests.quotas import KINDS as QUOTAS
 from caveau.server.identity.mfa.records import METHOD_TYPES as METHODS
-from caveau.server.requests.control_group import Approval, Factor
-from caveau.server.requests.quotas import KINDS as QUOTAS
 from caveau.tests.released import unpack
 
 ROOT = Path(caveau.__file__).parent
@@ -33,13 +33,13 @@ RELEASED_NAMES = {
     "engines.ldap.library_accounts.LibraryAccount": "LentAccount",
     "engines.rabbitmq.config.LeaseConfig": "Lifetimes",
     "engines.ssh.roles.IgnoredParams": "Ignored",
-    "server.clients.ledger._ClientRecord": "_Seen",
+    "server.audit.client_counts.ledger._ClientRecord": "_Seen",
     "server.cluster.hello.NodeInfo": "Description",
     "server.cluster.proof.JoinRequest": "Answer",
     "server.identity.oidc.signing.KeyPair": "Pair",
     "server.mounts.catalog.PluginRegistration": "Registered",
-    "server.requests.control_group.PendingRequest": "Waiting",
-    "server.requests.wrapping.WrappedResponse": "Wrapped",
+    "server.access.requests.control_group.PendingRequest": "Waiting",
+    "server.access.requests.wrapping.WrappedResponse": "Wrapped",
 }
 """The names that renamed record classes have in the released version. Without them, they would count as new."""
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hvac
 import orjson
 import pytest
-from caveau.server.diagnose import run
-from caveau.server.policy.upgrade import omitted_value
+from caveau.server.access.policy.upgrade import omitted_value
+from caveau.server.offline.diagnose import run
 from caveau.server.sys.host import VERSIONS_KEY
 from caveau.tests.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from caveau.tests.released import python

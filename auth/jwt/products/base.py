@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from typing import Annotated, Any, ClassVar, Protocol
 
 from ....framework import Field, Params
+from ....framework.clients.http_client import HttpClient, Response, TransportError
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, ServiceFailed
-from ....framework.http_client import HttpClient, Response, TransportError
-from ....framework.jsontext import parse_object
+from ....framework.formats.jsontext import parse_object
 from ....framework.messages import NOTHING
 from ....framework.server_files import ServerFiles
 from ..claims import Claims

@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from ....framework import Field
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
-from ....framework.regex import Regex, RegexError, compile_legacy
+from ....framework.formats.regex import Regex, RegexError, compile_legacy
 from ....framework.server_files import ServerFiles
 from ....framework.wire import LINE
 from ...okta.api import ApiError, CredentialsRejected

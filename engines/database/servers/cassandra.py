@@ -15,7 +15,7 @@ from typing import Annotated, Any, TypeVar
 
 from ....framework import Field
 from ....framework.errors import InvalidRequest
-from ....framework.optional_packages import extra
+from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import SECONDS
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, DatabaseServer, Refused

@@ -11,9 +11,9 @@ from contextlib import contextmanager
 from typing import Any
 
 from ....framework import Params
+from ....framework.concurrency.tasks import wait_at_most
 from ....framework.errors import CaveauError, InvalidRequest
-from ....framework.protobuf import Timestamp
-from ....framework.tasks import wait_at_most
+from ....framework.formats.protobuf import Timestamp
 from ....plugins import PluginSpec
 from ....plugins.errors import PluginFailed
 from ....plugins.instance import PluginInstance

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from ssl import SSLContext
 from typing import Any
 
+from ....framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, HttpClient, TransportError
+from ....framework.clients.retries import Retries
 from ....framework.errors import InvalidRequest
-from ....framework.http_client import DEFAULT_TIMEOUT_SECONDS, HttpClient, TransportError
-from ....framework.jsontext import loads
-from ....framework.retries import Retries
+from ....framework.formats.jsontext import loads
 from . import DatabaseFailed, Refused
 
 _OK, _FIRST_ERROR_STATUS, _UNAUTHORIZED, _FORBIDDEN = 200, 400, 401, 403

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from urllib.parse import urlencode
 
 from ....framework import Field
-from ....framework.http_client import DEFAULT_TIMEOUT_SECONDS
+from ....framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import SECONDS as DURATION
 from . import NO_CREDENTIAL, Credential, DatabaseServer, Refused

@@ -6,9 +6,9 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from ....framework.base64text import decode_text, strip_file_text
 from ....framework.errors import InvalidRequest
-from ....framework.jsontext import loads
+from ....framework.formats.base64text import decode_text, strip_file_text
+from ....framework.formats.jsontext import loads
 
 
 def parse_json_statement(statements: Sequence[str], example: str) -> dict[str, Any]:

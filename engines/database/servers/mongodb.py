@@ -12,7 +12,7 @@ from urllib.parse import quote, unquote, unquote_plus, urlsplit
 
 from ....framework import Field, Params
 from ....framework.errors import InvalidRequest
-from ....framework.optional_packages import extra
+from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
 from .json_statements import parse_json_statement

@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl
 
 from ....framework import Field
 from ....framework.errors import InvalidRequest
-from ....framework.optional_packages import extra
+from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, Refused

@@ -18,10 +18,10 @@ from typing import Annotated, Any
 
 from ....framework import Field
 from ....framework.errors import InvalidRequest
-from ....framework.jsontext import loads
-from ....framework.optional_packages import extra
+from ....framework.formats.jsontext import loads
+from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
-from ....framework.trust import read_certificates
+from ....framework.tls.trust import read_certificates
 from ....framework.wire import parse_duration
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, DatabaseServer, Refused
@@ -32,7 +32,7 @@ from .statements import decode_statements, fill_placeholders, placeholder_values
 with extra("postgresql", "the database plugin for PostgreSQL"):
     import asyncpg
 
-    from ....framework.postgresql_url import NO_HOST, VERIFIED, Url
+    from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Url
 
 _DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
 _REJECTION_ERRORS = (

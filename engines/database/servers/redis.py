@@ -9,10 +9,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Annotated, Any
 
 from ....framework import Field, Params
-from ....framework.base64text import strip_file_text
 from ....framework.errors import InvalidRequest
-from ....framework.jsontext import loads
-from ....framework.optional_packages import extra
+from ....framework.formats.base64text import strip_file_text
+from ....framework.formats.jsontext import loads
+from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ...client_tls import tls_context
 from . import Credential, DatabaseFailed, DatabaseServer, Refused

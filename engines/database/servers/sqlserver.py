@@ -11,7 +11,7 @@ from typing import Annotated, Any
 
 from ....framework import Field
 from ....framework.errors import InvalidRequest
-from ....framework.optional_packages import extra
+from ....framework.host.optional_packages import extra
 from ....framework.records import dataclass
 from ....framework.server_files import NO_FILES, ServerFiles
 from . import NO_CREDENTIAL, Credential, DatabaseFailed

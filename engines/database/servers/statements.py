@@ -11,9 +11,9 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from ....framework.base64text import decode_text, strip_file_text
 from ....framework.errors import InvalidRequest
-from ....framework.jsontext import loads
+from ....framework.formats.base64text import decode_text, strip_file_text
+from ....framework.formats.jsontext import loads
 from ....framework.records import dataclass
 from . import NO_CREDENTIAL, Credential
 

@@ -7,8 +7,8 @@ from typing import Annotated
 
 from ....framework import Field, Params
 from ....framework.errors import InvalidRequest
-from ....framework.jsontext import loads
-from ....framework.trust import certificates_in
+from ....framework.formats.jsontext import loads
+from ....framework.tls.trust import certificates_in
 from ...client_tls import tls_context
 
 

@@ -9,8 +9,8 @@ import orjson
 from cryptography import x509
 
 from ....framework.adoption import NewMount, OldMount, skip_on_error
-from ....framework.base64text import decode
 from ....framework.clock import parse_rfc3339, utc_rfc3339
+from ....framework.formats.base64text import decode
 from ....framework.storage import View
 from ....framework.stored_record import to_stored
 from .. import pem

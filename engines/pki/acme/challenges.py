@@ -17,8 +17,8 @@ from urllib.parse import SplitResult, quote, urljoin, urlsplit
 
 from cryptography import x509
 
-from ....framework.base64text import encode_urlsafe
-from ....framework.http_client import HttpClient, TransportError, read_body
+from ....framework.clients.http_client import HttpClient, TransportError, read_body
+from ....framework.formats.base64text import encode_urlsafe
 from ..csr_parser import PARSE_ERRORS
 from .network import Network
 from .problems import ConnectionFailed, IncorrectResponse, TlsFailed

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from ....framework.cidr import check_cidrs
 from ....framework.errors import InvalidRequest
+from ....framework.formats.cidr import check_cidrs
 from ....framework.messages import Request
 from ....framework.params import Field, NoParams, Params
 from ....framework.records import dataclass

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from ....framework.jsontext import dumps
+from ....framework.formats.jsontext import dumps
 from ....framework.messages import Request, Response
 from ....framework.params import Field
 from ....framework.routes import update

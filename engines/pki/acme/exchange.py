@@ -8,7 +8,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 from ....framework.engine import Context
 from ....framework.errors import CaveauError, InvalidRequest
-from ....framework.jsontext import dumps
+from ....framework.formats.jsontext import dumps
 from ....framework.messages import Request, Response
 from ....framework.params import Field, Params
 from ....framework.records import dataclass

@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....framework.cidr import address_in
 from ....framework.errors import InvalidRequest
+from ....framework.formats.cidr import address_in
 from ....framework.wire import is_port
 from .problems import ConnectionFailed, DnsFailed
 

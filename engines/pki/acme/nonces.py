@@ -7,7 +7,7 @@ import hmac
 import itertools
 import secrets
 
-from ....framework.base64text import encode_urlsafe
+from ....framework.formats.base64text import encode_urlsafe
 from .jws import decode
 from .problems import BadNonce, Problem
 

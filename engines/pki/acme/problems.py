@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar
 
 from ....framework.errors import InvalidRequest
-from ....framework.jsontext import dumps
+from ....framework.formats.jsontext import dumps
 from ....framework.messages import Response
 
 _ERROR_TYPE_PREFIX = "urn:ietf:params:acme:error:"

@@ -6,9 +6,9 @@ from typing import Annotated
 
 from cryptography import x509
 
-from ....framework.base64text import encode_urlsafe
 from ....framework.clock import rfc3339
-from ....framework.jsontext import dumps
+from ....framework.formats.base64text import encode_urlsafe
+from ....framework.formats.jsontext import dumps
 from ....framework.messages import Request, Response
 from ....framework.params import Field
 from ..authorities import format_serial

@@ -8,12 +8,12 @@ from typing import Annotated, Any
 import orjson
 from cryptography import x509
 
-from ....framework.cel import CEL_ROLES, CelEngine, Message, ProgramParams
 from ....framework.errors import InvalidRequest, existing
 from ....framework.listing import list_response
 from ....framework.messages import Lease, Request, Response
 from ....framework.params import Field, PageParams, Params
 from ....framework.routes import delete, list_, patch, read, update
+from ....framework.toolkit.cel import CEL_ROLES, CelEngine, Message, ProgramParams
 from ....framework.wire import SECONDS
 from .. import pem, responses
 from ..certificate_builder import CertificateTemplate

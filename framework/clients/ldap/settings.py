@@ -15,10 +15,10 @@ from functools import lru_cache
 from typing import Annotated
 from urllib.parse import urlsplit
 
-from ..errors import InvalidRequest
-from ..params import Field
-from ..trust import client_context, load_certificate_chain
-from ..wire import LINE, SECONDS
+from ...errors import InvalidRequest
+from ...params import Field
+from ...tls.trust import client_context, load_certificate_chain
+from ...wire import LINE, SECONDS
 
 DEFAULT_URL = "ldap://127.0.0.1"
 CONNECTION_SECONDS, REQUEST_SECONDS = 30, 90

@@ -23,13 +23,13 @@ from typing import Annotated, Any, ClassVar
 import msgpack
 import orjson
 
-from ..engine import Context, Engine
-from ..errors import InvalidRequest
-from ..optional_packages import extra
-from ..params import Field, Params
-from ..records import dataclass
-from ..storage import ReadView
-from ..wire import MAP
+from ...engine import Context, Engine
+from ...errors import InvalidRequest
+from ...host.optional_packages import extra
+from ...params import Field, Params
+from ...records import dataclass
+from ...storage import ReadView
+from ...wire import MAP
 
 _MAX_TASK_BYTES = 64 << 10
 """Maximum size of a program and of its inputs, in bytes."""

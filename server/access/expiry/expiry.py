@@ -13,12 +13,12 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
-from ...framework import tasks
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import Sealed, StorageDamaged, StoreError, Unavailable
-from ...framework.storage import View
-from ...framework.tasks import wait_at_most
-from ...storage.store import Store, Transaction
+from ....framework.concurrency import tasks
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.concurrency.tasks import wait_at_most
+from ....framework.errors import Sealed, StorageDamaged, StoreError, Unavailable
+from ....framework.storage import View
+from ....storage.store import Store, Transaction
 from .backlog import Backlog
 from .expiry_index import DueEntry, ExpiryHandler, ExpiryIndex, entry_key, expiry_prefix
 

@@ -12,11 +12,11 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 
-from ...framework.records import dataclass
-from ...framework.storage import View
-from ...storage.store import Store, Transaction
-from ...storage.transaction import on_commit
-from ..mounts.layout import ROOT
+from ....framework.records import dataclass
+from ....framework.storage import View
+from ....storage.store import Store, Transaction
+from ....storage.transaction import on_commit
+from ...mounts.layout import ROOT
 
 ExpiryHandler = Callable[[Transaction, str], Awaitable[None]]
 """Expires the object with this id in the given transaction. Does nothing if it no longer exists or has been extended

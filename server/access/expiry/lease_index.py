@@ -1,7 +1,7 @@
 """An index of all leases: their ids on disk, and their number per mount in memory.
 
 ``sys/lease/id/<lease id>`` has the record of a lease. That of a token's lease is empty, or the token's key if another
-server has issued the token: see ``server/tokens/entry.py``.
+server has issued the token: see ``server/access/tokens/entry.py``.
 ``sys/lease/irrevocable/`` lists irrevocable leases. A lease id is a path (``database/creds/web/<random>``), so the keys
 have the same tree structure as the paths.
 """
@@ -13,12 +13,12 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from dataclasses import field
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import StoreError
-from ...framework.records import dataclass
-from ...framework.storage import View
-from ...storage.store import Store
-from ...storage.transaction import on_commit
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import StoreError
+from ....framework.records import dataclass
+from ....framework.storage import View
+from ....storage.store import Store
+from ....storage.transaction import on_commit
 
 PAGE_SIZE = 256
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from ...framework.limits import min_limit
-from ...framework.records import dataclass
+from ....framework.records import dataclass
+from ....framework.toolkit.limits import min_limit
 
 
 @dataclass(frozen=True, slots=True)

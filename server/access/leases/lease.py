@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any
 
-from ...framework import Lease
-from ...framework.clock import rfc3339
-from ...framework.errors import CorruptEntry
-from ...framework.records import dataclass
-from ...framework.stored_record import StoredRecord
+from ....framework import Lease
+from ....framework.clock import rfc3339
+from ....framework.errors import CorruptEntry
+from ....framework.records import dataclass
+from ....framework.stored_record import StoredRecord
 from ..expiry.ttl import Lifetime, calculate_ttl
 
 MAX_REVOKE_ATTEMPTS = 6

@@ -13,18 +13,18 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
-from ...framework import Lease, Request, Response
-from ...framework.clock import Clock
-from ...framework.errors import CaveauError, InvalidRequest
-from ...framework.storage import ReadView, View
-from ...storage.prefix import PrefixView
-from ...storage.store import MAX_ATTEMPTS as RERUNS
-from ...storage.store import Store, Transaction
+from ....framework import Lease, Request, Response
+from ....framework.clock import Clock
+from ....framework.errors import CaveauError, InvalidRequest
+from ....framework.storage import ReadView, View
+from ....storage.prefix import PrefixView
+from ....storage.store import MAX_ATTEMPTS as RERUNS
+from ....storage.store import Store, Transaction
+from ...mounts.layout import Namespace, token_namespace_prefix
+from ...mounts.mounts import Mount, Router
 from ..expiry.expiry import Expiry
 from ..expiry.lease_index import LeaseIndex, escape, unescape
 from ..expiry.ttl import Lifetime
-from ..mounts.layout import Namespace, token_namespace_prefix
-from ..mounts.mounts import Mount, Router
 from ..tokens.tokens import TokenEntry, TokenStore, random_id, token_key_of_lease
 from .lease import LeaseEntry, format_lease, lease_lifetime
 

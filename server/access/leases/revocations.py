@@ -15,20 +15,20 @@ from functools import partial
 from time import perf_counter
 from typing import Any
 
-from ...framework.clock import Clock
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import CaveauError, Conflict, InvalidRequest, Sealed, StoreError, Unavailable
-from ...framework.metrics import Timing
-from ...framework.storage import View
-from ...framework.tasks import NamedLocks
-from ...storage.store import MAX_ATTEMPTS as RERUNS
-from ...storage.store import Store, Transaction
-from ...storage.transaction import on_commit
+from ....framework.clock import Clock
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.concurrency.tasks import NamedLocks
+from ....framework.errors import CaveauError, Conflict, InvalidRequest, Sealed, StoreError, Unavailable
+from ....framework.metrics import Timing
+from ....framework.storage import View
+from ....storage.store import MAX_ATTEMPTS as RERUNS
+from ....storage.store import Store, Transaction
+from ....storage.transaction import on_commit
+from ...mounts.layout import Namespace, token_namespace_prefix
+from ...mounts.mounts import Router
 from ..expiry.expiry import Expiry, Lane
 from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
-from ..mounts.layout import Namespace, token_namespace_prefix
-from ..mounts.mounts import Router
 from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
 from .lease import (
     DAY_SECONDS,

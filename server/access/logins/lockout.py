@@ -17,16 +17,16 @@ from typing import Protocol
 
 import orjson
 
-from ...framework.clock import Clock
-from ...framework.errors import PermissionDenied, StoreError, Unavailable
-from ...framework.intact_reads import get_intact
-from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
-from ...storage.store import Store
-from ...storage.transaction import on_commit
-from ..config.model import UserLockoutConfig
-from ..mounts.layout import Namespace
-from ..mounts.mounts import Mount, Router
+from ....framework.clock import Clock
+from ....framework.errors import PermissionDenied, StoreError, Unavailable
+from ....framework.records import dataclass
+from ....framework.storage import ReadView, View
+from ....framework.toolkit.intact_reads import get_intact
+from ....storage.store import Store
+from ....storage.transaction import on_commit
+from ...config.model import UserLockoutConfig
+from ...mounts.layout import Namespace
+from ...mounts.mounts import Mount, Router
 
 _log = logging.getLogger("caveau.server.lockout")
 # maximum number of names; the least recent ones are discarded first

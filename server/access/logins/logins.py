@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from ...framework import Auth, Params, Response
-from ...framework.errors import CaveauError, InvalidCredentials, InvalidRequest, MultipleErrors
-from ...framework.limits import min_limit
-from ...framework.messages import NOTHING
-from ...framework.metrics import Counter
-from ...storage.prefix import PrefixView
+from ....framework import Auth, Params, Response
+from ....framework.errors import CaveauError, InvalidCredentials, InvalidRequest, MultipleErrors
+from ....framework.messages import NOTHING
+from ....framework.metrics import Counter
+from ....framework.toolkit.limits import min_limit
+from ....storage.prefix import PrefixView
 from ..expiry.ttl import Lifetime, calculate_ttl
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..requests.quota_enforcement import enforce_lease_quota
@@ -22,7 +22,7 @@ from ..tokens.entry import BROWSER, TokenEntry
 from .browser import describe_browser
 
 if TYPE_CHECKING:
-    from ..identity.records import Profile
+    from ...identity.records import Profile
 
 _TTL_BUCKETS = {60: "1m", 600: "10m", 1200: "20m", 3600: "1h", 7200: "2h", 86400: "1d", 172800: "2d", 604800: "7d",
             2592000: "30d", math.inf: "+Inf"}  # fmt: skip

@@ -6,13 +6,13 @@ from functools import partial
 from time import perf_counter
 from typing import Annotated, Any
 
-from ...framework import Field, NoParams, Params, Response, list_, read, update
-from ...framework.cidr import format_cidrs
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied, existing
-from ...framework.limits import min_limit
-from ...framework.messages import tidying
-from ...framework.wire import SECONDS, Wire
+from ....framework import Field, NoParams, Params, Response, list_, read, update
+from ....framework.clock import rfc3339
+from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied, existing
+from ....framework.formats.cidr import format_cidrs
+from ....framework.messages import tidying
+from ....framework.toolkit.limits import min_limit
+from ....framework.wire import SECONDS, Wire
 from ..expiry.ttl import calculate_ttl
 from ..requests.handler_checks import uses_sudo
 from ..requests.request import CoreRequest

@@ -8,13 +8,13 @@ from dataclasses import field
 from functools import partial
 from typing import Annotated, NamedTuple, TypeAlias
 
-from ...framework import Field, Params, Response, update
-from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.limits import min_limit
-from ...framework.messages import NOTHING
-from ...framework.wire import PAIRS, STRINGS, parse_duration
+from ....framework import Field, Params, Response, update
+from ....framework.errors import InvalidRequest, PermissionDenied
+from ....framework.messages import NOTHING
+from ....framework.toolkit.limits import min_limit
+from ....framework.wire import PAIRS, STRINGS, parse_duration
+from ...mounts.layout import Namespace
 from ..expiry.ttl import Lifetime, calculate_ttl
-from ..mounts.layout import Namespace
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..requests.handler_checks import uses_sudo
 from ..requests.quota_enforcement import enforce_lease_quota

@@ -7,14 +7,14 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Any
 
-from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.cidr import check_cidrs, format_cidrs
-from ...framework.errors import InvalidRequest, existing
-from ...framework.folder import Folder
-from ...framework.globs import matches as fits
-from ...framework.records import dataclass
-from ...framework.settings import Settings
-from ...framework.wire import COMMA_STRINGS, LIMITS, SECONDS
+from ....framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
+from ....framework.errors import InvalidRequest, existing
+from ....framework.formats.cidr import check_cidrs, format_cidrs
+from ....framework.formats.globs import matches as fits
+from ....framework.records import dataclass
+from ....framework.settings import Settings
+from ....framework.toolkit.folder import Folder
+from ....framework.wire import COMMA_STRINGS, LIMITS, SECONDS
 from ..policy.policies import normalize_policy_names
 from ..requests.request import CoreRequest
 

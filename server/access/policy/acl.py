@@ -6,11 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from ...framework.globs import matches
-from ...framework.params import Params
-from ...framework.records import dataclass
-from ...framework.routes import Route
-from ..mounts.path_names import PathName
+from ....framework.formats.globs import matches
+from ....framework.params import Params
+from ....framework.records import dataclass
+from ....framework.routes import Route
+from ...mounts.path_names import PathName
 from .merged_rule import Decision, MergedRule, intern_merged_rule
 from .parse import Policy, Rule
 from .paths import PathRules, has_wild_segment, normalize_slashes, specificity
@@ -18,7 +18,7 @@ from .respelled import RespelledRules
 from .templating import fill_filter_path, render_rule
 
 if TYPE_CHECKING:
-    from ..identity.records import Profile
+    from ...identity.records import Profile
 
 _ROOT: Final = Decision(allowed=True, root=True, sudo=True, policies=("root",))
 _NO_RULE: Final = Decision(allowed=False, reason="no rule for this path")

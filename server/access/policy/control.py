@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ...framework.hcl import Block, HclError, Item, Value
-from ...framework.records import dataclass
-from ...framework.wire import parse_bool, parse_duration
+from ....framework.formats.hcl import Block, HclError, Item, Value
+from ....framework.records import dataclass
+from ....framework.wire import parse_bool, parse_duration
 
 _GROUP_KEYS = frozenset({"ttl", "factor"})
 _FACTOR_KEYS = frozenset({"controlled_capabilities", "identity"})

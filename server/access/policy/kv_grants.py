@@ -14,17 +14,17 @@ from functools import cached_property
 from itertools import islice, takewhile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from ...framework.kv_backend import KvBackend
-from ...framework.records import dataclass
-from ..mounts.mounts import Mount, Router
-from ..mounts.path_names import PathName
+from ....framework.records import dataclass
+from ....framework.toolkit.kv_backend import KvBackend
+from ...mounts.mounts import Mount, Router
+from ...mounts.path_names import PathName
 from .acl import ACL
 from .merged_rule import Decision, MergedRule
 from .parse import Rule
 from .paths import PathRules
 
 if TYPE_CHECKING:
-    from ..identity.records import Profile
+    from ...identity.records import Profile
 
 READER, EDITOR, WRITER = LEVELS = ("reader", "editor", "writer")
 MAX_PATH_LENGTH: Final = 1024

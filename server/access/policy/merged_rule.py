@@ -8,9 +8,9 @@ from functools import cached_property
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
-from ...framework.limits import min_limit
-from ...framework.records import dataclass
-from ...framework.wire import INT, parse_bool
+from ....framework.records import dataclass
+from ....framework.toolkit.limits import min_limit
+from ....framework.wire import INT, parse_bool
 from .control import Control
 from .parse import Parameters, Pattern, Rule
 

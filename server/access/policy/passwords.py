@@ -13,10 +13,10 @@ import secrets
 
 import orjson
 
-from ...framework.errors import MultipleErrors, NotFound
-from ...framework.hcl import Block, HclError, parse
-from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
+from ....framework.errors import MultipleErrors, NotFound
+from ....framework.formats.hcl import Block, HclError, parse
+from ....framework.records import dataclass
+from ....framework.storage import ReadView, View
 
 MIN_LENGTH, MAX_LENGTH = 4, 100
 _MAX_CHARSET = 4096

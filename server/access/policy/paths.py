@@ -14,7 +14,7 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Generic, TypeVar
 
-from ...framework.records import dataclass
+from ....framework.records import dataclass
 
 T = TypeVar("T")
 _Rank = tuple[int, bool, int, int, bytes]

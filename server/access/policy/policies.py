@@ -10,25 +10,25 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest
-from ...framework.intact_reads import get_intact
-from ...framework.memo import Memo
-from ...framework.metrics import Timing
-from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
-from ...storage.store import Store, Transaction, Watch, unchanged
+from ....framework.clock import Clock
+from ....framework.errors import InvalidRequest
+from ....framework.memo import Memo
+from ....framework.metrics import Timing
+from ....framework.records import dataclass
+from ....framework.storage import ReadView, View
+from ....framework.toolkit.intact_reads import get_intact
+from ....storage.store import Store, Transaction, Watch, unchanged
+from ...mounts.layout import AMBIGUOUS_POLICIES, ROOT
+from ...mounts.mounts import Router
 from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import escape, unescape
-from ..mounts.layout import AMBIGUOUS_POLICIES, ROOT
-from ..mounts.mounts import Router
 from . import ACL, Policy, builtin, parse_policy
 from .kv_grants import with_grants
 
 if TYPE_CHECKING:
-    from ..identity.records import Profile
+    from ...identity.records import Profile
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.policy.policies")
 
 RESERVED_POLICIES = ("response-wrapping", "control-group")
 """Policies for tokens that the server creates itself. They cannot be written or assigned."""

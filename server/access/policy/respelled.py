@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from ..mounts.path_names import PathName, respell
+from ...mounts.path_names import PathName, respell
 from .merged_rule import MergedRule, intern_merged_rule
 from .paths import PathRules, can_match_prefix
 

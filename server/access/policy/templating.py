@@ -10,10 +10,10 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from ...framework.errors import PermissionDenied
+from ....framework.errors import PermissionDenied
 
 if TYPE_CHECKING:
-    from ..identity.records import Alias, Group, Profile
+    from ...identity.records import Alias, Group, Profile
 
 
 def check_template(path: str) -> None:

@@ -17,13 +17,13 @@ from typing import Any, Final
 
 import orjson
 
-from ...framework.intact_reads import get_intact
-from ...framework.storage import ReadView
-from ...storage.store import Store, Transaction
+from ....framework.storage import ReadView
+from ....framework.toolkit.intact_reads import get_intact
+from ....storage.store import Store, Transaction
+from ...mounts.layout import AMBIGUOUS_POLICIES, Namespace
 from ..expiry.lease_index import unescape
-from ..mounts.layout import AMBIGUOUS_POLICIES, Namespace
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.policy.upgrade")
 
 _FIELD: Final = "template_slashes"
 _MEANING_IF_OMITTED: Final = {"+g8a6bddba": False, "+gc20ecf6a": True}  # by the end of the version

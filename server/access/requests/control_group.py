@@ -12,20 +12,21 @@ from collections.abc import Mapping
 from dataclasses import field, fields, replace
 from typing import TYPE_CHECKING, Any, Self
 
-from ...framework import Response, View, jsontext
-from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
-from ...framework.records import dataclass
-from ...framework.storage import ReadView
-from ...framework.stored_record import StoredRecord, from_stored, tuples
-from ..mounts.layout import token_cubbyhole_prefix
+from ....framework import Response, View
+from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
+from ....framework.formats import jsontext
+from ....framework.records import dataclass
+from ....framework.storage import ReadView
+from ....framework.stored_record import StoredRecord, from_stored, tuples
+from ...mounts.layout import token_cubbyhole_prefix
 from ..policy import Factor
 from ..tokens.tokens import TokenEntry
 from .request import CoreRequest, LogicalRequest
 from .wrapping import CONTROL_POLICY, issue_wrapping_token
 
 if TYPE_CHECKING:
-    from ..identity.records import Profile
-    from ..namespaces.tenant import Tenant
+    from ...identity.records import Profile
+    from ...namespaces.tenant import Tenant
 
 DEFAULT_TTL = 24 * 3600
 """Seconds that a request is held if its policy has no ttl."""

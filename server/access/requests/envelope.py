@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...framework import Response
-from ...framework.clock import rfc3339
-from ...framework.stored_record import stored_fields
+from ....framework import Response
+from ....framework.clock import rfc3339
+from ....framework.stored_record import stored_fields
 
 
 def is_empty(response: Response) -> bool:

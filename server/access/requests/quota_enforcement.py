@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...framework import Request
-from ...framework.errors import CaveauError, MultipleErrors, RateLimited
-from ...storage.prefix import PrefixView
-from ..mounts.canonical import ResolvedPath
-from ..mounts.mounts import Mount
+from ....framework import Request
+from ....framework.errors import CaveauError, MultipleErrors, RateLimited
+from ....storage.prefix import PrefixView
+from ...mounts.canonical import ResolvedPath
+from ...mounts.mounts import Mount
 from .quotas import Quotas, RateLimit
 from .request import CoreRequest, LogicalRequest
 
 if TYPE_CHECKING:
-    from ...storage.store import Store
-    from ..namespaces.tenant import Tenant
+    from ....storage.store import Store
+    from ...namespaces.tenant import Tenant
 
 
 async def enforce_rate_limit(

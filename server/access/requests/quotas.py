@@ -13,15 +13,15 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, ClassVar, Final, Generic, TypeVar
 
-from ...framework import Field, View
-from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
-from ...framework.settings import Settings
-from ...framework.storage import ReadView
-from ...framework.stored_record import StoredRecord, later_field
-from ...framework.wire import NUMBER, SECONDS
-from ...storage.transaction import on_commit
-from ..mounts.path_names import PathName, respell
+from ....framework import Field, View
+from ....framework.errors import InvalidRequest
+from ....framework.records import dataclass
+from ....framework.settings import Settings
+from ....framework.storage import ReadView
+from ....framework.stored_record import StoredRecord, later_field
+from ....framework.wire import NUMBER, SECONDS
+from ....storage.transaction import on_commit
+from ...mounts.path_names import PathName, respell
 
 FOLDER: Final = "core/quotas/"
 CONFIG_KEY: Final = "core/quotas-config"

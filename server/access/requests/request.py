@@ -8,18 +8,18 @@ from dataclasses import field
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
-from ...framework import Request, Response, View
-from ...framework.messages import Handler
-from ...framework.records import dataclass
-from ...storage.transaction import on_commit
-from ..mounts.mounts import Mount
-from ..mounts.path_names import PathName
+from ....framework import Request, Response, View
+from ....framework.messages import Handler
+from ....framework.records import dataclass
+from ....storage.transaction import on_commit
+from ...mounts.mounts import Mount
+from ...mounts.path_names import PathName
 from ..tokens.tokens import TokenEntry
 
 if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
+    from ...namespaces.tenant import Tenant
+    from ...telemetry.tracing import RequestSpan
     from ..policy import ACL, Decision, Factor
-    from ..telemetry.tracing import RequestSpan
 
 T = TypeVar("T")
 AfterCommit = Callable[[], Awaitable[object]]

@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ...framework import Request, Response
-from ...framework.errors import PermissionDenied
-from ...framework.messages import NOTHING, Caller, Handler
-from ..mounts.canonical import path_problem, resolve_by_route
-from ..mounts.mounts import Mount, Router
+from ....framework import Request, Response
+from ....framework.errors import PermissionDenied
+from ....framework.messages import NOTHING, Caller, Handler
+from ...mounts.canonical import path_problem, resolve_by_route
+from ...mounts.mounts import Mount, Router
 from ..policy import Decision
 from .request import CoreRequest, LogicalRequest, ParentRequest
 

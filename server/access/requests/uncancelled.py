@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from ...framework import tasks
+from ....framework.concurrency import tasks
 
 T = TypeVar("T")
 

@@ -14,19 +14,20 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
-from ...framework import Response, View, jsontext
-from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
-from ...framework.messages import WrapInfo
-from ...framework.records import dataclass
-from ...framework.storage import ReadView
-from ...framework.stored_record import from_stored, later_field, stored_fields
-from ..mounts.layout import token_cubbyhole_prefix
+from ....framework import Response, View
+from ....framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
+from ....framework.formats import jsontext
+from ....framework.messages import WrapInfo
+from ....framework.records import dataclass
+from ....framework.storage import ReadView
+from ....framework.stored_record import from_stored, later_field, stored_fields
+from ...mounts.layout import token_cubbyhole_prefix
 from ..tokens.tokens import TokenEntry
 from .envelope import envelope, is_empty
 from .request import CoreRequest, LogicalRequest
 
 if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
+    from ...namespaces.tenant import Tenant
 
 UNWRAP, _REWRAP = "sys/wrapping/unwrap", "sys/wrapping/rewrap"
 CONSUMING_PATHS = frozenset({UNWRAP, _REWRAP})

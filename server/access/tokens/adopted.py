@@ -14,9 +14,9 @@ import orjson
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ...framework.protobuf import Message, field
-from ...framework.storage import ReadView
-from ...framework.web_tokens import WebToken
+from ....framework.formats.protobuf import Message, field
+from ....framework.formats.web_tokens import WebToken
+from ....framework.storage import ReadView
 from .entry import TokenEntry
 
 BATCH_PREFIX = "b."

@@ -10,10 +10,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Iterable
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.intact_reads import get_intact
-from ...framework.storage import ReadView, View
-from ..mounts.layout import token_namespace_prefix
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.storage import ReadView, View
+from ....framework.toolkit.intact_reads import get_intact
+from ...mounts.layout import token_namespace_prefix
 from .entry import TokenEntry
 
 _PAGE_SIZE = 500

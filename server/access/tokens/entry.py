@@ -10,9 +10,9 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from ...framework.cidr import address_in
-from ...framework.messages import NOTHING
-from ...framework.stored_record import needed
+from ....framework.formats.cidr import address_in
+from ....framework.messages import NOTHING
+from ....framework.stored_record import needed
 
 _NUM_USES = "num_uses"
 BROWSER = "browser?"

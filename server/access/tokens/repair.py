@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import re
 
-from ...framework.repair import Fate, LostEntry, RepairRules, Risk
+from ....framework.repair import Fate, LostEntry, RepairRules, Risk
+from ...mounts.layout import TOKEN_SALT_KEY, Namespace, token_namespace_prefix
 from ..expiry.expiry_index import entry_key
 from ..expiry.lease_index import escape, unescape
-from ..mounts.layout import TOKEN_SALT_KEY, Namespace, token_namespace_prefix
 from .entry import ROOT_PATH, TokenEntry, lease_id, token_key_of_lease
 from .token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from .tokens import BATCH_GENERATION_KEY, EXPIRY_KIND, new_batch_generation

@@ -15,16 +15,16 @@ from dataclasses import field
 from time import perf_counter
 from typing import Protocol
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import Sealed
-from ...framework.intact_reads import get_intact
-from ...framework.metrics import Timing
-from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
-from ...storage.store import MAX_ATTEMPTS, Store, Transaction
-from ...storage.transaction import on_commit
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import Sealed
+from ....framework.metrics import Timing
+from ....framework.records import dataclass
+from ....framework.storage import ReadView, View
+from ....framework.toolkit.intact_reads import get_intact
+from ....storage.store import MAX_ATTEMPTS, Store, Transaction
+from ....storage.transaction import on_commit
+from ...mounts.layout import ROOT, Namespace
 from ..expiry.lease_index import escape, unescape
-from ..mounts.layout import ROOT, Namespace
 from .entry import TokenEntry
 
 _log = logging.getLogger("caveau.server.token_trees")

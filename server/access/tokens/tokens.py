@@ -21,21 +21,21 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
-from ...framework.base64text import encode_urlsafe
-from ...framework.clock import Clock
-from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest
-from ...framework.intact_reads import is_stored
-from ...framework.memo import Memo
-from ...framework.messages import NOTHING
-from ...framework.metrics import Metrics
-from ...framework.storage import ReadView, View
-from ...framework.stored_record import check_known
-from ...storage.barrier import Barrier
-from ...storage.prefix_deletion import delete_prefix
-from ...storage.store import Store, Transaction
+from ....framework.clock import Clock
+from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest
+from ....framework.formats.base64text import encode_urlsafe
+from ....framework.memo import Memo
+from ....framework.messages import NOTHING
+from ....framework.metrics import Metrics
+from ....framework.storage import ReadView, View
+from ....framework.stored_record import check_known
+from ....framework.toolkit.intact_reads import is_stored
+from ....storage.barrier import Barrier
+from ....storage.prefix_deletion import delete_prefix
+from ....storage.store import Store, Transaction
+from ...mounts.layout import ROOT, Namespace, cubbyholes_prefix, token_namespace_prefix
 from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import LeaseIndexes
-from ..mounts.layout import ROOT, Namespace, cubbyholes_prefix, token_namespace_prefix
 from . import adopted
 from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH

@@ -7,9 +7,9 @@ from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from ...framework.clock import parse_rfc3339
-from ...framework.records import dataclass
-from ..policy.paths import PathRules, has_wild_segment
+from ....framework.clock import parse_rfc3339
+from ....framework.records import dataclass
+from ...access.policy.paths import PathRules, has_wild_segment
 
 _PERMISSION_DENIED = "permission denied"
 MAX_READERS: Final = 10_000

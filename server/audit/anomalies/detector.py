@@ -13,8 +13,8 @@ from ipaddress import IPv6Address, ip_address, ip_network
 from typing import Any, Final, NamedTuple, TypeVar
 from zlib import crc32
 
-from ...framework.clock import rfc3339
-from ..config.model import AnomalyDetectionConfig
+from ....framework.clock import rfc3339
+from ...config.model import AnomalyDetectionConfig
 from .access import Access
 from .baselines import ClientBaseline
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ...framework.errors import PermissionDenied
-from ..audit.record import Record
-from ..mounts.layout import Namespace
-from ..mounts.mounts import Mount
-from ..tokens.tokens import TokenEntry
+from ....framework.errors import PermissionDenied
+from ...access.tokens.tokens import TokenEntry
+from ...mounts.layout import Namespace
+from ...mounts.mounts import Mount
+from ..record import Record
 from .access import Access, format_client_name
 
 _MAX_ENTRIES: Final = 20_000

@@ -14,15 +14,15 @@ from typing import Final
 
 import orjson
 
-from ...framework import tasks
-from ...framework.clock import Clock
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import CaveauError
-from ...framework.intact_reads import get_intact
-from ...framework.metrics import Metrics, value
-from ...storage.store import Store, Transaction
-from ..config.model import AnomalyDetectionConfig
-from ..logs.logs import values
+from ....framework.clock import Clock
+from ....framework.concurrency import tasks
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import CaveauError
+from ....framework.metrics import Metrics, value
+from ....framework.toolkit.intact_reads import get_intact
+from ....storage.store import Store, Transaction
+from ...config.model import AnomalyDetectionConfig
+from ...telemetry.logs.logs import values
 from .access import Access
 from .detector import Detector, Finding
 from .tally import RequestTally

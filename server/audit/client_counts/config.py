@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from ...framework.records import dataclass
-from ...framework.stored_record import StoredRecord
+from ....framework.records import dataclass
+from ....framework.stored_record import StoredRecord
 
 CONFIG_KEY: Final = "core/client-counting"
 CHOICES: Final = ("default", "enable", "disable")

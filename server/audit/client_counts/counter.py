@@ -14,18 +14,18 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
-from ...framework import tasks
-from ...framework.errors import CaveauError, NeedsLeader, NotFound, PermissionDenied
-from ...storage.store import MAX_ATTEMPTS
-from ..mounts.layout import ROOT, Namespace
-from ..namespaces.namespaces import Namespaces
-from ..requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY
-from ..tokens.entry import ROOT_POLICY, TokenEntry
+from ....framework.concurrency import tasks
+from ....framework.errors import CaveauError, NeedsLeader, NotFound, PermissionDenied
+from ....storage.store import MAX_ATTEMPTS
+from ...access.requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY
+from ...access.tokens.entry import ROOT_POLICY, TokenEntry
+from ...mounts.layout import ROOT, Namespace
+from ...namespaces.namespaces import Namespaces
 from . import ledger
 from .config import ClientCounting
 from .ledger import Client, Kind, add_months, month_of, start_of
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.clients.counter")
 _ClientKey = tuple[str | tuple[str, ...], str]
 
 _SAVE_DELAY_SECONDS: Final = 2.0  # a longer delay batches more clients

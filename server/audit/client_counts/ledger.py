@@ -14,12 +14,12 @@ from dataclasses import field, replace
 from datetime import UTC, datetime
 from typing import Final, Literal, NamedTuple
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
-from ...framework.stored_record import StoredRecord
-from ...storage.prefix_deletion import DELETE_BATCH_SIZE
-from ...storage.store import MAX_ATTEMPTS, Store
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.records import dataclass
+from ....framework.storage import ReadView, View
+from ....framework.stored_record import StoredRecord
+from ....storage.prefix_deletion import DELETE_BATCH_SIZE
+from ....storage.store import MAX_ATTEMPTS, Store
 
 Month = str
 """A calendar month in UTC, such as ``2026-01``. These strings sort chronologically."""

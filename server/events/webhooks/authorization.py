@@ -8,14 +8,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any, Self
 
-from ...framework.errors import NotFound, PermissionDenied
-from ...framework.globs import matches
-from ..events.events import Event
-from ..events.subscription import Recipient
-from ..identity.records import Profile
-from ..mounts.path_names import PathName
-from ..namespaces.tenant import Tenant
-from ..tokens.tokens import TokenEntry
+from ....framework.errors import NotFound, PermissionDenied
+from ....framework.formats.globs import matches
+from ...access.tokens.tokens import TokenEntry
+from ...identity.records import Profile
+from ...mounts.path_names import PathName
+from ...namespaces.events import Event
+from ...namespaces.tenant import Tenant
+from ..subscription import Recipient
 from .webhook import Webhook
 
 

@@ -12,19 +12,19 @@ from secrets import randbelow
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from ...framework.clock import optional_rfc3339
-from ...framework.errors import CaveauError, NotActive, Sealed
-from ...framework.http_client import HttpClient, TransportError
-from ...framework.intact_reads import get_intact
-from ...framework.tasks import wait_at_most
-from ..events.events import Event
-from ..events.subscription import EventSelector, path_names
-from ..mounts.layout import ROOT, Namespace
-from ..namespaces.namespaces import Namespaces
+from ....framework.clients.http_client import HttpClient, TransportError
+from ....framework.clock import optional_rfc3339
+from ....framework.concurrency.tasks import wait_at_most
+from ....framework.errors import CaveauError, NotActive, Sealed
+from ....framework.toolkit.intact_reads import get_intact
+from ...mounts.layout import ROOT, Namespace
+from ...namespaces.events import Event
+from ...namespaces.namespaces import Namespaces
+from ..subscription import EventSelector, path_names
 from .authorization import Owner
 from .webhook import Webhook
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.webhooks.delivery")
 
 EVENTS_PREFIX: Final = "core/webhooks/events/"
 """The folder with the events to post: one folder for each webhook, named by its id."""

@@ -9,18 +9,18 @@ from secrets import token_bytes
 from typing import Annotated, Any, Final, Self
 from urllib.parse import urlsplit
 
-from ...framework import Field
-from ...framework.base64text import decode_unpadded
-from ...framework.errors import InvalidRequest
-from ...framework.messages import NOTHING
-from ...framework.records import dataclass
-from ...framework.settings import Settings
-from ...framework.stored_config import check_url
-from ...framework.stored_record import later_field
-from ...framework.wire import LINE
-from ..events.subscription import EventSelector
-from ..requests.request import LogicalRequest, new_request_id
-from ..tokens.entry import CREATOR, TokenEntry
+from ....framework import Field
+from ....framework.errors import InvalidRequest
+from ....framework.formats.base64text import decode_unpadded
+from ....framework.messages import NOTHING
+from ....framework.records import dataclass
+from ....framework.settings import Settings
+from ....framework.stored_record import later_field
+from ....framework.toolkit.stored_config import check_url
+from ....framework.wire import LINE
+from ...access.requests.request import LogicalRequest, new_request_id
+from ...access.tokens.entry import CREATOR, TokenEntry
+from ..subscription import EventSelector
 
 _PREFIX: Final = "whsec_"
 _MIN_SECRET_BYTES, _MAX_SECRET_BYTES, _NEW_SECRET_BYTES = 24, 64, 32  # bytes of a secret

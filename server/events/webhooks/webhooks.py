@@ -13,17 +13,17 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
-from ...framework import tasks
-from ...framework.errors import CaveauError, existing
-from ...framework.folder import Folder
-from ...framework.http_client import HttpClient
-from ...framework.intact_reads import IntactView
-from ...storage.prefix_deletion import delete_prefix
-from ...storage.store import Transaction
-from ..events.events import Event
-from ..events.subscription import path_names
-from ..mounts.layout import ROOT, Namespace
-from ..namespaces.namespaces import Namespaces
+from ....framework.clients.http_client import HttpClient
+from ....framework.concurrency import tasks
+from ....framework.errors import CaveauError, existing
+from ....framework.toolkit.folder import Folder
+from ....framework.toolkit.intact_reads import IntactView
+from ....storage.prefix_deletion import delete_prefix
+from ....storage.store import Transaction
+from ...mounts.layout import ROOT, Namespace
+from ...namespaces.events import Event
+from ...namespaces.namespaces import Namespaces
+from ..subscription import path_names
 from .delivery import EVENTS_PREFIX, MAX_PENDING_EVENTS, Delivery
 from .webhook import Webhook
 

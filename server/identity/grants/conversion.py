@@ -12,16 +12,16 @@ from contextlib import suppress
 from dataclasses import replace
 from itertools import product
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import NotFound, UnsupportedPath
-from ..identity.records import Entity, Group
-from ..identity.sessions import all_logins, tokens_of
-from ..mounts.mounts import Mount
-from ..policy import ACL, Policy
-from ..policy.parse import Rule
-from ..policy.policies import normalize_policy_names
-from ..policy.restrictions import EVERYTHING, matched_part, matches_listing, restricts
-from ..requests.request import CoreRequest
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import NotFound, UnsupportedPath
+from ...access.policy import ACL, Policy
+from ...access.policy.parse import Rule
+from ...access.policy.policies import normalize_policy_names
+from ...access.policy.restrictions import EVERYTHING, matched_part, matches_listing, restricts
+from ...access.requests.request import CoreRequest
+from ...mounts.mounts import Mount
+from ..records import Entity, Group
+from ..sessions import all_logins, tokens_of
 from .following import all_policies, describe_policy
 from .generated_policies import GeneratedPolicy
 from .holders import Holder

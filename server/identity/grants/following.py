@@ -10,15 +10,15 @@ from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import product
 from typing import NamedTuple
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, PermissionDenied
-from ..mounts.mounts import Mount, MountEntry
-from ..policy import Policy
-from ..policy.kv_grants import MountGrants, endpoints_of
-from ..policy.parse import Rule
-from ..policy.restrictions import EVERYTHING, UNKNOWN, matched_part, restricts
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import InvalidRequest, PermissionDenied
+from ...access.policy import Policy
+from ...access.policy.kv_grants import MountGrants, endpoints_of
+from ...access.policy.parse import Rule
+from ...access.policy.restrictions import EVERYTHING, UNKNOWN, matched_part, restricts
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
+from ...mounts.mounts import Mount, MountEntry
 from .holders import Holder, holders_in, may_grant
 
 

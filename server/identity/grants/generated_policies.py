@@ -9,11 +9,11 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from ...framework.records import dataclass
-from ..mounts.mounts import Mount, Router
-from ..policy.kv_grants import EDITOR, LEVELS, V2_ENDPOINTS, WRITER, KvGrant, endpoints_of, is_folder
-from ..policy.paths import has_wild_segment
-from ..policy.policies import StoredPolicy
+from ....framework.records import dataclass
+from ...access.policy.kv_grants import EDITOR, LEVELS, V2_ENDPOINTS, WRITER, KvGrant, endpoints_of, is_folder
+from ...access.policy.paths import has_wild_segment
+from ...access.policy.policies import StoredPolicy
+from ...mounts.mounts import Mount, Router
 from .holders import grant_path_problem
 
 WILDCARD, EXTRA_RULES, EXPIRES, INVALID_PATH = "wildcard", "extra_rules", "expires", "invalid_path"

@@ -10,17 +10,13 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from ...framework import Request
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
-from ...framework.kv_backend import KvBackend, noop_handler
-from ...framework.records import dataclass
-from ...storage.prefix import PrefixView
-from ..identity.directory import Directory
-from ..identity.records import Entity, Group
-from ..mounts.canonical import path_problem
-from ..mounts.mounts import Mount
-from ..policy.kv_grants import (
+from ....framework import Request
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import InvalidRequest, NotFound, PermissionDenied
+from ....framework.records import dataclass
+from ....framework.toolkit.kv_backend import KvBackend, noop_handler
+from ....storage.prefix import PrefixView
+from ...access.policy.kv_grants import (
     EDITOR,
     LEVELS,
     MAX_PATH_LENGTH,
@@ -32,8 +28,12 @@ from ..policy.kv_grants import (
     is_folder,
     reduces_access,
 )
-from ..requests.request import CoreRequest
-from ..requests.subrequests import Subrequests
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
+from ...mounts.canonical import path_problem
+from ...mounts.mounts import Mount
+from ..directory import Directory
+from ..records import Entity, Group
 
 MAX_GRANTS: Final = 1000  # of one entity or group
 _MAX_WARNINGS: Final = 20

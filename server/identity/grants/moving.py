@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.kv_backend import KvBackend
-from ...storage.prefix import PrefixView
-from ..mounts.mounts import Mount
-from ..policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces_access
-from ..requests.request import CoreRequest
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.toolkit.kv_backend import KvBackend
+from ....storage.prefix import PrefixView
+from ...access.policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces_access
+from ...access.requests.request import CoreRequest
+from ...mounts.mounts import Mount
 from .following import Relocation
 from .holders import MAX_GRANTS, Holder, authorize_granting, grant_path_problem, holders_in, may_see
 

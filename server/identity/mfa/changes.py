@@ -17,8 +17,8 @@ from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.messages import NOTHING
 from ....framework.records import dataclass
 from ....framework.storage import View
-from ...requests.request import CoreRequest
-from ...requests.subrequests import Subrequests
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
 from ..passkeys.records import Passkey
 from ..records import Profile
 from .records import PASSKEY_METHOD_ID, Enforcement, Secret, TotpSettings

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote
 
-from ....framework import jsontext
+from ....framework.formats import jsontext
 from .records import DuoSettings
 from .remote import PUSH_TIMEOUT_SECONDS, RESPONSE_TIMEOUT_SECONDS, MfaFailed, call_provider
 

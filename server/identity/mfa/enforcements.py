@@ -7,8 +7,8 @@ from typing import Annotated, Any
 
 from ....framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, existing
+from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace
-from ...requests.request import CoreRequest
 from ..base import list_response
 from ..records import new_id
 from .records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement

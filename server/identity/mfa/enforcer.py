@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from ....framework.clock import Clock
 from ....framework.errors import DamagedEntry
-from ....framework.intact_reads import IntactView
 from ....framework.storage import ReadView
+from ....framework.toolkit.intact_reads import IntactView
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount, MountEntry
 from ..passkeys.records import PasskeyStore

@@ -18,12 +18,12 @@ from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenie
 from ....framework.records import dataclass
 from ....framework.storage import ReadView
 from ....storage.store import Transaction
-from ...logins.logins import issue_login_token
+from ...access.logins.logins import issue_login_token
+from ...access.requests.quota_enforcement import enforce_lease_quota
+from ...access.requests.request import CoreRequest
+from ...access.requests.wrapping import has_content, wrap
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
-from ...requests.quota_enforcement import enforce_lease_quota
-from ...requests.request import CoreRequest
-from ...requests.wrapping import has_content, wrap
 from ..passkeys.records import Passkey
 from ..records import Profile, new_id
 from . import passkey_factor, recovery_codes

@@ -12,8 +12,8 @@ from ....framework import Engine, Field, NoParams, Params, Response, delete, lis
 from ....framework.errors import InvalidRequest, UnsupportedOperation, existing
 from ....framework.totp import LARGEST_KEY, Totp, decode_key, show_key
 from ....storage.prefix_deletion import delete_prefix
+from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace
-from ...requests.request import CoreRequest
 from ..base import list_response
 from ..records import new_id
 from . import pingid

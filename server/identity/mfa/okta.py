@@ -8,7 +8,7 @@ import asyncio
 from typing import Any
 from urllib.parse import quote
 
-from ....framework import jsontext
+from ....framework.formats import jsontext
 from .records import OktaSettings
 from .remote import PUSH_TIMEOUT_SECONDS, MfaFailed, call_provider
 

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 from ....framework import Engine, Field, NoParams, Params, read, update
 from ....framework.errors import InvalidRequest
 from ....framework.wire import MAP
+from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount
-from ...requests.request import CoreRequest
 from ..passkeys import ceremonies
 from ..passkeys.accounts import account_on, bound_account
 from ..passkeys.records import Passkey

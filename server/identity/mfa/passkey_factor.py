@@ -6,7 +6,7 @@ from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
+from ...access.requests.request import CoreRequest
 from ..passkeys import ceremonies
 from ..passkeys.records import Passkey
 from ..records import Profile

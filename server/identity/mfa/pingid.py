@@ -7,9 +7,9 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ....framework.base64text import decode
 from ....framework.errors import InvalidRequest
-from ....framework.web_tokens import decode_hs256
+from ....framework.formats.base64text import decode
+from ....framework.formats.web_tokens import decode_hs256
 from ....framework.wire import parse_bool
 from .records import PingIdSettings
 from .remote import PUSH_TIMEOUT_SECONDS, MfaFailed, call_provider

@@ -11,9 +11,9 @@ from ....framework import Field, NoParams, Params
 from ....framework.errors import InvalidCredentials, InvalidRequest
 from ....framework.records import dataclass
 from ....framework.wire import MAP
-from ...logins.logins import attempt_login
+from ...access.logins.logins import attempt_login
+from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount
-from ...requests.request import CoreRequest
 from ..passkeys import ceremonies
 from ..passkeys.accounts import Account, account_on, bound_account
 from ..records import Profile

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from ....framework.http_client import HttpClient, TransportError
+from ....framework.clients.http_client import HttpClient, TransportError
 
 RESPONSE_TIMEOUT_SECONDS = 15
 PUSH_TIMEOUT_SECONDS = 50  # how long a user has to approve a push; most clients time out after a minute

@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Collection
 from dataclasses import replace
 
-from ....framework.cooperative_yield import CooperativeYield
+from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import existing
-from ...requests.request import CoreRequest
+from ...access.requests.request import CoreRequest
 from ..records import Entity, Group
 from .changes import ADMINISTRATOR, Change, change_factors, remove_factors
 from .records import PASSKEY_METHOD_ID, TotpSettings

@@ -13,8 +13,8 @@ from typing import Annotated, Any
 
 from ....framework import Engine, Field, NoParams, Params, Response, list_, read, update
 from ....framework.errors import InvalidRequest, existing
-from ...requests.request import CoreRequest
-from ...requests.subrequests import Subrequests
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
 from ..base import list_response
 from ..passkeys.records import Passkey
 from ..records import Profile, new_id

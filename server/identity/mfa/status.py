@@ -7,13 +7,13 @@ from collections.abc import Collection
 from typing import TYPE_CHECKING, Any
 
 from ....framework import Response
-from ....framework.intact_reads import IntactView
 from ....framework.records import dataclass
 from ....framework.storage import ReadView
+from ....framework.toolkit.intact_reads import IntactView
 from ....framework.totp import Totp, show_key
+from ...access.policy.templating import render
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount, MountEntry, stored_mounts
-from ...policy.templating import render
 from ..records import Profile
 from .records import PASSKEY_METHOD_ID, DuoSettings, Enforcement, OktaSettings, PingIdSettings, Secret, TotpSettings
 

@@ -9,8 +9,8 @@ A namespace can use the methods of its parents. The secret of an entity is alway
 
 from __future__ import annotations
 
-from ....framework.folder import Folder
 from ....framework.storage import ReadView
+from ....framework.toolkit.folder import Folder
 from .records import Enforcement, Method, Secret
 
 

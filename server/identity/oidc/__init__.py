@@ -14,8 +14,8 @@ from typing import cast
 
 from ....storage.prefix import PrefixView
 from ....storage.store import Transaction
-from ...expiry.expiry import Expiry
-from ...expiry.expiry_index import ExpiryHandler
+from ...access.expiry.expiry import Expiry
+from ...access.expiry.expiry_index import ExpiryHandler
 from ...mounts.mounts import Router
 from .authorize import CODE_KIND
 from .keys import ROTATION_KIND

@@ -7,7 +7,7 @@ from dataclasses import replace
 from ....framework import delete, update
 from ....framework.errors import InvalidRequest
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
+from ...access.requests.request import CoreRequest
 from ..records import Profile
 from .base import Name, OidcEngine, check_unused, requested_changes
 from .records import ANY, Assignment, Client

@@ -15,10 +15,10 @@ import re
 from typing import Annotated, Final
 
 from ....framework import Field, Response, read, update
-from ....framework.redirect_uris import is_allowed_redirect
+from ....framework.formats.redirect_uris import is_allowed_redirect
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
-from ...tokens.tokens import TokenEntry, random_id
+from ...access.requests.request import CoreRequest
+from ...access.tokens.tokens import TokenEntry, random_id
 from ..records import Profile
 from . import signing
 from .assignments import AssignmentRoutes

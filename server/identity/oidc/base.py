@@ -7,9 +7,9 @@ from typing import Annotated, Any
 
 from ....framework import Context, Engine, Field, NoParams, Params, Response, View, list_, read
 from ....framework.errors import InvalidRequest, NeedsLeader, existing
-from ....framework.folder import Folder
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
+from ....framework.toolkit.folder import Folder
+from ...access.requests.request import CoreRequest
 from ..records import Profile
 from .records import OidcCollections
 

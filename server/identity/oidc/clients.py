@@ -9,9 +9,9 @@ from typing import Any
 from ....framework import NoParams, View, delete, list_, read, update
 from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
-from ...requests.subrequests import Subrequests
-from ...tokens.tokens import random_id
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
+from ...access.tokens.tokens import random_id
 from .base import Name, requested_changes
 from .keys import KeyRoutes
 from .records import Client

@@ -12,10 +12,10 @@ from typing import Annotated, Any
 
 from ....framework import Field, View, delete, update
 from ....framework.errors import InvalidRequest
-from ....framework.folder import Folder
+from ....framework.toolkit.folder import Folder
 from ....framework.wire import SECONDS
-from ...expiry.expiry_index import is_due
-from ...requests.request import CoreRequest
+from ...access.expiry.expiry_index import is_due
+from ...access.requests.request import CoreRequest
 from . import signing
 from .base import Name, OidcEngine, check_unused
 from .records import Key

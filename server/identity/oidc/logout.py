@@ -13,8 +13,8 @@ from typing import Annotated, Any, Final
 
 from ....framework import Field, Response, read, update
 from ....framework.errors import InvalidRequest, existing
-from ....framework.redirect_uris import is_allowed_redirect
-from ...requests.request import CoreRequest
+from ....framework.formats.redirect_uris import is_allowed_redirect
+from ...access.requests.request import CoreRequest
 from . import signing
 from .base import Name, oidc_url
 from .providers import ProviderRoutes, provider_issuer

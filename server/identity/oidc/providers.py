@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from ....framework import Field, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, existing
-from ...requests.request import CoreRequest
+from ...access.requests.request import CoreRequest
 from .base import ISSUER_WARNING, Name, check_issuer, oidc_url, requested_changes
 from .clients import ClientRoutes
 from .records import ANY, Provider

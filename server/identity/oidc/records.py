@@ -12,10 +12,10 @@ from typing import Annotated, Self
 import orjson
 
 from ....framework import Field
-from ....framework.folder import Folder
 from ....framework.records import dataclass
 from ....framework.settings import Settings
 from ....framework.stored_record import from_stored, later_field, tuples
+from ....framework.toolkit.folder import Folder
 from ....framework.wire import SECONDS
 from .signing import KeyPair
 

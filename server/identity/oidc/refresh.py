@@ -14,11 +14,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
-from ....framework.base64text import encode_urlsafe
+from ....framework.formats.base64text import encode_urlsafe
 from ....framework.storage import ReadView
 from ....storage.prefix import PrefixView
-from ...requests.request import CoreRequest
-from ...tokens.tokens import random_id
+from ...access.requests.request import CoreRequest
+from ...access.tokens.tokens import random_id
 from ..passkeys.accounts import account_on
 from ..records import Profile
 from ..refresh_grants import RefreshGrant

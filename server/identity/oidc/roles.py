@@ -9,10 +9,10 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ....framework import Field, Params, Response, delete, read, update
-from ....framework.base64text import decode_text
 from ....framework.errors import InvalidRequest
-from ...requests.request import CoreRequest
-from ...tokens.tokens import random_id
+from ....framework.formats.base64text import decode_text
+from ...access.requests.request import CoreRequest
+from ...access.tokens.tokens import random_id
 from . import signing, template
 from .base import Name, basic_claims, requested_changes
 from .keys import KeyRoutes

@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Any
 
 from ....framework import delete, update
-from ....framework.base64text import decode_text
 from ....framework.errors import InvalidRequest
+from ....framework.formats.base64text import decode_text
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
+from ...access.requests.request import CoreRequest
 from ..records import Profile
 from . import template
 from .base import Name, OAuthError, OidcEngine, check_unused

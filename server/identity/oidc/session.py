@@ -9,11 +9,11 @@ from typing import Final
 
 import orjson
 
-from ....framework.cooperative_yield import CooperativeYield
+from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import PermissionDenied
 from ....framework.messages import NOTHING
-from ...requests.request import CoreRequest
-from ...tokens.entry import CREATOR, TokenEntry
+from ...access.requests.request import CoreRequest
+from ...access.tokens.entry import CREATOR, TokenEntry
 
 _CHALLENGE_TTL_SECONDS: Final = 600
 _MAX_TIMESTAMP_DIGITS: Final = 20

@@ -11,10 +11,10 @@ import uuid
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from ....framework import jsontext
-from ....framework.base64text import encode_urlsafe
+from ....framework.formats import jsontext
+from ....framework.formats.base64text import encode_urlsafe
+from ....framework.formats.web_tokens import Jws, key_from_jwk
 from ....framework.records import dataclass
-from ....framework.web_tokens import Jws, key_from_jwk
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA")
 _RSA_BITS = 2048

@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ....framework import jsontext
 from ....framework.errors import InvalidRequest
+from ....framework.formats import jsontext
 from ....framework.wire import parse_duration
 from ..records import Entity, Profile
 

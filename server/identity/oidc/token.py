@@ -16,9 +16,9 @@ from dataclasses import replace
 from typing import Annotated, Any, Final, NamedTuple
 
 from ....framework import Field, Response, read, update
-from ....framework.base64text import encode_urlsafe
-from ...requests.request import CoreRequest
-from ...tokens.tokens import TokenEntry
+from ....framework.formats.base64text import encode_urlsafe
+from ...access.requests.request import CoreRequest
+from ...access.tokens.tokens import TokenEntry
 from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from . import refresh, signing

@@ -11,7 +11,7 @@ from typing import Any, Final
 from ....framework import NoParams, Params, Response, read, update
 from ....framework.errors import existing
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
+from ...access.requests.request import CoreRequest
 from .base import ISSUER_WARNING, OidcEngine, check_issuer, oidc_url
 from .records import Config
 from .signing import ALGORITHMS

@@ -17,7 +17,7 @@ import orjson
 from ....framework.errors import InvalidRequest
 from ....framework.records import dataclass
 from ....framework.storage import ReadView
-from ...requests.request import CoreRequest
+from ...access.requests.request import CoreRequest
 from ..records import Profile
 from . import cbor
 from .challenges import CHALLENGE_TTL_SECONDS

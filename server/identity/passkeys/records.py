@@ -14,10 +14,10 @@ from typing import Any, Final, Self
 import orjson
 
 from ....framework.clock import rfc3339
-from ....framework.folder import Folder
 from ....framework.records import dataclass
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord, from_stored, tuples
+from ....framework.toolkit.folder import Folder
 
 CONFIG_NAME: Final = "current"
 

@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from ...framework.routes import Loss
+from ....framework.routes import Loss
 
 _CONFIG_PATH: Final = re.compile(r"(.+/)?[a-z-]*config(/[a-z-]+)?")
 _OBJECT_PATH: Final = re.compile(r"(.+)/\{\w+\}")

@@ -7,7 +7,7 @@ import logging
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
-from ...framework.errors import InvalidRequest
+from ....framework.errors import InvalidRequest
 from .api import Api, ApiError
 from .entry import ConfigFilesError, Data, DeclaredConfig
 from .files import load

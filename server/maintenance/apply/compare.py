@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.wire import parse_bool, parse_duration
+from ....framework.wire import parse_bool, parse_duration
 
 _EMPTY_VALUES: tuple[Any, ...] = (None, "", [], {}, 0, False)
 

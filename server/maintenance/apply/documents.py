@@ -9,8 +9,8 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from ...framework import hcl, yamltext
-from ..config.values import to_plain
+from ....framework.formats import hcl, yamltext
+from ...config.values import to_plain
 from .entry import ConfigFilesError
 
 _YAML_LINE_WIDTH = 110

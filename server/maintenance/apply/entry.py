@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any, TypeAlias
 
-from ...framework.records import dataclass
+from ....framework.records import dataclass
 
 Data: TypeAlias = dict[str, Any]
 

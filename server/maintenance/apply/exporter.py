@@ -8,9 +8,9 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterable, Itera
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from ...framework.files import write_private
-from ..policy import builtin
-from ..requests.quotas import DEFAULT_EXEMPT_PATHS
+from ....framework.host.files import write_private
+from ...access.policy import builtin
+from ...access.requests.quotas import DEFAULT_EXEMPT_PATHS
 from .api import MAX_CONCURRENT_REQUESTS, Api
 from .api_schema import ApiSchema
 from .compare import is_equivalent

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ...framework.files import decode_file_text
+from ....framework.host.files import decode_file_text
 from .documents import DocumentItem, parse
 from .entry import ConfigFilesError, DeclaredConfig, Entry
 from .references import Literal, expand_references, is_object, iter_strings, literal, referenced_names

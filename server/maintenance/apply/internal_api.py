@@ -9,10 +9,10 @@ from typing import Any, Final
 
 import orjson
 
-from ...framework import Response
-from ...framework.errors import CaveauError, NotFound, UnsupportedPath
-from ...framework.jsontext import dumps
-from ..requests.request import LogicalRequest, new_request_id
+from ....framework import Response
+from ....framework.errors import CaveauError, NotFound, UnsupportedPath
+from ....framework.formats.jsontext import dumps
+from ...access.requests.request import LogicalRequest, new_request_id
 from .api import Api, ApiError
 
 _log = logging.getLogger("caveau.server.apply")

@@ -9,7 +9,7 @@ import json
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, ClassVar, Final, TypeVar
 
-from ...framework.routes import Loss
+from ....framework.routes import Loss
 from .api import Api, ApiError
 from .api_schema import ApiSchema
 from .compare import is_equivalent

@@ -13,9 +13,9 @@ from typing import Any, Final
 
 import orjson
 
-from ...framework.clock import Clock
-from ...storage.store import Store
-from ..config import ApplyConfig
+from ....framework.clock import Clock
+from ....storage.store import Store
+from ...config import ApplyConfig
 from .plan import Change
 from .status import DeferredDeletion
 

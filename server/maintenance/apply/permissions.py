@@ -8,15 +8,15 @@ from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
-from ...framework import Context
-from ...framework.errors import CaveauError
-from ...framework.records import dataclass
-from ..identity.records import Alias, Entity, Group, Profile
-from ..mounts import plugins
-from ..mounts.mounts import Mount, MountEntry, Router
-from ..policy import ACL, Decision, Policy, builtin, parse_policy
-from ..policy.kv_grants import KvGrant, with_grants
-from ..policy.merged_rule import OPERATIONS
+from ....framework import Context
+from ....framework.errors import CaveauError
+from ....framework.records import dataclass
+from ...access.policy import ACL, Decision, Policy, builtin, parse_policy
+from ...access.policy.kv_grants import KvGrant, with_grants
+from ...access.policy.merged_rule import OPERATIONS
+from ...identity.records import Alias, Entity, Group, Profile
+from ...mounts import plugins
+from ...mounts.mounts import Mount, MountEntry, Router
 from .api import Api
 from .entry import ConfigFilesError, Data, DeclaredConfig, Entry
 from .references import expand_references, is_object

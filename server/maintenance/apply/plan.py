@@ -9,8 +9,8 @@ from dataclasses import field
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final, Literal
 
-from ...framework.records import dataclass
-from ...framework.routes import Loss
+from ....framework.records import dataclass
+from ....framework.routes import Loss
 from .api import MAX_CONCURRENT_REQUESTS, Api, ApiError
 from .entry import ConfigFilesError, Data, DeclaredConfig, Entry
 from .fingerprints import Fingerprints

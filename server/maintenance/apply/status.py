@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any, Literal
 
-from ...framework.clock import optional_rfc3339, rfc3339
-from ...framework.records import dataclass
+from ....framework.clock import optional_rfc3339, rfc3339
+from ....framework.records import dataclass
 
 State = Literal["waiting", "same", "different", "failing"]
 

@@ -9,10 +9,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from ...framework.clock import rfc3339
-from ...framework.errors import CaveauError
-from ...framework.metrics import Metrics, value
-from ..config import ApplyConfig
+from ....framework.clock import rfc3339
+from ....framework.errors import CaveauError
+from ....framework.metrics import Metrics, value
+from ...config import ApplyConfig
 from . import checkout
 from .api import ApiError
 from .applier import Applier
@@ -25,11 +25,11 @@ from .status import DeferredDeletion, WatchStatus
 from .tree import Tree
 
 if TYPE_CHECKING:
-    from ...framework import Response
-    from ...framework.clock import Clock
-    from ..namespaces.namespaces import Namespaces
-    from ..namespaces.tenant import Tenant
-    from ..requests.request import LogicalRequest
+    from ....framework import Response
+    from ....framework.clock import Clock
+    from ...access.requests.request import LogicalRequest
+    from ...namespaces.namespaces import Namespaces
+    from ...namespaces.tenant import Tenant
 
 _log = logging.getLogger("caveau.server.apply")
 

@@ -7,16 +7,16 @@ from collections.abc import Collection, Mapping, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 
-from ...framework.errors import CaveauError
-from ...framework.repair import Fate
-from ...storage.barrier import Barrier
-from ...storage.data_file import HasDataFile
-from ...storage.raft.log import commands
-from ...storage.repair.location import Location, location_of
-from ...storage.repair.raft_files import read_log
-from ...storage.snapshots import unpack
-from ...storage.snapshots.state import read_entries
-from ..mounts.layout import TOKEN_SALT_KEY
+from ....framework.errors import CaveauError
+from ....framework.repair import Fate
+from ....storage.barrier import Barrier
+from ....storage.data_file import HasDataFile
+from ....storage.raft.log import commands
+from ....storage.repair.location import Location, location_of
+from ....storage.repair.raft_files import read_log
+from ....storage.snapshots import unpack
+from ....storage.snapshots.state import read_entries
+from ...mounts.layout import TOKEN_SALT_KEY
 from ..snapshots.local_directories import local_snapshots
 from .engine import Copy
 

@@ -18,14 +18,14 @@ from contextlib import suppress
 from functools import partial
 from typing import NamedTuple, Protocol
 
-from ...framework.errors import CorruptEntry
-from ...framework.records import dataclass
-from ...framework.repair import Fate, LostEntry, Risk
-from ...framework.storage import View
-from ...storage.bit_flips import single_bit_variants
-from ...storage.damaged_keys import original_key
-from ...storage.prefix import PrefixView
-from ..namespaces.lost_mounts import MOUNT_DATA_KEY, MOUNT_ENTRY_KEY
+from ....framework.errors import CorruptEntry
+from ....framework.records import dataclass
+from ....framework.repair import Fate, LostEntry, Risk
+from ....framework.storage import View
+from ....storage.bit_flips import single_bit_variants
+from ....storage.damaged_keys import original_key
+from ....storage.prefix import PrefixView
+from ...namespaces.lost_mounts import MOUNT_DATA_KEY, MOUNT_ENTRY_KEY
 from .objects import Objects, UncachedView
 
 PLACEHOLDER = b"lost in a repair"

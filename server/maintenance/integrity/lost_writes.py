@@ -9,16 +9,16 @@ from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from ..framework.clock import rfc3339
-from ..framework.errors import StoreError
-from ..storage.health import StorageHealth
-from ..storage.repair.alarm import ALARM_FILE_NAME, Alarm
-from ..storage.repair.location import Location
+from ....framework.clock import rfc3339
+from ....framework.errors import StoreError
+from ....storage.health import StorageHealth
+from ....storage.repair.alarm import ALARM_FILE_NAME, Alarm
+from ....storage.repair.location import Location
 
 if TYPE_CHECKING:
-    from .namespaces.namespaces import Namespaces
+    from ...namespaces.namespaces import Namespaces
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.lost_writes")
 
 ACKNOWLEDGE_COMMAND = "caveau delete sys/storage/lost-writes"
 _REMINDER_INTERVAL_SECONDS = 3600.0
@@ -75,7 +75,7 @@ class LostWrites:
         """Revoke the credentials of all users if a repair has requested it. Call this before serving any request."""
         if self._alarm is None or not self._alarm.revoke_tokens:
             return
-        from .identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
+        from ...identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
 
         await revoke_after_repair(namespaces.store, namespaces.tokens)
         await self._store(replace(self._alarm, revoke_tokens=False))

@@ -8,24 +8,24 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, Protocol
 
-from ...framework import tasks
-from ...framework.errors import CaveauError, DamagedFile, StoreError
-from ...framework.metrics import Metrics, Value, value
-from ...storage.data_file import HasDataFile
-from ...storage.health import MAX_FINDINGS_PER_KIND, Finding, Kind
-from ...storage.scrub import Scrub
-from ..mounts.entry_names import EntryNames
-from ..seal.root_key import UNENCRYPTED_KEYS
-from ..seal.unseal import SealCore
+from ....framework.concurrency import tasks
+from ....framework.errors import CaveauError, DamagedFile, StoreError
+from ....framework.metrics import Metrics, Value, value
+from ....storage.data_file import HasDataFile
+from ....storage.health import MAX_FINDINGS_PER_KIND, Finding, Kind
+from ....storage.scrub import Scrub
+from ...mounts.entry_names import EntryNames
+from ...seal.root_key import UNENCRYPTED_KEYS
+from ...seal.unseal import SealCore
 from .objects import INCOMPLETE, Objects, UncachedView
 from .seal_check import SealCheck
 
 if TYPE_CHECKING:
-    from ..cluster.role import Role
-    from ..config import ServerConfig
-    from ..namespaces.namespaces import Namespaces
+    from ...cluster.role import Role
+    from ...config import ServerConfig
+    from ...namespaces.namespaces import Namespaces
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.integrity.monitor")
 
 _FIRST_SCRUB_DELAY_SECONDS = 60.0
 _MAX_UNSEAL_CHECK_BYTES = 16 << 20

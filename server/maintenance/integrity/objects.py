@@ -9,18 +9,19 @@ from collections.abc import Awaitable
 from contextlib import suppress
 from typing import Any, Protocol
 
-from ...framework import Context
-from ...framework.errors import CorruptEntry, DamagedEntry
-from ...framework.intact_reads import Decrypt, decrypt_intact, get_intact
-from ...framework.repair import RepairRules, Risk
-from ...framework.storage import ReadView, View
-from ...storage.prefix import PrefixView
-from ..leases.revocations import PREFIX_LEASES_KIND
-from ..mounts import plugins
-from ..mounts.layout import NAMESPACES
-from ..mounts.mounts import MountEntry
-from ..namespaces import deletions
-from ..namespaces.lost_mounts import (
+from ....framework import Context
+from ....framework.errors import CorruptEntry, DamagedEntry
+from ....framework.repair import RepairRules, Risk
+from ....framework.storage import ReadView, View
+from ....framework.toolkit.intact_reads import Decrypt, decrypt_intact, get_intact
+from ....storage.prefix import PrefixView
+from ...access.leases.revocations import PREFIX_LEASES_KIND
+from ...access.tokens.repair import TokenRules
+from ...mounts import plugins
+from ...mounts.layout import NAMESPACES
+from ...mounts.mounts import MountEntry
+from ...namespaces import deletions
+from ...namespaces.lost_mounts import (
     MOUNT_CHANGE_KEY,
     MOUNT_DATA_KEY,
     MOUNT_ENTRY_KEY,
@@ -28,9 +29,8 @@ from ..namespaces.lost_mounts import (
     NamespaceRules,
     entry_key_of,
 )
-from ..tokens.repair import TokenRules
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.integrity.objects")
 
 INCOMPLETE = "the entry is missing or out of date, although other entries depend on it"
 
@@ -95,7 +95,7 @@ class Objects:
         if key.startswith(NAMESPACES):
             return _NAMESPACES, ""
         if area := _IN_NAMESPACE.match(key):
-            from ..identity.repair import RULES  # a sealed server does not import the identity engine
+            from ...identity.repair import RULES  # a sealed server does not import the identity engine
 
             return (_TOKENS, "") if area[1] == "sys" else (RULES, area[0])
         return (_SERVER, "core/") if key.startswith("core/") else (_UNKNOWN, "")

@@ -9,14 +9,14 @@ from collections.abc import Awaitable, Callable
 from dataclasses import field
 from pathlib import Path
 
-from ...framework.errors import InvalidRequest, StorageDamaged, StoreError
-from ...framework.records import dataclass
-from ...storage.barrier import WrongRootKey
-from ...storage.repair.check import check_files
-from ...storage.repair.location import Location
-from ...storage.repair.readable_copy import copy_readable_rows
-from ...storage.snapshots.archive import incomplete_reason
-from ..mounts.entry_names import EntryNames
+from ....framework.errors import InvalidRequest, StorageDamaged, StoreError
+from ....framework.records import dataclass
+from ....storage.barrier import WrongRootKey
+from ....storage.repair.check import check_files
+from ....storage.repair.location import Location
+from ....storage.repair.readable_copy import copy_readable_rows
+from ....storage.snapshots.archive import incomplete_reason
+from ...mounts.entry_names import EntryNames
 from ..snapshots.reader import SnapshotReader, open_snapshot
 from .objects import INCOMPLETE, Objects, UncachedView
 

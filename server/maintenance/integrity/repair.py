@@ -11,28 +11,28 @@ from typing import TYPE_CHECKING, Final
 
 import orjson
 
-from ...framework.errors import StoreError
-from ...framework.files import sync_path, write_private
-from ...framework.repair import Fate, Risk
-from ...framework.storage import View
-from ...storage.barrier import KEYRING, ROOT, Barrier
-from ...storage.repair.location import file_errors, location_of
-from ...storage.repair.replacement import new_damaged_directory
-from ...storage.seals.shamir import ShamirSeal
-from ...storage.store import MAX_ATTEMPTS, Transaction
-from ..mounts.layout import TOKEN_SALT_KEY
-from ..seal.root_key import SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
-from ..seal.unseal import SealCore
-from ..tokens.repair import TOKEN_KEY
+from ....framework.errors import StoreError
+from ....framework.host.files import sync_path, write_private
+from ....framework.repair import Fate, Risk
+from ....framework.storage import View
+from ....storage.barrier import KEYRING, ROOT, Barrier
+from ....storage.repair.location import file_errors, location_of
+from ....storage.repair.replacement import new_damaged_directory
+from ....storage.seals.shamir import ShamirSeal
+from ....storage.store import MAX_ATTEMPTS, Transaction
+from ...access.tokens.repair import TOKEN_KEY
+from ...mounts.layout import TOKEN_SALT_KEY
+from ...seal.root_key import SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
+from ...seal.unseal import SealCore
 from .engine import UNCHANGED, Choices, Copy, RepairEngine, Step
 from .monitor import StorageMonitor
 from .objects import Objects, UncachedView
 
 if TYPE_CHECKING:
-    from ..lost_writes import LostWrites
-    from ..namespaces.namespaces import Namespaces
+    from ...namespaces.namespaces import Namespaces
+    from .lost_writes import LostWrites
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.integrity.repair")
 
 _REPLACED_PREFIX, _REPLACED_FILE_NAME = "core/replaced/", "entries.jsonl"
 _ACTIONS: Final = {

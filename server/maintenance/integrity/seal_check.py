@@ -6,11 +6,11 @@ import asyncio
 from contextlib import suppress
 from typing import NamedTuple
 
-from ...framework.errors import CorruptEntry, InvalidRequest, StoreError
-from ...storage.health import Finding
-from ...storage.seals.shamir import ShamirSeal
-from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
-from ..seal.unseal import SealCore
+from ....framework.errors import CorruptEntry, InvalidRequest, StoreError
+from ....storage.health import Finding
+from ....storage.seals.shamir import ShamirSeal
+from ...seal.root_key import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
+from ...seal.unseal import SealCore
 from .seal_config import parse_seal_config
 
 _KEYS = (SEAL_CONFIG, STORED_ROOT, RECOVERY_KEY)

@@ -7,12 +7,12 @@ from typing import Any
 
 import orjson
 
-from ...framework.errors import InvalidRequest
-from ...storage.bit_flips import text_variants
-from ...storage.seals.group import MULTISEAL_TYPE
-from ...storage.seals.shamir import ShamirSeal
-from ..mounts import plugins
-from ..seal.shares import ShareConfig
+from ....framework.errors import InvalidRequest
+from ....storage.bit_flips import text_variants
+from ....storage.seals.group import MULTISEAL_TYPE
+from ....storage.seals.shamir import ShamirSeal
+from ...mounts import plugins
+from ...seal.shares import ShareConfig
 
 
 def parse_seal_config(raw: bytes) -> dict[str, Any] | None:

@@ -10,12 +10,12 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from ...framework.files import write_private
-from ...storage.repair.commit_counter import CommitCounter
-from ...storage.repair.location import Location
-from ...storage.snapshots.archive import read_meta
+from ....framework.host.files import write_private
+from ....storage.repair.commit_counter import CommitCounter
+from ....storage.repair.location import Location
+from ....storage.snapshots.archive import read_meta
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.snapshots.local_directories")
 
 _FILE_NAME = "snapshot-directories"
 _MAX_DIRECTORIES = 16

@@ -16,26 +16,26 @@ from typing import Any
 
 import orjson
 
-from ... import VAULT_VERSION
-from ...framework import Context, Engine
-from ...framework.clock import SystemClock
-from ...framework.errors import InvalidRequest, NotFound
-from ...framework.intact_reads import IntactView
-from ...framework.messages import NOTHING
-from ...framework.records import dataclass
-from ...framework.storage import ReadView
-from ...storage.barrier import Barrier
-from ...storage.seals.group import ServerSeal
-from ...storage.seals.shamir import ShamirSeal
-from ...storage.snapshots import State, unpack
-from ...storage.snapshots.survey import Survey, survey
-from ...storage.store import Store
-from ..mounts import plugins
-from ..mounts.entry_names import EntryNames
-from ..mounts.layout import ROOT, Namespace, stored_namespaces
-from ..mounts.mounts import Mount, MountEntry, stored_mounts
-from ..seal.root_key import SEAL_CONFIG, UNENCRYPTED_KEYS
-from ..seal.unseal import Hooks, SealCore
+from .... import VAULT_VERSION
+from ....framework import Context, Engine
+from ....framework.clock import SystemClock
+from ....framework.errors import InvalidRequest, NotFound
+from ....framework.messages import NOTHING
+from ....framework.records import dataclass
+from ....framework.storage import ReadView
+from ....framework.toolkit.intact_reads import IntactView
+from ....storage.barrier import Barrier
+from ....storage.seals.group import ServerSeal
+from ....storage.seals.shamir import ShamirSeal
+from ....storage.snapshots import State, unpack
+from ....storage.snapshots.survey import Survey, survey
+from ....storage.store import Store
+from ...mounts import plugins
+from ...mounts.entry_names import EntryNames
+from ...mounts.layout import ROOT, Namespace, stored_namespaces
+from ...mounts.mounts import Mount, MountEntry, stored_mounts
+from ...seal.root_key import SEAL_CONFIG, UNENCRYPTED_KEYS
+from ...seal.unseal import Hooks, SealCore
 
 _AREA_PREFIX = re.compile(r"namespaces/[^/]+/(?:(?:logical|auth|sys)/)?[^/]+/|[^/]+/")
 

@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from ...clouds.aws.identity import AmbientCredentials, has_role
-from ...clouds.aws.signature import EMPTY_BODY_DIGEST, Credentials, query_string, sign_request
-from ...clouds.aws_hosts import PARTITIONS, partition_of
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest, StoreError
-from ...framework.http_client import HttpClient, TransportError, read_body
-from ...framework.records import dataclass
-from ...framework.retries import AwsRetries
+from ....clouds.aws.identity import AmbientCredentials, has_role
+from ....clouds.aws.signature import EMPTY_BODY_DIGEST, Credentials, query_string, sign_request
+from ....clouds.aws_hosts import PARTITIONS, partition_of
+from ....framework.clients.http_client import HttpClient, TransportError, read_body
+from ....framework.clients.retries import AwsRetries
+from ....framework.clock import Clock
+from ....framework.errors import InvalidRequest, StoreError
+from ....framework.records import dataclass
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse

@@ -15,26 +15,26 @@ from dataclasses import field, replace
 from time import perf_counter
 from typing import Any
 
-from ...framework import tasks
-from ...framework.errors import CaveauError, InvalidRequest, existing
-from ...framework.intact_reads import get_intact
-from ...framework.metrics import Metrics, Value, value
-from ...framework.records import dataclass
-from ...framework.storage import View
-from ...framework.stored_record import StoredRecord
-from ...storage.large_files import IncrementalSyncFile
-from ...storage.repair.location import location_of
-from ...storage.snapshots.archive import incomplete_reason
-from ...storage.snapshots.scratch import create_private_file
-from ...storage.snapshots.verification import verify_snapshot
-from ...storage.store import Store
-from ..seal.root_key import UNENCRYPTED_KEYS
-from ..seal.unseal import SealCore
+from ....framework.concurrency import tasks
+from ....framework.errors import CaveauError, InvalidRequest, existing
+from ....framework.metrics import Metrics, Value, value
+from ....framework.records import dataclass
+from ....framework.storage import View
+from ....framework.stored_record import StoredRecord
+from ....framework.toolkit.intact_reads import get_intact
+from ....storage.large_files import IncrementalSyncFile
+from ....storage.repair.location import location_of
+from ....storage.snapshots.archive import incomplete_reason
+from ....storage.snapshots.scratch import create_private_file
+from ....storage.snapshots.verification import verify_snapshot
+from ....storage.store import Store
+from ...seal.root_key import UNENCRYPTED_KEYS
+from ...seal.unseal import SealCore
 from .local_directories import remember_directory
 from .server_snapshots import ServerSnapshots
 from .target import INCOMPLETE_SUFFIX, LocalDirectory, Target, file_name, prune, target_from_options
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.snapshots.schedule")
 
 CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/"
 _RETRY_INTERVAL_SECONDS = 300.0  # after a failure, unless the interval is shorter

@@ -13,28 +13,28 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Protocol, TypeVar
 
-from ... import __version__
-from ...framework.clock import rfc3339
-from ...framework.errors import DamagedFile, InvalidRequest, Sealed, StoreError, UnsupportedPath
-from ...framework.intact_reads import decrypt_intact
-from ...framework.listing import list_recursive
-from ...framework.storage import Snapshots
-from ...storage.barrier import CorruptEntry, WrongRootKey
-from ...storage.data_file import HasDataFile, StoredRows
-from ...storage.health import MAX_FINDINGS_PER_KIND
-from ...storage.large_files import IncrementalSyncFile, truncate_and_close
-from ...storage.scrub import Scrub
-from ...storage.snapshots import Archive, Scratch, archive_chunks
-from ...storage.snapshots.archive import SUMS_KEY, incomplete_reason
-from ...storage.snapshots.scratch import RESERVED_BYTES, check_free_space, create_private_file
-from ...storage.snapshots.state import open_reader, read_entries, remove_entry
-from ...storage.snapshots.survey import Survey, survey
-from ...storage.snapshots.verification import verify_snapshot
-from ..mounts.layout import NO_NAMESPACES
-from ..seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
-from ..seal.unseal import SealCore
+from .... import __version__
+from ....framework.clock import rfc3339
+from ....framework.errors import DamagedFile, InvalidRequest, Sealed, StoreError, UnsupportedPath
+from ....framework.listing import list_recursive
+from ....framework.storage import Snapshots
+from ....framework.toolkit.intact_reads import decrypt_intact
+from ....storage.barrier import CorruptEntry, WrongRootKey
+from ....storage.data_file import HasDataFile, StoredRows
+from ....storage.health import MAX_FINDINGS_PER_KIND
+from ....storage.large_files import IncrementalSyncFile, truncate_and_close
+from ....storage.scrub import Scrub
+from ....storage.snapshots import Archive, Scratch, archive_chunks
+from ....storage.snapshots.archive import SUMS_KEY, incomplete_reason
+from ....storage.snapshots.scratch import RESERVED_BYTES, check_free_space, create_private_file
+from ....storage.snapshots.state import open_reader, read_entries, remove_entry
+from ....storage.snapshots.survey import Survey, survey
+from ....storage.snapshots.verification import verify_snapshot
+from ...mounts.layout import NO_NAMESPACES
+from ...seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
+from ...seal.unseal import SealCore
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.snapshots.server_snapshots")
 
 T = TypeVar("T")
 

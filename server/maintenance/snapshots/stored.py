@@ -14,10 +14,10 @@ from datetime import datetime
 from pathlib import Path
 from typing import IO, Final
 
-from ...framework.clock import Clock
-from ...framework.errors import NotFound, StoreError
-from ...framework.files import describe_os_error
-from ...framework.records import dataclass
+from ....framework.clock import Clock
+from ....framework.errors import NotFound, StoreError
+from ....framework.host.files import describe_os_error
+from ....framework.records import dataclass
 from .schedule import Schedule
 from .target import INCOMPLETE_SUFFIX, LocalDirectory, file_name_pattern
 

@@ -13,12 +13,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest, StoreError
-from ...framework.files import describe_os_error, sync_path
-from ...framework.records import dataclass
-from ...storage.large_files import IncrementalSyncFile, remove_gradually
-from ...storage.snapshots.scratch import create_private_file
+from ....framework.clock import Clock
+from ....framework.errors import InvalidRequest, StoreError
+from ....framework.host.files import describe_os_error, sync_path
+from ....framework.records import dataclass
+from ....storage.large_files import IncrementalSyncFile, remove_gradually
+from ....storage.snapshots.scratch import create_private_file
 
 if TYPE_CHECKING:
     from .s3 import Bucket

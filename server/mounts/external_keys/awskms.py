@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...framework.external_keys import Padding
-from ...storage.seals import rest
-from ...storage.seals.awskms_client import AwsKms
+from ....framework.external_keys import Padding
+from ....storage.seals import rest
+from ....storage.seals.awskms_client import AwsKms
 from .plugin import TIMEOUT_SECONDS, Host, KeySource, Settings, associated_data_field, string_settings, to_base64
 
 _CONFIG_SETTINGS = ("region", "endpoint", "access_key", "secret_key", "session_token")

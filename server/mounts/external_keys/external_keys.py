@@ -16,15 +16,15 @@ from typing import Any, cast
 
 import orjson
 
-from ...framework.errors import InvalidRequest, StoreError
-from ...framework.external_keys import ExternalKey
-from ...framework.offload import run_external
-from ...framework.records import dataclass
-from ...framework.storage import ReadView, View
-from ...framework.stored_record import from_stored, to_stored
+from ....framework.concurrency.offload import run_external
+from ....framework.errors import InvalidRequest, StoreError
+from ....framework.external_keys import ExternalKey
+from ....framework.records import dataclass
+from ....framework.storage import ReadView, View
+from ....framework.stored_record import from_stored, to_stored
 from .plugin import Host, KeySource, Settings, load
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.external_keys.external_keys")
 
 _MAX_SETTINGS_BYTES = 16 << 10
 """Maximum size of settings, in bytes."""

@@ -6,11 +6,11 @@ import re
 
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
-from ...clouds.gcp.config import parse_key
-from ...framework.errors import InvalidRequest, StoreError
-from ...framework.external_keys import Padding
-from ...storage.seals import rest
-from ...storage.seals.gcpckms_client import CloudKms
+from ....clouds.gcp.config import parse_key
+from ....framework.errors import InvalidRequest, StoreError
+from ....framework.external_keys import Padding
+from ....storage.seals import rest
+from ....storage.seals.gcpckms_client import CloudKms
 from .plugin import Host, KeySource, Settings, string_settings, to_base64
 
 _CONFIG_SETTINGS, _KEY_SETTINGS = (

@@ -11,11 +11,11 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from pkcs11 import Attribute, KeyType, Mechanism, NoSuchKey, ObjectClass, Session
 from pkcs11.util.ec import encode_ec_public_key, encode_ecdsa_signature
 
-from ...framework.errors import InvalidRequest
-from ...framework.external_keys import Padding
-from ...storage.seals import pkcs11_gcm
-from ...storage.seals.pkcs11_key import HASHES
-from ...storage.seals.pkcs11_token import Pkcs11Token
+from ....framework.errors import InvalidRequest
+from ....framework.external_keys import Padding
+from ....storage.seals import pkcs11_gcm
+from ....storage.seals.pkcs11_key import HASHES
+from ....storage.seals.pkcs11_token import Pkcs11Token
 from .plugin import Host, KeySource, Settings, string_settings
 
 _TOKEN_SETTINGS, _KEY_SETTINGS = ("lib", "pin", "serial", "slot", "token_label"), ("id", "label")

@@ -10,13 +10,13 @@ from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ...framework.errors import InvalidRequest
-from ...framework.external_keys import ExternalKey
-from ...framework.http_client import HttpClient
-from ...framework.optional_packages import extra
+from ....framework.clients.http_client import HttpClient
+from ....framework.errors import InvalidRequest
+from ....framework.external_keys import ExternalKey
+from ....framework.host.optional_packages import extra
 
 if TYPE_CHECKING:
-    from ...storage.seals.rest import Transport
+    from ....storage.seals.rest import Transport
 
 T = TypeVar("T")
 
@@ -52,7 +52,7 @@ class Host:
     @cached_property
     def transport(self) -> Transport:
         """The transport through which worker threads send requests to services."""
-        from ...storage.seals.rest import Transport  # imported only if such keys are used
+        from ....storage.seals.rest import Transport  # imported only if such keys are used
 
         return Transport(self._client, self._run_blocking)
 

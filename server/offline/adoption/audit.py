@@ -9,10 +9,10 @@ from pathlib import Path
 
 import orjson
 
-from ...framework.files import unwritable_reason
-from ..audit.devices import HEADERS_KEY, Entry
-from ..config import AuditConfig, ConfigError, ServerConfig
-from ..process.parts import check_audits
+from ....framework.host.files import unwritable_reason
+from ...audit.devices import HEADERS_KEY, Entry
+from ...config import AuditConfig, ConfigError, ServerConfig
+from ...process.parts import check_audits
 from .old_namespace import OldNamespace
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ...framework.adoption import skip_on_error
-from ..clients import ledger
-from ..clients.config import CHOICES, CONFIG_KEY, ClientCounting
-from ..clients.ledger import Client, Kind, month_of
-from ..mounts.layout import ROOT
+from ....framework.adoption import skip_on_error
+from ...audit.client_counts import ledger
+from ...audit.client_counts.config import CHOICES, CONFIG_KEY, ClientCounting
+from ...audit.client_counts.ledger import Client, Kind, month_of
+from ...mounts.layout import ROOT
 from .old_namespace import OldNamespace
 from .proto import EntityActivityLog
 

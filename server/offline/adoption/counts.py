@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 
-from ...framework.protobuf import Empty
-from ..mounts.mounts import SINGLETONS
-from ..policy.policies import RESERVED_POLICIES
+from ....framework.formats.protobuf import Empty
+from ...access.policy.policies import RESERVED_POLICIES
+from ...mounts.mounts import SINGLETONS
 from .old_namespace import OldNamespace
 
 CheckedObject = tuple[str, str, bool]

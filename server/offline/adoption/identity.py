@@ -7,11 +7,11 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
-from ...framework.errors import InvalidRequest
-from ...framework.totp import ALGORITHMS, Totp
-from ...storage.store import Transaction
-from ..identity.base import policy_fields
-from ..identity.mfa.records import (
+from ....framework.errors import InvalidRequest
+from ....framework.totp import ALGORITHMS, Totp
+from ....storage.store import Transaction
+from ...identity.base import policy_fields
+from ...identity.mfa.records import (
     DuoSettings,
     Enforcement,
     Method,
@@ -21,7 +21,7 @@ from ..identity.mfa.records import (
     Settings,
     TotpSettings,
 )
-from ..identity.records import Alias, Entity, Group
+from ...identity.records import Alias, Entity, Group
 from . import proto
 from .old_namespace import OldNamespace, in_batches
 

@@ -6,11 +6,11 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.adoption import epoch_seconds, seconds, skip_on_error
-from ...storage.store import Transaction
-from ..leases.lease import DAY_SECONDS, MAX_ERROR_LENGTH, MAX_REVOKE_ATTEMPTS, LeaseEntry
-from ..namespaces.tenant import Tenant
-from ..tokens.tokens import TokenEntry
+from ....framework.adoption import epoch_seconds, seconds, skip_on_error
+from ....storage.store import Transaction
+from ...access.leases.lease import DAY_SECONDS, MAX_ERROR_LENGTH, MAX_REVOKE_ATTEMPTS, LeaseEntry
+from ...access.tokens.tokens import TokenEntry
+from ...namespaces.tenant import Tenant
 from .old_namespace import OldNamespace, in_batches
 
 _BATCH_TOKEN_TYPE = 2  # Vault's stored value for batch tokens

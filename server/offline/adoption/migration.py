@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ...framework.adoption import NotAdopted
-from ...framework.errors import CaveauError
-from ..mounts.mounts import SINGLETONS
-from ..namespaces.tenant import Tenant
+from ....framework.adoption import NotAdopted
+from ....framework.errors import CaveauError
+from ...mounts.mounts import SINGLETONS
+from ...namespaces.tenant import Tenant
 from .audit import migrate_audit_devices
 from .clients import migrate_client_counts
 from .counts import count_objects, report_unknown

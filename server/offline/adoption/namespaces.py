@@ -6,8 +6,8 @@ import secrets
 from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
-from ..mounts.layout import hash_unlock_key
-from ..namespaces.tenant import Tenant
+from ...mounts.layout import hash_unlock_key
+from ...namespaces.tenant import Tenant
 from .old_keys import ShareProvider, open_namespace
 from .old_namespace import OldNamespace
 from .old_server import OldServer

@@ -7,9 +7,9 @@ from typing import TypeVar
 
 import orjson
 
-from ...framework.storage import View
-from ...storage.prefix import PrefixView
-from ..expiry.lease_index import escape
+from ....framework.storage import View
+from ....storage.prefix import PrefixView
+from ...access.expiry.lease_index import escape
 from .old_namespace import OldNamespace
 from .old_server import OldMountData
 

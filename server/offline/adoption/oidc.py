@@ -6,17 +6,17 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, cast
 
-from ...framework.adoption import epoch_seconds, seconds
-from ...framework.errors import InvalidRequest
-from ...framework.folder import Folder
-from ...framework.settings import Settings
-from ...framework.stored_record import tuples
-from ...storage.prefix import PrefixView
-from ...storage.store import Transaction
-from ..identity.oidc import OidcRoutes, signing
-from ..identity.oidc.clients import CONFIDENTIAL, PUBLIC
-from ..identity.oidc.keys import ROTATION_KIND
-from ..identity.oidc.records import Assignment, Client, Config, Key, Provider, Role, Scope
+from ....framework.adoption import epoch_seconds, seconds
+from ....framework.errors import InvalidRequest
+from ....framework.settings import Settings
+from ....framework.stored_record import tuples
+from ....framework.toolkit.folder import Folder
+from ....storage.prefix import PrefixView
+from ....storage.store import Transaction
+from ...identity.oidc import OidcRoutes, signing
+from ...identity.oidc.clients import CONFIDENTIAL, PUBLIC
+from ...identity.oidc.keys import ROTATION_KIND
+from ...identity.oidc.records import Assignment, Client, Config, Key, Provider, Role, Scope
 from .old_namespace import OldNamespace
 
 

@@ -9,9 +9,9 @@ from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
-from ...storage.vault_data import (
+from ....framework.errors import InvalidRequest
+from ....framework.records import dataclass
+from ....storage.vault_data import (
     EntryCopy,
     OldBarrier,
     OpensOldData,
@@ -20,8 +20,8 @@ from ...storage.vault_data import (
     decrypt_with_seals,
     unwrap_root_key,
 )
-from ..seal.init import ExistingKey
-from ..seal.shares import ShareConfig, decode_share
+from ...seal.init import ExistingKey
+from ...seal.shares import ShareConfig, decode_share
 
 ShareProvider = Callable[[str, ShareConfig, str], Sequence[bytes]]
 """Returns the key shares for a namespace, given its path (empty for the root), its share configuration, and the error

@@ -7,11 +7,11 @@ from contextlib import asynccontextmanager
 from itertools import islice
 from typing import Any, TypeVar
 
-from ...framework.adoption import skip_on_error
-from ...framework.protobuf import Message
-from ...framework.records import dataclass
-from ...storage.store import Transaction
-from ..namespaces.tenant import Tenant
+from ....framework.adoption import skip_on_error
+from ....framework.formats.protobuf import Message
+from ....framework.records import dataclass
+from ....storage.store import Transaction
+from ...namespaces.tenant import Tenant
 from .old_server import OldMountData, OldServer
 from .proto import Bucket
 from .report import Report

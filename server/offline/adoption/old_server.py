@@ -6,9 +6,9 @@ from collections.abc import Iterator
 from dataclasses import field
 from typing import Any
 
-from ...framework.records import dataclass
-from ...storage.vault_data import EntryCopy, OldBarrier
-from ..mounts.old_entry import OldEntry
+from ....framework.records import dataclass
+from ....storage.vault_data import EntryCopy, OldBarrier
+from ...mounts.old_entry import OldEntry
 
 _CONFIG_PREFIX = "config/"
 _IGNORED_AREAS = {

@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.adoption import epoch_seconds, skip_on_error
-from ...framework.errors import InvalidRequest
-from ...storage.store import Transaction
-from ..policy import parse_policy
-from ..policy.policies import RESERVED_POLICIES, StoredPolicy
+from ....framework.adoption import epoch_seconds, skip_on_error
+from ....framework.errors import InvalidRequest
+from ....storage.store import Transaction
+from ...access.policy import parse_policy
+from ...access.policy.policies import RESERVED_POLICIES, StoredPolicy
 from .old_namespace import OldNamespace
 
 _USER_CONTROLLED_TEMPLATE = re.compile(r"\{\{\s*identity\.(?!entity\.id\s*\}\}|groups\.ids\s*\}\})")

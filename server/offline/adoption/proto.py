@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from ...framework.protobuf import Message, Timestamp, field
+from ....framework.formats.protobuf import Message, Timestamp, field
 
 
 class AnyMessage(Message):

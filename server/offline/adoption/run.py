@@ -14,14 +14,14 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from ...framework import tasks
-from ...framework.errors import CaveauError, InvalidRequest
-from ...storage.vault_data import OldStore, OpensOldData, Unreadable, open_copy
-from ..config import ServerConfig, StorageConfig
-from ..core import Core
-from ..process import migration
-from ..process.parts import make_seal, make_store
-from ..seal.init import ExistingKey, initialize
+from ....framework.concurrency import tasks
+from ....framework.errors import CaveauError, InvalidRequest
+from ....storage.vault_data import OldStore, OpensOldData, Unreadable, open_copy
+from ...config import ServerConfig, StorageConfig
+from ...core import Core
+from ...process import migration
+from ...process.parts import make_seal, make_store
+from ...seal.init import ExistingKey, initialize
 from .migration import migrate_server
 from .old_keys import DecryptedServer, ShareProvider, open_server
 from .old_server import OldServer

@@ -12,12 +12,12 @@ from typing import Any
 
 import orjson
 
-from ...framework.adoption import epoch_seconds, report_unknown, seconds, skip_on_error
-from ..logins.token_roles import TOKEN_TYPES, Role
-from ..namespaces.tenant import Tenant
-from ..requests.wrapping import CONTROL_POLICY
-from ..tokens.adopted import batch_keys, dump_keys
-from ..tokens.tokens import ROOT_POLICY, TokenEntry
+from ....framework.adoption import epoch_seconds, report_unknown, seconds, skip_on_error
+from ...access.logins.token_roles import TOKEN_TYPES, Role
+from ...access.requests.wrapping import CONTROL_POLICY
+from ...access.tokens.adopted import batch_keys, dump_keys
+from ...access.tokens.tokens import ROOT_POLICY, TokenEntry
+from ...namespaces.tenant import Tenant
 from .cubbyholes import CubbyholeMigrator
 from .leases import migrate_leases
 from .old_namespace import OldNamespace, in_batches

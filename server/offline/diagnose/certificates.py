@@ -8,8 +8,8 @@ from pathlib import Path
 
 from cryptography import x509
 
-from ..config import ConfigError, ListenerConfig
-from ..http.tls import server_context
+from ...config import ConfigError, ListenerConfig
+from ...http.tls import server_context
 from .report import ERROR, WARNING, Check
 
 _EXPIRY_WARNING_PERIOD = timedelta(days=30)

@@ -10,16 +10,12 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from ...framework.errors import CaveauError, InvalidRequest, StoreError
-from ...framework.files import unwritable_reason
-from ...framework.optional_packages import MissingExtra
-from ...storage.seals.group import SealGroup
-from ...storage.seals.shamir import ShamirSeal
-from ..apply.entry import ConfigFilesError
-from ..apply.permissions import check_files
-from ..apply.tree import EXTERNAL_LINK_MESSAGE
-from ..apply.watcher import read_files
-from ..config import (
+from ....framework.errors import CaveauError, InvalidRequest, StoreError
+from ....framework.host.files import unwritable_reason
+from ....framework.host.optional_packages import MissingExtra
+from ....storage.seals.group import SealGroup
+from ....storage.seals.shamir import ShamirSeal
+from ...config import (
     ApplyConfig,
     ConfigError,
     ListenerConfig,
@@ -30,12 +26,16 @@ from ..config import (
     load,
     split_address,
 )
-from ..config.ineffective import unauthenticated_access_warning
-from ..http.listeners import Listener
-from ..logs.logs import log_path
-from ..namespaces.registered_plugins import RegisteredPlugins
-from ..process.parts import check_audits, make_disabled_seals, make_seal
-from ..telemetry.tracing import tracing
+from ...config.ineffective import unauthenticated_access_warning
+from ...http.listeners import Listener
+from ...maintenance.apply.entry import ConfigFilesError
+from ...maintenance.apply.permissions import check_files
+from ...maintenance.apply.tree import EXTERNAL_LINK_MESSAGE
+from ...maintenance.apply.watcher import read_files
+from ...namespaces.registered_plugins import RegisteredPlugins
+from ...process.parts import check_audits, make_disabled_seals, make_seal
+from ...telemetry.logs.logs import log_path
+from ...telemetry.tracing import tracing
 from . import certificates, storage
 from .report import ERROR, SKIPPED, WARNING, Check
 

@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from dataclasses import field
 from typing import Any
 
-from ...framework.clock import rfc3339
-from ...framework.records import dataclass
+from ....framework.clock import rfc3339
+from ....framework.records import dataclass
 
 OK, WARNING, ERROR, SKIPPED = "ok", "warn", "error", "skipped"
 _SEVERITY_ORDER = (SKIPPED, OK, WARNING, ERROR)

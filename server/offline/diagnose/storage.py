@@ -12,17 +12,17 @@ from contextlib import closing, suppress
 from pathlib import Path
 from statistics import median
 
-from ...framework.errors import CaveauError, InvalidRequest, StoreInUse
-from ...framework.files import sync
-from ...framework.storage import Physical
-from ...storage.sqlite import SqliteStore
-from ...storage.table import Table
-from ..config import ConfigError, ServerConfig
-from ..expiry.lease_index import unescape
-from ..integrity.offline import verify_directory
-from ..policy.upgrade import ADVICE, ambiguous_policies
-from ..process.parts import make_seal, make_store
-from ..snapshots.reader import SnapshotReader
+from ....framework.errors import CaveauError, InvalidRequest, StoreInUse
+from ....framework.host.files import sync
+from ....framework.storage import Physical
+from ....storage.sqlite import SqliteStore
+from ....storage.table import Table
+from ...access.expiry.lease_index import unescape
+from ...access.policy.upgrade import ADVICE, ambiguous_policies
+from ...config import ConfigError, ServerConfig
+from ...maintenance.integrity.offline import verify_directory
+from ...maintenance.snapshots.reader import SnapshotReader
+from ...process.parts import make_seal, make_store
 from .report import ERROR, OK, SKIPPED, WARNING, Check
 
 _PROBE_KEY = "diagnose/probe"

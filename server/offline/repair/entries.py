@@ -5,16 +5,16 @@ from __future__ import annotations
 import asyncio
 import time
 
-from ...framework.storage import View
-from ...storage.barrier import Barrier, CorruptEntry
-from ...storage.bit_flips import text_variants
-from ...storage.repair.salvage import Salvage, is_text
-from ..integrity.engine import PLACEHOLDER, TAG, Choices, Copy, RepairEngine, Step
-from ..integrity.objects import Objects, UncachedView
-from ..namespaces.lost_mounts import MOUNT_ENTRY_KEY
-from ..process.migration import MARKER_KEY
-from ..seal.root_key import UNENCRYPTED_KEYS
-from ..tokens.tokens import BATCH_GENERATION_KEY
+from ....framework.storage import View
+from ....storage.barrier import Barrier, CorruptEntry
+from ....storage.bit_flips import text_variants
+from ....storage.repair.salvage import Salvage, is_text
+from ...access.tokens.tokens import BATCH_GENERATION_KEY
+from ...maintenance.integrity.engine import PLACEHOLDER, TAG, Choices, Copy, RepairEngine, Step
+from ...maintenance.integrity.objects import Objects, UncachedView
+from ...namespaces.lost_mounts import MOUNT_ENTRY_KEY
+from ...process.migration import MARKER_KEY
+from ...seal.root_key import UNENCRYPTED_KEYS
 from .outcome import Fate, Outcome
 from .revoked_tokens import check_leases, lost_revocation_markers, newest_token_time, relink_children
 from .snapshots import FallbackSnapshot

@@ -8,24 +8,24 @@ from typing import Any
 
 import orjson
 
-from ...framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError
-from ...framework.intact_reads import decrypt_intact
-from ...framework.records import dataclass
-from ...storage import shamir
-from ...storage.barrier import KEYRING, ROOT, Barrier, WrongRootKey
-from ...storage.bit_flips import single_bit_variants, text_variants
-from ...storage.inmem import InmemStore
-from ...storage.keyring import KEY_SIZE
-from ...storage.raft.state_machine.unseal_copy import UnsealCopy
-from ...storage.repair.salvage import Salvage
-from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
-from ...storage.seals.group import ServerSeal
-from ...storage.seals.shamir import ShamirSeal
-from ..integrity.engine import TAG, is_same_write
-from ..integrity.seal_config import is_known_seal_type, parse_seal_config
-from ..process.seal_entries import REQUIRED_KEYS
-from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
-from ..seal.shares import decode_share
+from ....framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError
+from ....framework.records import dataclass
+from ....framework.toolkit.intact_reads import decrypt_intact
+from ....storage import shamir
+from ....storage.barrier import KEYRING, ROOT, Barrier, WrongRootKey
+from ....storage.bit_flips import single_bit_variants, text_variants
+from ....storage.inmem import InmemStore
+from ....storage.keyring import KEY_SIZE
+from ....storage.raft.state_machine.unseal_copy import UnsealCopy
+from ....storage.repair.salvage import Salvage
+from ....storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
+from ....storage.seals.group import ServerSeal
+from ....storage.seals.shamir import ShamirSeal
+from ...maintenance.integrity.engine import TAG, is_same_write
+from ...maintenance.integrity.seal_config import is_known_seal_type, parse_seal_config
+from ...process.seal_entries import REQUIRED_KEYS
+from ...seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
+from ...seal.shares import decode_share
 from .outcome import Fate, Outcome
 from .snapshots import FallbackSnapshot
 

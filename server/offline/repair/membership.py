@@ -5,12 +5,12 @@ from __future__ import annotations
 import uuid
 from itertools import islice
 
-from ...framework.records import dataclass
-from ...storage.raft.interface import Server
-from ...storage.repair.location import Location
-from ...storage.repair.salvage import Salvage
-from ..cluster.admission import NODE_PREFIX
-from ..cluster.settings import NODE_ID_FILE_NAME, NODE_ID_PATTERN
+from ....framework.records import dataclass
+from ....storage.raft.interface import Server
+from ....storage.repair.location import Location
+from ....storage.repair.salvage import Salvage
+from ...cluster.admission import NODE_PREFIX
+from ...cluster.settings import NODE_ID_FILE_NAME, NODE_ID_PATTERN
 
 _DEFAULT_ADDRESS = "127.0.0.1:8201"
 

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from dataclasses import field
 from pathlib import Path
 
-from ...framework.records import dataclass
-from ...framework.repair import Fate as Fate
-from ...storage.repair.btree import KeyRange
-from ..mounts.entry_names import EntryNames
-from ..seal.root_key import STORED_ROOT
+from ....framework.records import dataclass
+from ....framework.repair import Fate as Fate
+from ....storage.repair.btree import KeyRange
+from ...mounts.entry_names import EntryNames
+from ...seal.root_key import STORED_ROOT
 
 REKEY_WARNING = "WARNING: Unseal keys or a root key that you have replaced may be valid again"
 REKEY_ADVICE = (

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 
-from ...framework.intact_reads import decrypt_intact
-from ...storage.barrier import Barrier
-from ...storage.repair.salvage import Salvage
-from ..expiry.expiry_index import entry_key
-from ..expiry.lease_index import leases_prefix
-from ..mounts.layout import NAMESPACES, ROOT_NAMESPACE_ID, token_namespace_prefix
-from ..tokens.entry import TokenEntry, lease_id
-from ..tokens.repair import TOKEN_KEY
-from ..tokens.token_trees import FRONTIER_PREFIX
-from ..tokens.tokens import BACKDATING_DIVISOR, EXPIRY_KIND
+from ....framework.toolkit.intact_reads import decrypt_intact
+from ....storage.barrier import Barrier
+from ....storage.repair.salvage import Salvage
+from ...access.expiry.expiry_index import entry_key
+from ...access.expiry.lease_index import leases_prefix
+from ...access.tokens.entry import TokenEntry, lease_id
+from ...access.tokens.repair import TOKEN_KEY
+from ...access.tokens.token_trees import FRONTIER_PREFIX
+from ...access.tokens.tokens import BACKDATING_DIVISOR, EXPIRY_KIND
+from ...mounts.layout import NAMESPACES, ROOT_NAMESPACE_ID, token_namespace_prefix
 from .outcome import Fate
 
 

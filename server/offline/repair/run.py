@@ -10,28 +10,28 @@ from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
-from ...framework.files import write_private
-from ...framework.records import dataclass
-from ...storage.barrier import Barrier
-from ...storage.raft import quarantine
-from ...storage.raft.interface import Server
-from ...storage.raft.log.wal import INCOMPLETE_MARKER
-from ...storage.raft.node_storage import REMOVED_MARKER
-from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
-from ...storage.repair.alarm import ALARM_FILE_NAME, Alarm
-from ...storage.repair.bad_blocks import copy_readable, find_unreadable
-from ...storage.repair.btree import KeyRange
-from ...storage.repair.check import UNREADABLE, check_location
-from ...storage.repair.header import reject_later_version
-from ...storage.repair.location import Location, file_errors
-from ...storage.repair.replacement import finish_replacement, replace_files, work_directory
-from ...storage.repair.salvage import Salvage
-from ...storage.repair.sqlite_files import files_to_salvage
-from ...storage.store import Store
-from ..cluster.settings import NODE_ID_FILE_NAME
-from ..mounts.entry_names import EntryNames
+from ....framework.clock import rfc3339
+from ....framework.errors import InvalidRequest
+from ....framework.host.files import write_private
+from ....framework.records import dataclass
+from ....storage.barrier import Barrier
+from ....storage.raft import quarantine
+from ....storage.raft.interface import Server
+from ....storage.raft.log.wal import INCOMPLETE_MARKER
+from ....storage.raft.node_storage import REMOVED_MARKER
+from ....storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
+from ....storage.repair.alarm import ALARM_FILE_NAME, Alarm
+from ....storage.repair.bad_blocks import copy_readable, find_unreadable
+from ....storage.repair.btree import KeyRange
+from ....storage.repair.check import UNREADABLE, check_location
+from ....storage.repair.header import reject_later_version
+from ....storage.repair.location import Location, file_errors
+from ....storage.repair.replacement import finish_replacement, replace_files, work_directory
+from ....storage.repair.salvage import Salvage
+from ....storage.repair.sqlite_files import files_to_salvage
+from ....storage.store import Store
+from ...cluster.settings import NODE_ID_FILE_NAME
+from ...mounts.entry_names import EntryNames
 from . import membership
 from .entries import EntryRecovery
 from .keys import Credentials, KeyRecovery

@@ -6,16 +6,16 @@ import shutil
 from functools import cached_property
 from pathlib import Path
 
-from ...framework.errors import CaveauError, InvalidRequest
-from ...storage.repair.btree import KeyRange
-from ...storage.repair.location import Location
-from ...storage.repair.salvage import Salvage
-from ...storage.snapshots import unpack
-from ...storage.snapshots.state import EntryReader
-from ..installation import CLUSTER_KEY
-from ..integrity.engine import TAG, is_same_write
-from ..mounts.layout import TOKEN_SALT_KEY
-from ..snapshots.local_directories import local_snapshots
+from ....framework.errors import CaveauError, InvalidRequest
+from ....storage.repair.btree import KeyRange
+from ....storage.repair.location import Location
+from ....storage.repair.salvage import Salvage
+from ....storage.snapshots import unpack
+from ....storage.snapshots.state import EntryReader
+from ...installation import CLUSTER_KEY
+from ...maintenance.integrity.engine import TAG, is_same_write
+from ...maintenance.snapshots.local_directories import local_snapshots
+from ...mounts.layout import TOKEN_SALT_KEY
 from .outcome import Outcome
 
 _IDENTIFYING_KEYS = (TOKEN_SALT_KEY, CLUSTER_KEY)

@@ -19,12 +19,12 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from ...framework.certificates import alternative_names, builder, key_pem, new_key
-from ...framework.errors import InvalidRequest
-from ...framework.trust import load_certificate_chain
-from ..http.listeners import Listener
+from ....framework.errors import InvalidRequest
+from ....framework.tls.certificates import alternative_names, builder, key_pem, new_key
+from ....framework.tls.trust import load_certificate_chain
+from ...http.listeners import Listener
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.certificates.challenges")
 _ALPN = "acme-tls/1"
 _ACME_IDENTIFIER = x509.ObjectIdentifier("1.3.6.1.5.5.7.1.31")
 _CHALLENGE_PATH = "/.well-known/acme-challenge/"

@@ -15,10 +15,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from jwt import get_algorithm_by_name
 
-from ...framework.base64text import encode_urlsafe
-from ...framework.errors import CaveauError
-from ...framework.http_client import DEFAULT_MAX_BODY_BYTES, HttpClient, TransportError, read_body
-from ..config import ListenerConfig
+from ....framework.clients.http_client import DEFAULT_MAX_BODY_BYTES, HttpClient, TransportError, read_body
+from ....framework.errors import CaveauError
+from ....framework.formats.base64text import encode_urlsafe
+from ...config import ListenerConfig
 from .challenges import ChallengeSolver
 from .pair import CertificatePair, CertificateRequest
 

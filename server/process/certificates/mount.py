@@ -13,14 +13,14 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from ...framework import Response
-from ...framework.certificates import alternative_names
-from ...framework.errors import CaveauError, InvalidRequest, NotFound, Unavailable
-from ...framework.name_constraints import forbidden_names
-from ..mounts.layout import ROOT
-from ..mounts.mounts import Mount, Router
-from ..namespaces.tenant import Tenant
-from ..requests.request import LogicalRequest, new_request_id
+from ....framework import Response
+from ....framework.errors import CaveauError, InvalidRequest, NotFound, Unavailable
+from ....framework.tls.certificates import alternative_names
+from ....framework.tls.name_constraints import forbidden_names
+from ...access.requests.request import LogicalRequest, new_request_id
+from ...mounts.layout import ROOT
+from ...mounts.mounts import Mount, Router
+from ...namespaces.tenant import Tenant
 from .pair import CertificatePair, CertificateRequest
 
 _CERTIFICATE_TTL_SECONDS = 30 * 86400  # requested lifetime, if the issuer's certificate is valid that long

@@ -12,10 +12,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from ...framework.certificates import alternative_names, builder, common_name, key_pem, new_key
-from ...framework.files import write_private
-from ...framework.records import dataclass
-from ..config import ConfigError, ListenerConfig
+from ....framework.host.files import write_private
+from ....framework.records import dataclass
+from ....framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
+from ...config import ConfigError, ListenerConfig
 
 _SOURCE_PREFIX = b"tls_acme_ca_directory: "
 _TEMPORARY_COMMON_NAME = "Caveau temporary certificate"

@@ -13,20 +13,20 @@ from typing import Protocol
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from ...framework.certificates import key_pem, new_key
-from ...framework.clock import Clock, rfc3339
-from ...framework.errors import CaveauError
-from ...framework.http_client import HttpClient
-from ...framework.tasks import wait_at_most
-from ...framework.trust import client_context, read_certificates
-from ..config import ConfigError, ListenerConfig
-from ..config.acme import is_remote
-from ..http.listeners import Listener
-from ..namespaces.tenant import Tenant
+from ....framework.clients.http_client import HttpClient
+from ....framework.clock import Clock, rfc3339
+from ....framework.concurrency.tasks import wait_at_most
+from ....framework.errors import CaveauError
+from ....framework.tls.certificates import key_pem, new_key
+from ....framework.tls.trust import client_context, read_certificates
+from ...config import ConfigError, ListenerConfig
+from ...config.acme import is_remote
+from ...http.listeners import Listener
+from ...namespaces.tenant import Tenant
 from . import mount
 from .pair import CertificatePair, write
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.certificates.renewer")
 _MIN_RETRY_SECONDS, _MAX_RETRY_SECONDS = 5.0, 6 * 3600.0  # bounds of the retry backoff
 _MAX_LOCAL_RETRY_SECONDS = 30.0  # for a local PKI mount
 _CHECK_INTERVAL_SECONDS = 3600.0  # the file may have been replaced

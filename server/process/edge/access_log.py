@@ -6,15 +6,15 @@ import logging
 import socket
 import time
 
-from ...framework.errors import InvalidRequest
-from ..config import ListenerConfig, ServerConfig
-from ..http.connection import Handler
-from ..http.forwarded import client_address
-from ..http.http_request import HttpRequest
-from ..http.response import HttpResponse
-from ..logs import logs
-from ..logs.log_levels import LEVELS
-from ..requests.request import new_request_id
+from ....framework.errors import InvalidRequest
+from ...access.requests.request import new_request_id
+from ...config import ListenerConfig, ServerConfig
+from ...http.connection import Handler
+from ...http.forwarded import client_address
+from ...http.http_request import HttpRequest
+from ...http.response import HttpResponse
+from ...telemetry.logs import logs
+from ...telemetry.logs.log_levels import LEVELS
 from .edge import Edge
 
 _log = logging.getLogger("caveau.server.access")

@@ -7,17 +7,17 @@ from collections.abc import Callable
 from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
-from ...framework.cooperative_yield import long_step
-from ...framework.errors import CaveauError, RequestTooLarge
-from ..cluster.role import Role
-from ..config import ListenerConfig
-from ..http.body_budget import BodyBudgets
-from ..http.http_request import HttpRequest
-from ..requests.request import LogicalRequest
-from ..runtime import memory
+from ....framework.concurrency.cooperative_yield import long_step
+from ....framework.errors import CaveauError, RequestTooLarge
+from ....framework.host import memory
+from ...access.requests.request import LogicalRequest
+from ...cluster.role import Role
+from ...config import ListenerConfig
+from ...http.body_budget import BodyBudgets
+from ...http.http_request import HttpRequest
 
 if TYPE_CHECKING:
-    from ..pipeline.pipeline import Pipeline
+    from ...pipeline.pipeline import Pipeline
 
 _FAST_PATH_BYTES = 16 << 10  # bytes
 _SMALL_BODY_BYTES = 64 << 10  # this much of a body is buffered before a handler reads it

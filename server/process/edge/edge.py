@@ -11,8 +11,8 @@ from dataclasses import fields, replace
 from functools import partial
 from typing import Any
 
-from ...framework import Response, jsonpieces
-from ...framework.errors import (
+from ....framework import Response
+from ....framework.errors import (
     CaveauError,
     InvalidRequest,
     NotFound,
@@ -22,19 +22,20 @@ from ...framework.errors import (
     UnsupportedOperation,
     forget_traceback,
 )
-from ...framework.jsonlimits import LimitExceeded, Limits, Reader
-from ...framework.messages import AS_SENT, NOTHING
-from ...framework.metrics import Counter
-from ..config import ListenerConfig
-from ..core import Core
-from ..http.cors import METHODS
-from ..http.forwarded import client_address, client_certificates
-from ..http.http_request import HttpRequest, Target
-from ..http.redaction import redacted_fields
-from ..http.request_headers import RequestHeaders
-from ..http.response import HttpResponse, build_error_response
-from ..requests.request import LogicalRequest, new_request_id
-from ..ui import files
+from ....framework.formats import jsonpieces
+from ....framework.formats.jsonlimits import LimitExceeded, Limits, Reader
+from ....framework.messages import AS_SENT, NOTHING
+from ....framework.metrics import Counter
+from ...access.requests.request import LogicalRequest, new_request_id
+from ...config import ListenerConfig
+from ...core import Core
+from ...http.cors import METHODS
+from ...http.forwarded import client_address, client_certificates
+from ...http.http_request import HttpRequest, Target
+from ...http.redaction import redacted_fields
+from ...http.request_headers import RequestHeaders
+from ...http.response import HttpResponse, build_error_response
+from ...http.ui import files
 from .bodies import BodyReader, BodyRejected
 from .parsing import OPERATIONS, parse_api_path, parse_form, parse_query, pop_read_operation
 from .rendering import allowed_methods, redirect, render, render_error, render_timeout

@@ -7,9 +7,9 @@ import re
 import urllib.parse
 from typing import Any
 
-from ...framework.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, NotFound
-from ...framework.wire import parse_bool
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import InvalidRequest, NotFound
+from ....framework.wire import parse_bool
 
 OPERATIONS = {
     "GET": "read", "POST": "update", "PUT": "update", "PATCH": "patch", "DELETE": "delete",

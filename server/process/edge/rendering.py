@@ -6,14 +6,15 @@ import asyncio
 import posixpath
 from collections.abc import Collection
 
-from ...framework import Response, jsontext
-from ...framework.errors import CaveauError, RequestTooLarge, UnsupportedOperation
-from ...framework.messages import JSON_LINES
-from ..http import websocket
-from ..http.body_budget import BodyBudgetExhausted
-from ..http.http_request import HttpRequest
-from ..http.response import HttpResponse, StreamingResponse, build_error_response
-from ..requests.envelope import envelope, is_empty
+from ....framework import Response
+from ....framework.errors import CaveauError, RequestTooLarge, UnsupportedOperation
+from ....framework.formats import jsontext
+from ....framework.messages import JSON_LINES
+from ...access.requests.envelope import envelope, is_empty
+from ...http import websocket
+from ...http.body_budget import BodyBudgetExhausted
+from ...http.http_request import HttpRequest
+from ...http.response import HttpResponse, StreamingResponse, build_error_response
 from .parsing import OPERATIONS
 
 

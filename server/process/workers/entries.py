@@ -9,9 +9,9 @@ from typing import Any, Final
 
 import orjson
 
-from ...framework.errors import CaveauError, NeedsLeader, StoreError
-from ...framework.storage import Batch
-from ...storage.store import Store
+from ....framework.errors import CaveauError, NeedsLeader, StoreError
+from ....framework.storage import Batch
+from ....storage.store import Store
 
 MAX_REQUEST_BYTES: Final = 1 << 20
 _NOT_FOUND, _FOUND, _FAILED = b"-", b"+", b"!"  # first byte of a response; a 4-byte length follows

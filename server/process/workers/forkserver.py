@@ -12,7 +12,7 @@ import signal
 import socket
 from typing import NoReturn
 
-from ..config import ServerConfig
+from ...config import ServerConfig
 from .shared_changes import SharedChanges
 
 

@@ -12,27 +12,27 @@ from typing import Any, Literal
 
 import orjson
 
-from ...framework import tasks
-from ...framework.metrics import Summary
-from ...storage.raft.interface import Configuration
-from ...storage.raft.interface import Listener as Events
-from ...storage.raft.interface import Server as Member
-from ..anomalies.access import Access
-from ..cluster.request_forwarder import forwarded_listener_config, handle_forwarded_request
-from ..config import ListenerConfig, ServerConfig
-from ..config.directives import as_json, reloadable_settings
-from ..core import Core
-from ..http.connection import Handler, Server
-from ..http.listeners import Listener
-from ..logs import log_levels
-from ..namespaces.namespaces import Namespaces
+from ....framework.concurrency import tasks
+from ....framework.metrics import Summary
+from ....storage.raft.interface import Configuration
+from ....storage.raft.interface import Listener as Events
+from ....storage.raft.interface import Server as Member
+from ...audit.anomalies.access import Access
+from ...cluster.request_forwarder import forwarded_listener_config, handle_forwarded_request
+from ...config import ListenerConfig, ServerConfig
+from ...config.directives import as_json, reloadable_settings
+from ...core import Core
+from ...http.connection import Handler, Server
+from ...http.listeners import Listener
+from ...namespaces.namespaces import Namespaces
+from ...telemetry.logs import log_levels
 from . import forkserver
 from .entries import MAX_REQUEST_BYTES, serve_storage_requests
 from .relay import RelayReceiver
 from .shared_changes import MAX_WORKERS, SharedChanges
 from .upstream import receive_messages
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.workers.pool")
 _START_DELAY_SECONDS = 0.1  # a server that was just initialized is sealed again immediately
 _RESTART_DELAY_SECONDS = 1.0
 _MAX_FORWARDING_CONNECTIONS = 1 << 16

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Final, cast
 
-from ..audit.device import Device
+from ...audit.device import Device
 
 _LENGTH_PREFIX_BYTES: Final = 4
 

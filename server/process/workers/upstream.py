@@ -31,7 +31,7 @@ from typing import Any, Final
 
 import orjson
 
-from ..logs import log_levels
+from ...telemetry.logs import log_levels
 from .entries import RemoteStorage
 from .shared_changes import SharedChanges
 

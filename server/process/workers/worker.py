@@ -15,39 +15,39 @@ from typing import Any, Final, TypeVar
 
 import orjson
 
-from ...framework import tasks
-from ...framework.clock import Clock
-from ...framework.errors import NeedsLeader, StoreError
-from ...framework.metrics import INTERVAL, Metrics
-from ...storage.seals.shamir import ShamirSeal
-from ...storage.store import Store
-from .. import core
-from ..anomalies.tally import RequestTally
-from ..anomalies.watcher import PROCESS_INTERVAL_SECONDS
-from ..audit import Broker
-from ..audit.broker import FAILURE_METRICS
-from ..audit.device import Device
-from ..audit.devices import Entry
-from ..audit.options import Options
-from ..audit.record import Record
-from ..cluster.request_forwarder import RequestForwarder
-from ..cluster.standby_reloader import StandbyReloader
-from ..config import ListenerConfig, ServerConfig
-from ..config.directives import settings_from_json
-from ..core import Core
+from ....framework.clock import Clock
+from ....framework.concurrency import tasks
+from ....framework.errors import NeedsLeader, StoreError
+from ....framework.host import memory
+from ....framework.metrics import INTERVAL, Metrics
+from ....storage.seals.shamir import ShamirSeal
+from ....storage.store import Store
+from ... import core
+from ...audit import Broker
+from ...audit.anomalies.tally import RequestTally
+from ...audit.anomalies.watcher import PROCESS_INTERVAL_SECONDS
+from ...audit.broker import FAILURE_METRICS
+from ...audit.device import Device
+from ...audit.devices import Entry
+from ...audit.options import Options
+from ...audit.record import Record
+from ...cluster.request_forwarder import RequestForwarder
+from ...cluster.standby_reloader import StandbyReloader
+from ...config import ListenerConfig, ServerConfig
+from ...config.directives import settings_from_json
+from ...core import Core
+from ...http.listeners import Listener
+from ...identity import engine  # noqa: F401  # once for all workers
+from ...telemetry.logs import log_levels
 from ..edge.access_log import build_handler
 from ..edge.edge import RESPONSE_STATUS_METRIC, Edge
-from ..http.listeners import Listener
-from ..identity import engine  # noqa: F401  # once for all workers
-from ..logs import log_levels
-from ..runtime import memory
 from .entries import RemoteStorage
 from .relay import Relay
 from .shared_changes import SharedChanges
 from .upstream import Upstream
 from .worker_role import WorkerRole
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.workers.worker")
 
 _REPORTED_COUNTERS = frozenset({RESPONSE_STATUS_METRIC, *FAILURE_METRICS})
 """Counters that are added to those of the server."""
@@ -64,7 +64,7 @@ def run(
     config: ServerConfig, changes: SharedChanges, number: int, control: socket.socket, entries: socket.socket
 ) -> None:
     """Run worker ``number`` until the server stops it."""
-    from ..runtime.event_loop import loop_factory
+    from ....framework.host.event_loop import loop_factory
 
     try:
         with asyncio.Runner(loop_factory=loop_factory()) as runner:

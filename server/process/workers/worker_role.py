@@ -8,25 +8,25 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, Protocol, cast
 
-from ...framework import Response
-from ...framework.errors import NeedsLeader, StoreError, Unavailable
-from ...storage.barrier import KEYRING, CorruptEntry
-from ...storage.store import Store
-from ..audit import AuditFailed
-from ..cluster.request_forwarder import RequestForwarder
-from ..cluster.role import LocalServer, Role
-from ..cluster.standby_reloader import StandbyReloader
-from ..cluster.standby_routing import can_standby_handle
-from ..config import ListenerConfig
-from ..http.connection import Connection
-from ..http.http_request import HttpRequest
-from ..http.replication_state import INDEX
-from ..requests.quotas import Quotas
-from ..requests.request import LogicalRequest
+from ....framework import Response
+from ....framework.errors import NeedsLeader, StoreError, Unavailable
+from ....storage.barrier import KEYRING, CorruptEntry
+from ....storage.store import Store
+from ...access.requests.quotas import Quotas
+from ...access.requests.request import LogicalRequest
+from ...audit import AuditFailed
+from ...cluster.request_forwarder import RequestForwarder
+from ...cluster.role import LocalServer, Role
+from ...cluster.standby_reloader import StandbyReloader
+from ...cluster.standby_routing import can_standby_handle
+from ...config import ListenerConfig
+from ...http.connection import Connection
+from ...http.http_request import HttpRequest
+from ...http.replication_state import INDEX
 from .upstream import Upstream
 
 if TYPE_CHECKING:
-    from ..namespaces.namespaces import Namespaces
+    from ...namespaces.namespaces import Namespaces
 
 
 _MAX_CONSECUTIVE_FORWARDS = 5  # after this many consecutive forwarded requests, the connection returns to the server

@@ -24,7 +24,7 @@ import orjson
 from . import log_levels
 from .log_levels import LEVEL_NAMES, LEVELS, display_name
 
-_log = logging.getLogger(__name__)
+_log = logging.getLogger("caveau.server.logs.logs")
 
 _TOKEN = re.compile(r"\b(hv[sbr]\.)[A-Za-z0-9_-]{8,}")
 

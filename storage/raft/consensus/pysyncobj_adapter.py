@@ -16,7 +16,7 @@ from math import inf
 from typing import Any, cast
 from zlib import crc32
 
-from ....framework.library_parts import needs
+from ....framework.host.library_parts import needs
 from ..interface import Configuration, Role
 from ..log.commands import NO_OP
 from ..log.disk import Disk

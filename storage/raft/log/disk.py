@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ....framework.errors import StoreError
-from ....framework.files import sync, sync_data
+from ....framework.host.files import sync, sync_data
 
 _ZEROS = bytes(1 << 20)
 _DISK_FULL_ERRNOS = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS}

@@ -16,7 +16,7 @@ from typing import BinaryIO
 from zlib import crc32
 
 from ....framework.errors import StoreError
-from ....framework.files import UNREADABLE_ERRNOS
+from ....framework.host.files import UNREADABLE_ERRNOS
 from .segment import (
     RECORD_HEADER_BYTES,
     SEGMENT_HEADER_BYTES,

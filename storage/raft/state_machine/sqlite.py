@@ -22,7 +22,7 @@ from threading import Event, Lock, RLock
 from typing import BinaryIO
 
 from ....framework.errors import DamagedFile, StorageDamaged, StoreError
-from ....framework.files import sync_data, sync_path
+from ....framework.host.files import sync_data, sync_path
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database, remove_gradually
 from ...sqlite_wal import has_wal

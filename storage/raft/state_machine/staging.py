@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from ....framework.errors import StoreError
-from ....framework.files import sync_path
+from ....framework.host.files import sync_path
 from ...schema import convert
 from ...table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA
 from ..interface import Configuration

@@ -12,7 +12,7 @@ from pathlib import Path
 from threading import Thread
 
 from ....framework.errors import StoreError
-from ....framework.files import sync_path
+from ....framework.host.files import sync_path
 from ...large_files import truncate_and_close
 from ...schema import CREATE, FORMAT, version
 from ..interface import Configuration

@@ -18,7 +18,7 @@ from typing import Self
 
 import msgpack
 
-from ....framework.files import sync_path, write_private
+from ....framework.host.files import sync_path, write_private
 from ....framework.records import dataclass
 from ...schema import FORMAT
 from ...seal_keys import KEYRING, STORED_ROOT

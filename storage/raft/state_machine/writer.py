@@ -10,7 +10,7 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
-from ....framework.files import sync_path
+from ....framework.host.files import sync_path
 from ...checkpointer import Checkpointer
 from ...large_files import TRUNCATE_STEP_BYTES
 from ...schema import convert

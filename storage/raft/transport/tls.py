@@ -14,7 +14,7 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, cast
 
-from ....framework.dialing import connect_tls
+from ....framework.clients.dialing import connect_tls
 from ..interface import Server
 from .base import Receiver
 from .codec import MAX_MESSAGE_BYTES, MalformedMessage, decode, encode

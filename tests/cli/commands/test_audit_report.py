@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from caveau.tests.server.anomalies.entries import START, line
+from caveau.tests.server.audit.anomalies.entries import START, line
 
 
 def test_the_readers_of_a_secret_are_listed(caveau, tmp_path):

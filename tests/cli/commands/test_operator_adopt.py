@@ -1,4 +1,4 @@
-"""``operator adopt``: keys, output and exit codes. The migrated data is tested in ``tests/server/adoption``."""
+"""``operator adopt``: keys, output and exit codes. The migrated data is tested in ``tests/server/offline/adoption``."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ import tempfile
 
 import pytest
 from caveau.cli import terminal
-from caveau.tests.server.adoption.old_data import OldData, mount
-from caveau.tests.server.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
+from caveau.tests.server.offline.adoption.old_data import OldData, mount
+from caveau.tests.server.telemetry.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
 
 
 @pytest.fixture

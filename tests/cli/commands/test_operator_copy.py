@@ -12,7 +12,7 @@ import pytest
 from caveau.cli.client import Client, Settings, response_data
 from caveau.cli.copying.servers import IdMap, ServerPair
 from caveau.cli.transport import parse_address
-from caveau.server.apply.api import ApiError
+from caveau.server.maintenance.apply.api import ApiError
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD
 from caveau.tests.peers import REFUSING_ADDRESS, bao_server, caveau_server
 from cryptography import x509

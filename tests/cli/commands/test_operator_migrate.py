@@ -8,7 +8,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from caveau.tests.server.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
+from caveau.tests.server.telemetry.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""``operator repair`` with a real server. What it recovers is tested in ``tests/server/repair``."""
+"""``operator repair`` with a real server. What it recovers is tested in ``tests/server/offline/repair``."""
 
 import shlex
 import subprocess

@@ -22,7 +22,7 @@ from caveau.server.process.parts import make_seal
 from caveau.server.seal.init import initialize
 
 from ...peers import caveau_server_sealed
-from ...server.snapshots.snapshotting import on_disk, put, save
+from ...server.maintenance.snapshots.snapshotting import on_disk, put, save
 from ..stub import StubResponse, serving
 
 

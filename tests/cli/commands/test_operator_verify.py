@@ -12,7 +12,7 @@ import pytest
 
 from ...peers import caveau_server_sealed
 from ...server.damaging import damage
-from ...server.snapshots.snapshotting import KINDS, on_disk, put, save
+from ...server.maintenance.snapshots.snapshotting import KINDS, on_disk, put, save
 
 NAME = "kv-v2/family/wifi, version 1"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework import pod
 from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.framework.host import pod
 from caveau.tests.peers import REFUSING_ADDRESS
 
 CONFIG_PATH = "kubernetes/config"

@@ -4,8 +4,8 @@ import asyncio
 
 import orjson
 import pytest
-from caveau.framework import cooperative_yield
 from caveau.framework.clock import rfc3339
+from caveau.framework.concurrency import cooperative_yield
 from caveau.framework.errors import InvalidRequest, NotFound
 
 START = 1_750_000_000

@@ -7,8 +7,8 @@ import json
 
 import pytest
 from caveau.engines.ldap.directory import Directory
+from caveau.framework.clients.ldap.connection import NoResponse
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.framework.ldap.connection import NoResponse
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
 from caveau.tests.peers import REFUSING_ADDRESS
 

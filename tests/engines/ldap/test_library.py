@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 from caveau.engines.ldap.directory import Directory
+from caveau.framework.clients.ldap.connection import DirectoryError
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.framework.ldap.connection import DirectoryError
 
 LIBRARY_POLICY = 'path "ldap/library/*" { capabilities = ["read", "update"] }'
 

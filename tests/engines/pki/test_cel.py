@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from caveau.engines.pki.cel.schema import SCHEMA
-from caveau.framework.cel import Evaluator
 from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.framework.toolkit.cel import Evaluator
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec

@@ -5,7 +5,7 @@ import hashlib
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.tools import HASHES
+from caveau.framework.toolkit.tools import HASHES
 
 
 @pytest.mark.parametrize("name", sorted(HASHES))

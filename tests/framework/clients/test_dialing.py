@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.dialing import connect_blocking
+from caveau.framework.clients.dialing import connect_blocking
 from caveau.server.audit.socket import SocketDevice
 from caveau.storage.seals.vault_client import VaultClient
 from caveau.tests.silent_peers import host_with_silent_first_address, silent_peer

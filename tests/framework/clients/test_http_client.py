@@ -7,7 +7,7 @@ import http.server
 import threading
 
 import pytest
-from caveau.framework.http_client import HttpClient
+from caveau.framework.clients.http_client import HttpClient
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
-from caveau.framework.http_client import HttpClient
-from caveau.framework.json_api import ApiError, request_json
+from caveau.framework.clients.http_client import HttpClient
+from caveau.framework.clients.json_api import ApiError, request_json
 
 
 @pytest.mark.parametrize(("status", "reason"), [(200, "the body is not a JSON object"), (403, "some text")])

@@ -9,8 +9,8 @@ import subprocess
 
 import asyncpg
 import pytest
+from caveau.framework.clients.postgresql_url import Url
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.postgresql_url import Url
 from caveau.tests.peers import free_port
 from caveau.tests.postgresql import cluster
 from caveau.tests.server.conftest import CertificateAuthority

@@ -6,7 +6,7 @@ import time
 from email.utils import formatdate
 
 import pytest
-from caveau.framework.retries import AwsRetries, Retries
+from caveau.framework.clients.retries import AwsRetries, Retries
 
 
 class FakeClockRetries(Retries):

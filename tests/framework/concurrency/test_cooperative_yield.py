@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework import cooperative_yield
+from caveau.framework.concurrency import cooperative_yield
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
 from caveau.tests.storage.store.held import ReversingCipher

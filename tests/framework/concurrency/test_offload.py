@@ -3,7 +3,7 @@ import os
 import threading
 
 import pytest
-from caveau.framework.offload import run_in_thread, run_keygen
+from caveau.framework.concurrency.offload import run_in_thread, run_keygen
 
 
 async def test_results_and_errors_return_to_their_callers():

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.cidr import address_in, within
+from caveau.framework.formats.cidr import address_in, within
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.schedules import Schedule
+from caveau.framework.toolkit.schedules import Schedule
 
 # Expression, start, and the next three times in 2026 (UTC), as computed by robfig/cron v3.0.1 with the options of
 # Vault's SDK (Minute | Hour | Dom | Month | Dow).

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.globs import matches
+from caveau.framework.formats.globs import matches
 
 
 @pytest.mark.parametrize(("text", "glob", "expected"), [

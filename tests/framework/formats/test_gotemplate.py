@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
-from caveau.framework.gotemplate import TemplateSyntaxError, parse
+from caveau.framework.formats.gotemplate import TemplateSyntaxError, parse
 
 
 class _MeteredText(str):

@@ -2,7 +2,7 @@ import json
 from contextlib import suppress
 
 import pytest
-from caveau.framework.hcl import MAX_DEPTH, MAX_LENGTH, Block, HclError, Item, Octal, parse
+from caveau.framework.formats.hcl import MAX_DEPTH, MAX_LENGTH, Block, HclError, Item, Octal, parse
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

@@ -3,8 +3,8 @@ from __future__ import annotations
 import json
 
 import pytest
-from caveau.framework import jsonlimits
-from caveau.framework.jsonlimits import MAX_DEPTH, LimitExceeded, Limits, Reader
+from caveau.framework.formats import jsonlimits
+from caveau.framework.formats.jsonlimits import MAX_DEPTH, LimitExceeded, Limits, Reader
 
 NO_LIMITS = {
     "max_json_depth": -1,

@@ -5,7 +5,7 @@ import json
 
 import orjson
 import pytest
-from caveau.framework.jsontext import MAX_DEPTH, dumps, dumps_as_sent, loads
+from caveau.framework.formats.jsontext import MAX_DEPTH, dumps, dumps_as_sent, loads
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

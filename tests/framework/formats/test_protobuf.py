@@ -7,7 +7,7 @@ import sys
 from collections.abc import Mapping, Sequence
 
 import pytest
-from caveau.framework.protobuf import Message, Timestamp, field
+from caveau.framework.formats.protobuf import Message, Timestamp, field
 
 
 class Sample(Message):

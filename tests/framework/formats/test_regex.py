@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.regex import Regex, RegexError
+from caveau.framework.formats.regex import Regex, RegexError
 
 
 @pytest.mark.parametrize(("pattern", "text", "replacement", "expected"), [

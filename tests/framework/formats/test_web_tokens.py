@@ -9,7 +9,7 @@ import sys
 from base64 import b64encode, urlsafe_b64encode
 
 import pytest
-from caveau.framework.web_tokens import WebToken
+from caveau.framework.formats.web_tokens import WebToken
 from caveau.tests.rsa_keys import OTHER_RSA, RSA
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa

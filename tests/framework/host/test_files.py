@@ -8,7 +8,7 @@ from pathlib import Path
 from threading import get_native_id
 
 import pytest
-from caveau.framework.files import write_private
+from caveau.framework.host.files import write_private
 
 
 def test_a_partial_file_of_a_killed_process_is_replaced(tmp_path: Path) -> None:

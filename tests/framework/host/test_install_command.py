@@ -7,8 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from caveau.framework import install_command
-from caveau.framework.optional_packages import MissingExtra, extra
+from caveau.framework.host import install_command
+from caveau.framework.host.optional_packages import MissingExtra, extra
 
 REQUIREMENT = "'pymongo>=4.13'"
 

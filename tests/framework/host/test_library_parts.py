@@ -7,7 +7,7 @@ import sys
 
 import pytest
 from caveau.framework.errors import CaveauError
-from caveau.framework.library_parts import needs
+from caveau.framework.host.library_parts import needs
 
 SERVER = """
 import sys

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework import machine
+from caveau.framework.host import machine
 
 
 @pytest.mark.parametrize(

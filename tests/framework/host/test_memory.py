@@ -4,7 +4,7 @@ import gc
 import weakref
 
 import pytest
-from caveau.server.runtime import memory
+from caveau.framework.host import memory
 
 
 @pytest.fixture(autouse=True)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.pod import may_send_pod_token
+from caveau.framework.host.pod import may_send_pod_token
 
 
 @pytest.mark.parametrize(("url", "outside_root"), [

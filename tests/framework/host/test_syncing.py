@@ -10,7 +10,7 @@ from types import SimpleNamespace
 from unittest.mock import Mock
 
 import pytest
-from caveau.framework import files
+from caveau.framework.host import files
 
 
 @pytest.fixture

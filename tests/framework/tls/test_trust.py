@@ -6,7 +6,7 @@ import datetime
 import ssl
 
 import pytest
-from caveau.framework.trust import (
+from caveau.framework.tls.trust import (
     accept_short_wildcards,
     certificates_in,
     client_context,

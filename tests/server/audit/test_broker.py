@@ -13,10 +13,10 @@ import orjson
 import pytest
 from caveau.framework import Response
 from caveau.framework.errors import InvalidRequest, Sealed
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import ActiveDevice, Entry
 from caveau.server.config import AuditConfig
-from caveau.server.requests.request import LogicalRequest
 from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.audit.conftest import MemoryDevice
 from caveau.tests.server.harness import Server

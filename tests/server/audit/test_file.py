@@ -10,7 +10,7 @@ import threading
 import pytest
 from caveau.server.audit import page_cache
 from caveau.server.audit.file import FileDevice
-from caveau.server.logs.logs import rotated_files
+from caveau.server.telemetry.logs.logs import rotated_files
 
 
 @pytest.fixture

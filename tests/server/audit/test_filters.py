@@ -6,9 +6,9 @@ import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest
+from caveau.framework.formats.filters import apply_exclusions, compile_filter, parse_exclusions
 from caveau.server.audit.devices import Entry
 from caveau.server.config import AuditConfig
-from caveau.server.filters import apply_exclusions, compile_filter, parse_exclusions
 from caveau.tests.server.audit.conftest import AuditedServer
 from caveau.tests.server.harness import Server
 

@@ -6,7 +6,7 @@ import base64
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.logs.log_levels import TRACE
+from caveau.server.telemetry.logs.log_levels import TRACE
 from caveau.tests.server.identity.oidc.conftest import provider  # noqa: F401 - a fixture
 from caveau.tests.server.overhttp import serving
 from caveau.tests.waiting import eventually

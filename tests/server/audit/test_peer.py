@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.server.anomalies.access import parse
+from caveau.server.audit.anomalies.access import parse
 from caveau.tests.peers import Server, bao_server, caveau_server
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from caveau.tests.adopting import adopt
-from caveau.tests.server.adoption.old_tokens import accessor, batch, signed, token
+from caveau.tests.server.offline.adoption.old_tokens import accessor, batch, signed, token
 
 ID = "hvs." + "a" * 24
 

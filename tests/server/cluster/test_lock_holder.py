@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import StoreUnreachable
-from caveau.server.requests.request import LogicalRequest
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.harness import Server
 from caveau.tests.waiting import eventually

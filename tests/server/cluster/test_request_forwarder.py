@@ -9,9 +9,9 @@ import pytest
 from caveau.framework.errors import StoreError, Unavailable
 from caveau.server.cluster.request_forwarder import RequestForwarder
 from caveau.server.config import ListenerConfig
-from caveau.server.edge.edge import Edge
 from caveau.server.http.listeners import Listener
 from caveau.server.http.parsing import MAX_HEADERS
+from caveau.server.process.edge.edge import Edge
 from caveau.storage.raft.interface import NotLeader
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.simulation.plugin import also_real, only_real

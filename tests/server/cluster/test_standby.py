@@ -9,9 +9,9 @@ from types import SimpleNamespace
 import orjson
 import pytest
 from caveau.framework.errors import NotActive, StoredByNewer
+from caveau.server.access.tokens.token_trees import FRONTIER_PREFIX
 from caveau.server.cluster import leadership
 from caveau.server.http.replication_state import Index
-from caveau.server.tokens.token_trees import FRONTIER_PREFIX
 from caveau.storage.raft.interface import NotLeader
 from caveau.tests.server.cluster.fake import Engine, cluster
 from caveau.tests.server.overhttp import serving

@@ -21,7 +21,7 @@ ROOT = Path(caveau.__file__).parent
 READERS = [
     *(file for file in (ROOT / "server").rglob("*.py") if file.parent.name != "config" and file.name != "host.py"),
     ROOT / "server/config/load.py",
-    ROOT / "framework/jsonlimits.py",
+    ROOT / "framework/formats/jsonlimits.py",
 ]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.server.settings import Setting, declared_settings
+from caveau.server.config.settings import Setting, declared_settings
 from caveau.storage.inmem import InmemStore
 
 

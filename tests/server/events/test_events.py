@@ -9,9 +9,10 @@ import aiohttp
 import orjson
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.anomalies.detector import Finding
-from caveau.server.events import events, subscription
+from caveau.server.audit.anomalies.detector import Finding
+from caveau.server.events import subscription
 from caveau.server.events.subscription import Subscription
+from caveau.server.namespaces import events
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.leasing import issue_lease, serve
 from caveau.tests.server.overhttp import serving

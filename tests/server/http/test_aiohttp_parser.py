@@ -7,7 +7,7 @@ import sys
 
 SERVER = """
 import sys
-import caveau.server.http.listeners, caveau.server.edge.edge
+import caveau.server.http.listeners, caveau.server.process.edge.edge
 for name in ("aiohttp.client", "aiohttp.web_protocol", "logging.handlers"):
     assert name not in sys.modules, f"{name} came in"
 from aiohttp import web

@@ -10,9 +10,9 @@ from dataclasses import replace
 
 import pytest
 from caveau.framework import Response
-from caveau.framework.jsontext import dumps
+from caveau.framework.formats.jsontext import dumps
 from caveau.framework.storage import Batch
-from caveau.server.logs.logs import StandardFormat
+from caveau.server.telemetry.logs.logs import StandardFormat
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, RawResponse, serving

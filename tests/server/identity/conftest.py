@@ -6,8 +6,8 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
+from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.server.mounts.mounts import MountEntry
-from caveau.server.tokens.tokens import TokenEntry
 from caveau.tests.server.harness import Server, enable
 
 

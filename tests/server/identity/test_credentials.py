@@ -13,7 +13,7 @@ from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.identity import credentials
 from caveau.server.identity.credentials import KINDS, Event
-from caveau.server.lost_writes import LostWrites
+from caveau.server.maintenance.integrity.lost_writes import LostWrites
 from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from caveau.storage.repair.location import Location
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in

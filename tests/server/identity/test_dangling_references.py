@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.server.expiry.lease_index import escape
-from caveau.server.leases.leases import token_leases_prefix
+from caveau.server.access.expiry.lease_index import escape
+from caveau.server.access.leases.leases import token_leases_prefix
 from caveau.tests.server.damaging import forget
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.interleaving import run_after

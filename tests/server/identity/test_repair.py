@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from caveau.tests.server.damaging import damage
-from caveau.tests.server.integrity.test_damaged_entries import repair, verify
+from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair, verify
 
 
 async def test_a_group_keeps_its_member_after_a_repair(server):

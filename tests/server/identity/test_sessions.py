@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.access.tokens.entry import TokenEntry
 from caveau.server.identity import sessions
-from caveau.server.tokens.entry import TokenEntry
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 

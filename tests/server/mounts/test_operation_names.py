@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.openapi import document, paths
-from caveau.framework.operation_names import shape_of
+from caveau.framework.help.openapi import document, paths
+from caveau.framework.help.operation_names import shape_of
 from caveau.server.mounts import plugins
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.mounts.operation_names import operation_names

@@ -14,7 +14,7 @@ from caveau.server.namespaces.deletions import Deletions
 from caveau.storage import prefix_deletion
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
-from caveau.tests.server.snapshots.snapshotting import KINDS, on_disk, put, restore, save, value
+from caveau.tests.server.maintenance.snapshots.snapshotting import KINDS, on_disk, put, restore, save, value
 
 COUNT = 60
 

@@ -23,8 +23,8 @@ from caveau.framework import (
     update,
 )
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied, Unavailable
+from caveau.server.access.requests import uncancelled
 from caveau.server.mounts.mounts import MountEntry
-from caveau.server.requests import uncancelled
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server, enable

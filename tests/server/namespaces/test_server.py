@@ -8,7 +8,7 @@ from dataclasses import replace
 
 import pytest
 from caveau.framework.errors import Sealed
-from caveau.server.requests.request import LogicalRequest
+from caveau.server.access.requests.request import LogicalRequest
 
 
 async def test_a_namespace_uses_the_reloaded_configuration(server):

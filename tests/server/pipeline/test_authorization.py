@@ -8,11 +8,11 @@ import pytest
 from caveau.framework import Params, Response
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.framework.params import PageParams
+from caveau.server.access.requests.control_group import NeedsApproval
+from caveau.server.access.requests.request import CoreRequest, LogicalRequest, Outcome
 from caveau.server.mounts.layout import visited_namespaces_prefix
 from caveau.server.mounts.path_names import PathName
 from caveau.server.pipeline import authorization
-from caveau.server.requests.control_group import NeedsApproval
-from caveau.server.requests.request import CoreRequest, LogicalRequest, Outcome
 
 RULES = """
 path "sys/internal/ui/resultant-acl" { capabilities = ["read"] }

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import UnsupportedPath
-from caveau.framework.hosted import HostedEngine
+from caveau.framework.toolkit.hosted import HostedEngine
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import enable
 

@@ -17,7 +17,7 @@ from caveau.framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from caveau.server.requests.request import LogicalRequest
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server, SlowStore
 

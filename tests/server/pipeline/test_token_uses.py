@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.framework.errors import PermissionDenied, Unavailable
+from caveau.server.access.requests.request import LogicalRequest, Outcome
 from caveau.server.pipeline.token_uses import TokenUses
-from caveau.server.requests.request import LogicalRequest, Outcome
 
 
 async def limited_request(server, num_uses):

@@ -8,9 +8,9 @@ from unittest.mock import Mock
 import pytest
 from caveau.framework import Engine, NoParams, update
 from caveau.framework.errors import DamagedEntry, NeedsLeader, PermissionDenied, Sealed
+from caveau.server.access.requests.subrequests import Subrequests
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.pipeline.damage import may_replace
-from caveau.server.requests.subrequests import Subrequests
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import enable
 from caveau.tests.server.identity.accounts import allow

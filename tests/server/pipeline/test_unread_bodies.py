@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import PermissionDenied, Unavailable, UnsupportedPath
-from caveau.server.requests.request import LogicalRequest
+from caveau.server.access.requests.request import LogicalRequest
 
 
 async def sender(server, path, token):

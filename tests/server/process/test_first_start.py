@@ -10,11 +10,11 @@ import orjson
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import CaveauError, PermissionDenied, UnsupportedPath
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.config import ConfigError, ServerConfig, check, load
 from caveau.server.core import Core
 from caveau.server.process.first_start import first_start
 from caveau.server.process.parts import make_seal
-from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
-from caveau.tests.server.grants.harness import GrantsServer, rules
+from caveau.tests.server.identity.grants.harness import GrantsServer, rules
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
 

@@ -7,8 +7,8 @@ import re
 import orjson
 import pytest
 from caveau.framework.errors import PermissionDenied
-from caveau.framework.jsontext import dumps
-from caveau.server.edge.rendering import render
+from caveau.framework.formats.jsontext import dumps
+from caveau.server.process.edge.rendering import render
 from caveau.tests.server.harness import Server
 from caveau.tests.server.sys.openapi_schemas import schema_of, schema_violations
 

@@ -8,8 +8,8 @@ import orjson
 import pytest
 from caveau.framework.errors import CaveauError, PermissionDenied
 from caveau.framework.metrics import value
+from caveau.server.access.requests.request import InFlightRequest
 from caveau.server.config.model import TelemetryConfig
-from caveau.server.requests.request import InFlightRequest
 from caveau.server.sys import usage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
-from caveau.server.requests.request import LogicalRequest
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.group import SealGroup

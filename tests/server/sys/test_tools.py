@@ -7,7 +7,7 @@ import hashlib
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.tools import HASHES, MAX_RANDOM_BYTES
+from caveau.framework.toolkit.tools import HASHES, MAX_RANDOM_BYTES
 
 
 @pytest.mark.parametrize("algorithm", sorted(HASHES))

@@ -7,7 +7,7 @@ import json
 
 import pytest
 from caveau.clouds.server_credentials import ANYWHERE
-from caveau.framework.json_api import request_json
+from caveau.framework.clients.json_api import request_json
 from caveau.storage.seals import rest
 from caveau.storage.seals.awskms_client import AwsKms
 from caveau.storage.seals.vault_client import VaultClient

@@ -7,8 +7,8 @@ import logging
 
 import pytest
 from caveau.framework.errors import PermissionDenied, StorageDamaged, StoreError
-from caveau.server.expiry.expiry import Expiry
-from caveau.server.expiry.expiry_index import ExpiryIndex
+from caveau.server.access.expiry.expiry import Expiry
+from caveau.server.access.expiry.expiry_index import ExpiryIndex
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
 from caveau.tests.storage.doubles import PlainCipher
@@ -107,7 +107,7 @@ async def test_expirations_are_throttled_unless_they_are_overdue(expiry, monkeyp
         await sleep(0)
 
     monkeypatch.setattr(asyncio, "sleep", pause)
-    monkeypatch.setattr("caveau.server.expiry.expiry._MAX_ENTRIES_PER_SECOND", 0.01)  # below any machine's speed
+    monkeypatch.setattr("caveau.server.access.expiry.expiry._MAX_ENTRIES_PER_SECOND", 0.01)  # below any machine's speed
     for now in (5.5, 500.0):
         for i in range(64):
             await schedule(expiry, 5.0, "thing", f"n{i:02}")
@@ -272,8 +272,8 @@ async def test_an_unreachable_store_interrupts_a_backlog(expiry):
 
 
 async def test_a_backlog_that_does_not_fit_into_memory_expires_in_parts(expiry, monkeypatch):
-    monkeypatch.setattr("caveau.server.expiry.backlog._MAX_PAGES", 2)
-    monkeypatch.setattr("caveau.server.expiry.backlog._PAGE_SIZE", 10)
+    monkeypatch.setattr("caveau.server.access.expiry.backlog._MAX_PAGES", 2)
+    monkeypatch.setattr("caveau.server.access.expiry.backlog._PAGE_SIZE", 10)
     remaining = await schedule_backlog(expiry)
     await expiry.reap(1000.0)
     assert await remaining() == []

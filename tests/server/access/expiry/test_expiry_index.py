@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import StoreError
-from caveau.server.expiry.expiry_index import ExpiryIndex
+from caveau.server.access.expiry.expiry_index import ExpiryIndex
 from caveau.storage.store import Store
 from caveau.tests.server.harness import Server, SlowStore
 from caveau.tests.storage.doubles import PlainCipher

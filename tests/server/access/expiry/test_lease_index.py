@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 from caveau.framework.errors import StoreError
-from caveau.server.expiry.lease_index import LeaseIndex, escape, unescape
+from caveau.server.access.expiry.lease_index import LeaseIndex, escape, unescape
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
 from caveau.tests.storage.doubles import PlainCipher

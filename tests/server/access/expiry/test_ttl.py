@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.limits import min_limit
-from caveau.server.expiry.ttl import calculate_ttl, duration_text
+from caveau.framework.toolkit.limits import min_limit
+from caveau.server.access.expiry.ttl import calculate_ttl, duration_text
 from hypothesis import assume, given
 from hypothesis import strategies as st
 

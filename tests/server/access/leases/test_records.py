@@ -9,15 +9,15 @@ from time import perf_counter
 import pytest
 from caveau.framework import Lease, Response
 from caveau.framework.errors import Conflict, InvalidRequest, Sealed, StoreError, Unavailable
-from caveau.server.expiry.expiry import Lane
-from caveau.server.expiry.expiry_index import DueEntry
-from caveau.server.expiry.lease_index import escape
-from caveau.server.leases import revocations
-from caveau.server.leases.lease import DAY_SECONDS, MAX_REVOKE_ATTEMPTS, LeaseEntry
-from caveau.server.leases.revocations import RevocationFailed
+from caveau.server.access.expiry.expiry import Lane
+from caveau.server.access.expiry.expiry_index import DueEntry
+from caveau.server.access.expiry.lease_index import escape
+from caveau.server.access.leases import revocations
+from caveau.server.access.leases.lease import DAY_SECONDS, MAX_REVOKE_ATTEMPTS, LeaseEntry
+from caveau.server.access.leases.revocations import RevocationFailed
+from caveau.server.access.requests.request import LogicalRequest
+from caveau.server.access.tokens.entry import TokenEntry, lease_id
 from caveau.server.mounts.mounts import MountEntry
-from caveau.server.requests.request import LogicalRequest
-from caveau.server.tokens.entry import TokenEntry, lease_id
 from caveau.tests.server.harness import enable
 from caveau.tests.server.leasing import CodesEngine, issue_lease, mount
 

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, StoreError
-from caveau.server.expiry import expiry
-from caveau.server.expiry.lease_index import escape
-from caveau.server.leases import revocations
-from caveau.server.leases.lease import MAX_REVOKE_ATTEMPTS, retry_delay
+from caveau.server.access.expiry import expiry
+from caveau.server.access.expiry.lease_index import escape
+from caveau.server.access.leases import revocations
+from caveau.server.access.leases.lease import MAX_REVOKE_ATTEMPTS, retry_delay
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import enable

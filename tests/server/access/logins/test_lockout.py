@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, StoreError
+from caveau.server.access.logins import lockout
 from caveau.server.config.model import UserLockoutConfig
-from caveau.server.logins import lockout
 from caveau.tests.server.harness import Server
 
 MINUTE = 60

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import pytest
 from caveau.framework import Auth, Engine, Field, Params, Request, Response, update
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.tokens.tokens import TokenEntry
+from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.tests.server.harness import Server
 from caveau.tests.server.interleaving import run_after
 

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from ...peers import Server, bao_server
+from ....peers import Server, bao_server
 
 
 @pytest.fixture(scope="session")

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from caveau.server.policy import ACL, builtin, parse_policy
+from caveau.server.access.policy import ACL, builtin, parse_policy
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

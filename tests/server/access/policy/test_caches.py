@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from caveau.server.policy import kv_grants, policies
-from caveau.tests.server.grants.harness import GrantsServer, rules
+from caveau.server.access.policy import kv_grants, policies
+from caveau.tests.server.identity.grants.harness import GrantsServer, rules
 
 LARGE = rules(**{f"v1/folder-{number}/*": "read" for number in range(1001)})
 

@@ -5,10 +5,10 @@ from typing import Annotated
 
 import pytest
 from caveau.framework import Field, Params
+from caveau.server.access.policy import ACL, parse_policy
+from caveau.server.access.policy.control import Control
+from caveau.server.access.policy.merged_rule import Decision
 from caveau.server.mounts.path_names import PathName
-from caveau.server.policy import ACL, parse_policy
-from caveau.server.policy.control import Control
-from caveau.server.policy.merged_rule import Decision
 
 ROOT = ACL([parse_policy("root", "")], now=0)
 ANN = SimpleNamespace(id="e", name="*", metadata={"plus": "+"}, aliases={}, groups=())

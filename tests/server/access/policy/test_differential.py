@@ -13,9 +13,9 @@ from collections.abc import Iterator
 from typing import Any
 
 import pytest
-from caveau.server.policy import ACL, parse_policy
+from caveau.server.access.policy import ACL, parse_policy
 
-from ...peers import Server
+from ....peers import Server
 
 pytestmark = [pytest.mark.peer, pytest.mark.timeout(1800)]
 

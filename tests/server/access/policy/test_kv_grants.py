@@ -7,11 +7,8 @@ import pytest
 from caveau.engines.kv.v1 import KvV1
 from caveau.engines.kv.v2 import KvV2
 from caveau.framework.engine import Engine
-from caveau.server.identity.records import Entity, Group, Profile
-from caveau.server.mounts.mounts import Mount, MountEntry, Router
-from caveau.server.mounts.path_names import PathName
-from caveau.server.policy import ACL, parse_policy
-from caveau.server.policy.kv_grants import (
+from caveau.server.access.policy import ACL, parse_policy
+from caveau.server.access.policy.kv_grants import (
     LEVELS,
     MAX_PATH_LENGTH,
     KvGrant,
@@ -23,6 +20,9 @@ from caveau.server.policy.kv_grants import (
     reduces_access,
     with_grants,
 )
+from caveau.server.identity.records import Entity, Group, Profile
+from caveau.server.mounts.mounts import Mount, MountEntry, Router
+from caveau.server.mounts.path_names import PathName
 
 FILTER = "{{ .path }}{{ .key }}"
 

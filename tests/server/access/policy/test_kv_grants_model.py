@@ -6,9 +6,9 @@ import random
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.framework.kv_backend import noop_handler
-from caveau.server.requests.request import ParentRequest
-from caveau.tests.server.grants.harness import GrantsServer
+from caveau.framework.toolkit.kv_backend import noop_handler
+from caveau.server.access.requests.request import ParentRequest
+from caveau.tests.server.identity.grants.harness import GrantsServer
 
 SEGMENTS = [
     "a", "ab", "A", "a ", " ", "*", "a*", "+", "+a", "{{identity.entity.name}}", "{{ .key }}", "}", "\\", "%2F", "data",

@@ -2,7 +2,7 @@
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.policy import Factor, Rule, builtin, parse_policy
+from caveau.server.access.policy import Factor, Rule, builtin, parse_policy
 
 
 def rule(body: str, path: str = "a/b") -> Rule:

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.policy.passwords import Charset, PasswordPolicy, parse_password_policy
+from caveau.server.access.policy.passwords import Charset, PasswordPolicy, parse_password_policy
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -4,7 +4,13 @@ import re
 from itertools import product
 
 import pytest
-from caveau.server.policy.paths import PathRules, can_match_prefix, has_wild_segment, normalize_slashes, specificity
+from caveau.server.access.policy.paths import (
+    PathRules,
+    can_match_prefix,
+    has_wild_segment,
+    normalize_slashes,
+    specificity,
+)
 
 
 def joined(segments, lengths):

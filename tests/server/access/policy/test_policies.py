@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
-from caveau.server.policy import parse_policy
-from caveau.server.policy.policies import StoredPolicy, normalize_policy_names
+from caveau.server.access.policy import parse_policy
+from caveau.server.access.policy.policies import StoredPolicy, normalize_policy_names
 from hypothesis import given
 from hypothesis import strategies as st
 

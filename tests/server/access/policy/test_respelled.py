@@ -5,8 +5,8 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
+from caveau.server.access.policy import ACL, parse_policy
 from caveau.server.mounts.path_names import PathName
-from caveau.server.policy import ACL, parse_policy
 
 ROUTE = SimpleNamespace(sudo=False, any_token=False)
 

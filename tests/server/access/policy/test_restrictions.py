@@ -3,9 +3,9 @@
 from itertools import product
 
 import pytest
-from caveau.server.policy import parse_policy
-from caveau.server.policy.paths import PathRules
-from caveau.server.policy.restrictions import EVERYTHING, UNKNOWN, matched_part, restricts
+from caveau.server.access.policy import parse_policy
+from caveau.server.access.policy.paths import PathRules
+from caveau.server.access.policy.restrictions import EVERYTHING, UNKNOWN, matched_part, restricts
 
 READ = 'capabilities = ["read"]\n'
 CONTROL_GROUP = 'control_group = { factor "f" { identity { group_names = ["g"] approvals = 1 } } }'

@@ -2,8 +2,14 @@ from dataclasses import dataclass, field
 
 import pytest
 from caveau.framework.errors import PermissionDenied
-from caveau.server.policy import ACL, parse_policy
-from caveau.server.policy.templating import check_filter_path, check_template, fill_filter_path, render, render_rule
+from caveau.server.access.policy import ACL, parse_policy
+from caveau.server.access.policy.templating import (
+    check_filter_path,
+    check_template,
+    fill_filter_path,
+    render,
+    render_rule,
+)
 
 
 @dataclass(frozen=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import orjson
 import pytest
-from caveau.server.policy.upgrade import ambiguous_policies, report_ambiguous_policies, upgrade_policies
+from caveau.server.access.policy.upgrade import ambiguous_policies, report_ambiguous_policies, upgrade_policies
 
 FIRST, SECOND = {"version": "0.1.0+g8a6bddba", "installed": 100.0}, {"version": "0.1.0+gc20ecf6a", "installed": 200.0}
 BY_NAME = 'path "kv/{{identity.entity.name}}" { capabilities = ["read"] }'

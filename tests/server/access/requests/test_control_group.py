@@ -6,9 +6,9 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from caveau.framework import jsontext
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
-from caveau.server.requests import control_group
+from caveau.framework.formats import jsontext
+from caveau.server.access.requests import control_group
 
 RULES = """
 path "kv-v1/*" {

@@ -10,8 +10,8 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.framework.errors import CaveauError, PermissionDenied, RateLimited
-from caveau.server.requests import quotas
-from caveau.server.requests.quotas import QuotaIndex, RateLimit, RateLimiter
+from caveau.server.access.requests import quotas
+from caveau.server.access.requests.quotas import QuotaIndex, RateLimit, RateLimiter
 from caveau.tests.server.overhttp import serving
 
 RATE = "sys/quotas/rate-limit"

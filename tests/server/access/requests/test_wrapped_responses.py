@@ -9,9 +9,9 @@ import pytest
 from caveau.framework import Response
 from caveau.framework.errors import InvalidRequest, PermissionDenied, Unavailable
 from caveau.framework.messages import WrapInfo
+from caveau.server.access.requests import wrapping
+from caveau.server.access.requests.request import LogicalRequest, Outcome
 from caveau.server.mounts.layout import token_cubbyhole_prefix
-from caveau.server.requests import wrapping
-from caveau.server.requests.request import LogicalRequest, Outcome
 
 UNWRAP, REWRAP, LOOKUP = (f"sys/wrapping/{name}" for name in ("unwrap", "rewrap", "lookup"))
 

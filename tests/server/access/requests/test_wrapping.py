@@ -3,9 +3,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework import jsontext
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.edge.rendering import render
+from caveau.framework.formats import jsontext
+from caveau.server.process.edge.rendering import render
 
 UNWRAP_PATHS = ("sys/wrapping/unwrap", "sys/wrapping/rewrap")
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from caveau.framework.clock import FakeClock
 from caveau.framework.metrics import Metrics
-from caveau.server.expiry.expiry_index import ExpiryIndex
-from caveau.server.expiry.lease_index import LeaseIndexes
+from caveau.server.access.expiry.expiry_index import ExpiryIndex
+from caveau.server.access.expiry.lease_index import LeaseIndexes
+from caveau.server.access.tokens.tokens import TokenEntry, TokenStore
 from caveau.server.mounts.layout import Namespace
-from caveau.server.tokens.tokens import TokenEntry, TokenStore
 from caveau.storage.barrier import Barrier
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store

@@ -2,7 +2,7 @@ import secrets
 from collections import Counter
 
 import pytest
-from caveau.server.tokens.accessors import Accessors
+from caveau.server.access.tokens.accessors import Accessors
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import base64
 import os
 
 import pytest
-from caveau.server.tokens import adopted
+from caveau.server.access.tokens import adopted
 from caveau.tests.adopting import protobuf
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 

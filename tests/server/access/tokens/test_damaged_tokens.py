@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.server.access.tokens.entry import lease_id
 from caveau.server.mounts.layout import ROOT
-from caveau.server.tokens.entry import lease_id
 from caveau.storage.barrier import Barrier
 from caveau.storage.inmem import InmemStore
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import PermissionDenied
-from caveau.server.leases import revocations
+from caveau.server.access.leases import revocations
 from caveau.tests.server.cluster.fake import cluster
 
 USERS = 10

@@ -8,7 +8,7 @@ import json
 
 import pytest
 from caveau.framework.errors import PermissionDenied, StoredByNewer
-from caveau.server.tokens.tokens import TokenEntry, token_key_of_lease
+from caveau.server.access.tokens.tokens import TokenEntry, token_key_of_lease
 
 
 async def create_token(server, later, type_="service"):

@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 
 import pytest
 from caveau.framework.errors import Sealed
+from caveau.server.access.tokens import token_trees
+from caveau.server.access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from caveau.server.mounts.layout import ROOT
-from caveau.server.tokens import token_trees
-from caveau.server.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 
 from .bare import TEAM, BareTokens
 

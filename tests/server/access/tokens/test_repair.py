@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from caveau.framework.repair import LostEntry
-from caveau.server.tokens.repair import TokenRules
+from caveau.server.access.tokens.repair import TokenRules
 from caveau.tests.server.damaging import damage, forget, key_ending
-from caveau.tests.server.integrity.test_damaged_entries import repair, verify
+from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair, verify
 
 
 async def test_a_child_is_still_revoked_with_its_parent_after_their_link_was_repaired(server):

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from caveau.server.tokens.entity_index import EntityIndex
-from caveau.server.tokens.token_trees import DISABLED_MOUNTS_PREFIX
+from caveau.server.access.tokens.entity_index import EntityIndex
+from caveau.server.access.tokens.token_trees import DISABLED_MOUNTS_PREFIX
 
 PREFIX = "namespaces/root/"
 

@@ -6,14 +6,14 @@ import hashlib
 from time import gmtime, perf_counter
 
 import pytest
-from caveau.framework.base64text import encode_urlsafe
 from caveau.framework.errors import InvalidRequest, StoredByNewer
-from caveau.server.expiry.expiry_index import DueEntry, expiry_prefix
+from caveau.framework.formats.base64text import encode_urlsafe
+from caveau.server.access.expiry.expiry_index import DueEntry, expiry_prefix
+from caveau.server.access.tokens import adopted
+from caveau.server.access.tokens.entry import ROOT_PATH, lease_id, token_key_of_lease
 from caveau.server.mounts.layout import ROOT
-from caveau.server.tokens import adopted
-from caveau.server.tokens.entry import ROOT_PATH, lease_id, token_key_of_lease
 from caveau.tests.adopting import BATCH_KEY, protobuf
-from caveau.tests.server.adoption import old_tokens
+from caveau.tests.server.offline.adoption import old_tokens
 from Crypto.Cipher import AES
 
 from .bare import SALT, TEAM

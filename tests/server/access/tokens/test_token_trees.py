@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import Sealed, StoreError
-from caveau.server.tokens import token_trees
-from caveau.server.tokens.tokens import TokenEntry, lease_id
+from caveau.server.access.tokens import token_trees
+from caveau.server.access.tokens.tokens import TokenEntry, lease_id
 from caveau.tests.server.harness import Server
 
 MAKER = 'path "auth/token/create" { capabilities = ["update"] }'

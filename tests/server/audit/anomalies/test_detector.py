@@ -6,9 +6,9 @@ import orjson
 import pytest
 from caveau.benchmarks.anomalies import distinct_accesses, score
 from caveau.framework.clock import rfc3339
-from caveau.server.anomalies import detector as module
-from caveau.server.anomalies.access import Access
-from caveau.server.anomalies.detector import Detector, detect_anomalies
+from caveau.server.audit.anomalies import detector as module
+from caveau.server.audit.anomalies.access import Access
+from caveau.server.audit.anomalies.detector import Detector, detect_anomalies
 
 START = 1_750_000_000.0
 

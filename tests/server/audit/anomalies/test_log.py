@@ -10,10 +10,10 @@ from itertools import islice
 
 import orjson
 import pytest
-from caveau.server.anomalies import log as log_module
-from caveau.server.anomalies.access import Readers, parse
-from caveau.server.anomalies.log import AuditLog, UnreadableLog, last_requests
-from caveau.tests.server.anomalies.entries import START, line
+from caveau.server.audit.anomalies import log as log_module
+from caveau.server.audit.anomalies.access import Readers, parse
+from caveau.server.audit.anomalies.log import AuditLog, UnreadableLog, last_requests
+from caveau.tests.server.audit.anomalies.entries import START, line
 from caveau.tests.server.audit.conftest import audited as audited  # a fixture
 
 LINES = b"".join(line(START + second, path=f"secret/data/{second}") for second in range(3))

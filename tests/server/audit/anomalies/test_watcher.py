@@ -8,11 +8,11 @@ from types import SimpleNamespace
 import orjson
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.anomalies import tally
-from caveau.server.anomalies.access import Access
+from caveau.server.audit.anomalies import tally
+from caveau.server.audit.anomalies.access import Access
 from caveau.server.config import ServerConfig
 from caveau.server.config.model import AnomalyDetectionConfig
-from caveau.server.workers.pool import WorkerPool
+from caveau.server.process.workers.pool import WorkerPool
 from caveau.tests.server.audit.conftest import AuditedServer
 from caveau.tests.server.harness import Server
 
@@ -130,7 +130,7 @@ def test_the_detection_is_enabled_by_default():
 async def test_a_timeout_while_saving_the_state_is_logged(server, caplog, monkeypatch):
     await server.core.anomalies.loaded.wait()
     await read_secrets(server, server.root, "a")
-    monkeypatch.setattr("caveau.server.anomalies.watcher._SAVE_TIMEOUT_SECONDS", 0)
+    monkeypatch.setattr("caveau.server.audit.anomalies.watcher._SAVE_TIMEOUT_SECONDS", 0)
     with caplog.at_level(logging.INFO, "caveau"):
         await server.seal()
     assert "failed to store the client baselines: timed out" in caplog.text

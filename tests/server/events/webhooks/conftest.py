@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 import pytest
 from aiohttp import web
-from caveau.server.webhooks import delivery
+from caveau.server.events.webhooks import delivery
 from caveau.tests.server.harness import Server
 from caveau.tests.waiting import eventually
 

@@ -9,8 +9,8 @@ import random
 import pytest
 from caveau.framework.errors import PermissionDenied
 from caveau.server.events import subscription
-from caveau.server.events.events import Event
-from caveau.tests.server.webhooks.conftest import HOOK, wait_for_pending, write
+from caveau.server.namespaces.events import Event
+from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
 
 ROUNDS = 20  # Per seed.
 LAST = 'path "kv-v2/data/last" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }'

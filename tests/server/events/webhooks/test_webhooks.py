@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
-from caveau.server.webhooks import delivery
-from caveau.server.webhooks.webhook import Webhook
+from caveau.server.events.webhooks import delivery
+from caveau.server.events.webhooks.webhook import Webhook
 from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.cluster.fake import cluster
-from caveau.tests.server.webhooks.conftest import HOOK, write
+from caveau.tests.server.events.webhooks.conftest import HOOK, write
 from caveau.tests.waiting import eventually
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
@@ -159,7 +159,7 @@ async def test_a_410_response_disables_the_webhook(server, receiver, caplog):
 
 
 async def test_the_queue_is_bounded(server, monkeypatch, caplog):
-    monkeypatch.setattr("caveau.server.webhooks.webhooks.MAX_PENDING_EVENTS", 3)
+    monkeypatch.setattr("caveau.server.events.webhooks.webhooks.MAX_PENDING_EVENTS", 3)
     await server.call("update", HOOK, {"url": f"http://{REFUSING_ADDRESS}/", "event_types": "kv*"})
     await write(server, *"abcde")
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from urllib.parse import urljoin
 
 import caveau
-from caveau.server.ui import files
+from caveau.server.http.ui import files
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
 

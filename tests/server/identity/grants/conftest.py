@@ -1,5 +1,5 @@
 import pytest
-from caveau.tests.server.grants.harness import GrantsServer
+from caveau.tests.server.identity.grants.harness import GrantsServer
 
 
 @pytest.fixture

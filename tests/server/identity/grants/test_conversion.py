@@ -1,10 +1,10 @@
 """Converting the policies that the UI of earlier releases generated to grants."""
 
 import pytest
-from caveau.framework.cooperative_yield import CooperativeYield
-from caveau.server.grants import conversion
-from caveau.tests.server.grants.harness import rules
+from caveau.framework.concurrency.cooperative_yield import CooperativeYield
+from caveau.server.identity.grants import conversion
 from caveau.tests.server.identity.accounts import add_user, log_in
+from caveau.tests.server.identity.grants.harness import rules
 
 
 @pytest.fixture

@@ -2,8 +2,8 @@
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.policy.kv_grants import V2_ENDPOINTS
-from caveau.tests.server.grants.harness import rules
+from caveau.server.access.policy.kv_grants import V2_ENDPOINTS
+from caveau.tests.server.identity.grants.harness import rules
 
 REMOUNT = ("sys/remount", {"from": "v1", "to": "new"})
 UPGRADE = ("sys/mounts/v1/tune", {"options": {"version": "2"}})

@@ -2,8 +2,8 @@
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.grants import holders
-from caveau.tests.server.grants.harness import rules
+from caveau.server.identity.grants import holders
+from caveau.tests.server.identity.grants.harness import rules
 
 
 async def test_the_number_of_grants_is_limited(server, ann, monkeypatch):

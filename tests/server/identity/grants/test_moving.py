@@ -5,7 +5,7 @@ import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.tests.server.grants.harness import rules
+from caveau.tests.server.identity.grants.harness import rules
 
 LOSES = "The move reduces or removes the access granted to: {}."
 GAINS = "The move increases the access granted to: {}."
@@ -160,7 +160,7 @@ async def test_a_restricting_grant_also_stays_with_deleted_secrets(server, ann):
 
 @pytest.mark.parametrize("limit", [2, 3])
 async def test_a_move_respects_the_limit_on_grants(server, ann, monkeypatch, limit):
-    monkeypatch.setattr("caveau.server.grants.moving.MAX_GRANTS", limit)
+    monkeypatch.setattr("caveau.server.identity.grants.moving.MAX_GRANTS", limit)
     await server.call("delete", "v2/metadata/family/wifi")
     await server.grant("ann", {"v2/": "editor", "v2/family/": "reader"})
     await server.move("v2/family", "v2/home")

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.server.identity.mfa import factors, pingid
 from caveau.server.identity.mfa.factors import CredentialVerifier, MfaFailed
 from caveau.server.identity.mfa.proof import NOT_A_DIRECT_LOGIN
-from caveau.server.tokens.tokens import TokenEntry
 from caveau.tests.server.damaging import forget
 from caveau.tests.server.identity.mfa.test_methods import DUO
 from caveau.tests.server.identity.mfa.test_self_service import SELF, session, status

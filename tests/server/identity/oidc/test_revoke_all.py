@@ -2,12 +2,12 @@
 
 import asyncio
 
-from caveau.server.lost_writes import LostWrites
+from caveau.server.maintenance.integrity.lost_writes import LostWrites
 from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from caveau.storage.repair.location import Location
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
-from caveau.tests.server.integrity.test_damaged_entries import repair, verify
+from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair, verify
 
 
 async def authorize(provider):

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from caveau.server.apply.api import ApiError
-from caveau.server.apply.applier import Applier
-from caveau.server.apply.entry import DeclaredConfig
-from caveau.server.apply.files import load
-from caveau.server.apply.internal_api import InternalApi
+from caveau.server.maintenance.apply.api import ApiError
+from caveau.server.maintenance.apply.applier import Applier
+from caveau.server.maintenance.apply.entry import DeclaredConfig
+from caveau.server.maintenance.apply.files import load
+from caveau.server.maintenance.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server
 
 

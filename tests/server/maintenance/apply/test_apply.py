@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from caveau.engines.cubbyhole import Cubbyhole
 from caveau.framework.errors import InvalidRequest
-from caveau.server.apply.api import ApiError
+from caveau.server.maintenance.apply.api import ApiError
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import Server, enable
 

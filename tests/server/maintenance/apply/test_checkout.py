@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from caveau.server.apply.checkout import git_head_stamp, incomplete_reason
+from caveau.server.maintenance.apply.checkout import git_head_stamp, incomplete_reason
 
 
 @pytest.mark.parametrize("name", [

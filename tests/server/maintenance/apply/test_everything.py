@@ -8,12 +8,12 @@ from typing import Any
 
 import pytest
 import yaml
-from caveau.server.apply.exporter import Exporter, write_files
-from caveau.server.apply.internal_api import InternalApi
-from caveau.server.apply.references import escape_references
+from caveau.server.maintenance.apply.exporter import Exporter, write_files
+from caveau.server.maintenance.apply.internal_api import InternalApi
+from caveau.server.maintenance.apply.references import escape_references
 from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
-from caveau.tests.server.snapshots.snapshotting import on_disk
+from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk
 
 from .applying import ApplyHarness
 

@@ -8,7 +8,7 @@ import caveau
 import pytest
 from caveau.framework.errors import PermissionDenied
 from caveau.tests.server.harness import Server
-from caveau.tests.server.snapshots.snapshotting import on_disk
+from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk
 
 from .applying import ApplyHarness
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from caveau.server.apply.exporter import Exporter
-from caveau.server.apply.permissions import check_files
+from caveau.server.maintenance.apply.exporter import Exporter
+from caveau.server.maintenance.apply.permissions import check_files
 
 from .applying import CountingApi
 

@@ -11,7 +11,7 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework.errors import InvalidCredentials
-from caveau.server.apply.internal_api import InternalApi
+from caveau.server.maintenance.apply.internal_api import InternalApi
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving

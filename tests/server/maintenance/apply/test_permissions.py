@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.server.apply.entry import ConfigFilesError
-from caveau.server.apply.permissions import check_files
+from caveau.server.maintenance.apply.entry import ConfigFilesError
+from caveau.server.maintenance.apply.permissions import check_files
 
 from .applying import ApplyHarness
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 import pytest
-from caveau.server.apply.api import Api
-from caveau.server.apply.server_view import ServerView
+from caveau.server.maintenance.apply.api import Api
+from caveau.server.maintenance.apply.server_view import ServerView
 
 
 class RecordingApi(Api):

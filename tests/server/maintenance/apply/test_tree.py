@@ -8,10 +8,10 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
-from caveau.server.apply import tree
-from caveau.server.apply.entry import ConfigFilesError
-from caveau.server.apply.files import load
-from caveau.server.apply.tree import EXTERNAL_LINK_MESSAGE, OutsideTree, Tree
+from caveau.server.maintenance.apply import tree
+from caveau.server.maintenance.apply.entry import ConfigFilesError
+from caveau.server.maintenance.apply.files import load
+from caveau.server.maintenance.apply.tree import EXTERNAL_LINK_MESSAGE, OutsideTree, Tree
 
 from .watched import FILES, WatchedDirectory
 

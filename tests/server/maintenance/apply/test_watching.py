@@ -6,7 +6,7 @@ import asyncio
 import os
 from pathlib import Path
 
-from caveau.server.apply.internal_api import InternalApi
+from caveau.server.maintenance.apply.internal_api import InternalApi
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving

@@ -7,9 +7,9 @@ import os
 from pathlib import Path
 from typing import Any
 
-from caveau.server.apply.internal_api import InternalApi
-from caveau.server.apply.watcher import Watcher
 from caveau.server.config import ApplyConfig
+from caveau.server.maintenance.apply.internal_api import InternalApi
+from caveau.server.maintenance.apply.watcher import Watcher
 from caveau.tests.server.harness import Server
 
 FILES = """

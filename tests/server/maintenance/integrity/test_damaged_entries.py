@@ -9,8 +9,8 @@ from contextlib import suppress
 import orjson
 import pytest
 from caveau.framework.errors import CaveauError, DamagedEntry, InvalidRequest, NotFound, PermissionDenied
-from caveau.server.edge.rendering import render_error
-from caveau.server.leases.lease import failure_message
+from caveau.server.access.leases.lease import failure_message
+from caveau.server.process.edge.rendering import render_error
 from caveau.storage.inmem import InmemStore
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.damaging import damage, key_ending

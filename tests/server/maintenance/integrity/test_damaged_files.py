@@ -14,7 +14,16 @@ from caveau.storage.schema import CREATE, run_in_transaction
 from caveau.storage.snapshots.survey import Survey
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
-from caveau.tests.server.snapshots.snapshotting import KINDS, in_chunks, members, on_disk, put, restore, save, value
+from caveau.tests.server.maintenance.snapshots.snapshotting import (
+    KINDS,
+    in_chunks,
+    members,
+    on_disk,
+    put,
+    restore,
+    save,
+    value,
+)
 from caveau.tests.storage.full_disk import file_size_limit
 
 from .test_damaged_entries import DENY, repair, verify

@@ -3,8 +3,8 @@
 import pytest
 from caveau.framework.errors import CorruptEntry
 from caveau.framework.repair import Fate
-from caveau.server.integrity.engine import PLACEHOLDER, Choices, Copy, RepairEngine
-from caveau.server.integrity.objects import Objects, UncachedView
+from caveau.server.maintenance.integrity.engine import PLACEHOLDER, Choices, Copy, RepairEngine
+from caveau.server.maintenance.integrity.objects import Objects, UncachedView
 from caveau.server.mounts.layout import ROOT
 from caveau.storage.bit_flips import flip_bit
 from caveau.storage.inmem import InmemStore
@@ -209,7 +209,7 @@ async def test_an_entry_is_recovered_exactly_from_what_is_left_of_it(server, par
 
 async def test_the_search_for_flipped_bits_is_bounded(server, monkeypatch):
     entries, keys = Entries(server), [f"{QUOTA}{number:02}" for number in range(18)]
-    monkeypatch.setattr("caveau.server.integrity.engine._MAX_SEARCHED_BITS", 8 * 40 * 17)
+    monkeypatch.setattr("caveau.server.maintenance.integrity.engine._MAX_SEARCHED_BITS", 8 * 40 * 17)
     for key in keys:
         entries.restore(entries, key, flip_bit(entries.barrier.encrypt(key, bytes(7)), 150))  # of 40 bytes
     assert list((await entries.repair(*keys)).fates.values()) == [Fate.REPAIRED] * 17 + [Fate.LOST]

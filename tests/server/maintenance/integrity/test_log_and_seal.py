@@ -15,7 +15,7 @@ from caveau.storage.raft.log.wal import Entry, Wal, segment_name
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
 from caveau.tests.server.harness import Server
-from caveau.tests.server.snapshots.snapshotting import on_disk, put, restore, save, value
+from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, put, restore, save, value
 from caveau.tests.storage.repair.stores import contents, flip, overwrite
 
 from .test_damaged_entries import data, repair, verify

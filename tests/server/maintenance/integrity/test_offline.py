@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.integrity.offline import verify_snapshot_file
+from caveau.server.maintenance.integrity.offline import verify_snapshot_file
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.damaging import damage
-from caveau.tests.server.snapshots.snapshotting import on_disk, put, save
+from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, put, save
 
 
 @pytest.fixture

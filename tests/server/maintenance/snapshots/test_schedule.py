@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.framework.storage import LEADER_ADDRESS
-from caveau.server.snapshots.s3 import bucket_from_options as made
+from caveau.server.maintenance.snapshots.s3 import bucket_from_options as made
 from caveau.server.sys.snapshot_auto import ScheduleParams
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
@@ -474,7 +474,7 @@ async def test_the_server_can_be_sealed_while_a_snapshot_is_being_read(server: S
         finally:
             closed.set()
 
-    monkeypatch.setattr("caveau.server.snapshots.server_snapshots.archive_chunks", slow_pieces)
+    monkeypatch.setattr("caveau.server.maintenance.snapshots.server_snapshots.archive_chunks", slow_pieces)
     await configure(server, **local(tmp_path / "out"))
     assert await asyncio.to_thread(reading.wait, 30)
     try:

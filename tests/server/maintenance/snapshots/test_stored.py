@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
-from caveau.server.snapshots.s3 import Bucket
+from caveau.server.maintenance.snapshots.s3 import Bucket
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 

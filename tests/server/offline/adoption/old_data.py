@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from caveau.server.adoption.old_server import OldServer
+from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage import shamir
 from caveau.storage.vault_data import OldBarrier
 from caveau.tests.adopting import InMemoryCopy, protobuf, varint

@@ -11,14 +11,14 @@ import orjson
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.framework.messages import Response
-from caveau.server.adoption.migration import migrate_server
-from caveau.server.adoption.old_namespace import OldNamespace
-from caveau.server.adoption.old_server import OldServer
-from caveau.server.adoption.report import Report
-from caveau.server.adoption.tokens import migrate_tokens
+from caveau.server.offline.adoption.migration import migrate_server
+from caveau.server.offline.adoption.old_namespace import OldNamespace
+from caveau.server.offline.adoption.old_server import OldServer
+from caveau.server.offline.adoption.report import Report
+from caveau.server.offline.adoption.tokens import migrate_tokens
 from caveau.tests.adopting import PlainBarrier, adopt, old_server
-from caveau.tests.server.adoption.old_tokens import SECOND, name, signed, token
 from caveau.tests.server.harness import Server
+from caveau.tests.server.offline.adoption.old_tokens import SECOND, name, signed, token
 
 ID, CUSTOM_ID = "hvs." + "a" * 24, "chosen-by-a-user"
 MOUNT = {"table": "mounts", "path": "cubbyhole/", "type": "cubbyhole", "uuid": "cubby-uuid", "accessor": "cubbyhole_1"}

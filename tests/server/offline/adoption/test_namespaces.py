@@ -4,12 +4,12 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import Unavailable
-from caveau.server.adoption.migration import migrate_server
-from caveau.server.adoption.report import Report
+from caveau.server.offline.adoption.migration import migrate_server
+from caveau.server.offline.adoption.report import Report
 from caveau.storage.vault_data import WrongKeys
 from caveau.tests.adopting import adopt
-from caveau.tests.server.adoption.old_data import OldData, mount
 from caveau.tests.server.harness import Server
+from caveau.tests.server.offline.adoption.old_data import OldData, mount
 
 from .conftest import restart
 

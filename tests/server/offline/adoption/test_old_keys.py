@@ -4,7 +4,7 @@ import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.server.adoption.old_keys import parse_shares
+from caveau.server.offline.adoption.old_keys import parse_shares
 
 SHARES = [bytes([number]) * 33 for number in (1, 2)]
 HEX = [share.hex() for share in SHARES]

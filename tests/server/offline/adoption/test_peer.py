@@ -15,8 +15,8 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework.clock import parse_rfc3339
-from caveau.server.adoption.migration import migrate_server
-from caveau.server.adoption.old_server import OldServer
+from caveau.server.offline.adoption.migration import migrate_server
+from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage.vault_data import OldBarrier
 from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
 from caveau.storage.vault_data.sources import read_old_entries

@@ -9,17 +9,17 @@ from pathlib import Path
 
 import pytest
 from caveau.framework.errors import StoreError
-from caveau.server.adoption.report import Count, Report
-from caveau.server.adoption.run import adopt
+from caveau.server.access.policy.policies import PolicyStore
 from caveau.server.config import ListenerConfig, SealConfig, ServerConfig, StorageConfig
 from caveau.server.core import Core
-from caveau.server.policy.policies import PolicyStore
+from caveau.server.offline.adoption.report import Count, Report
+from caveau.server.offline.adoption.run import adopt
 from caveau.server.process import migration
 from caveau.server.process.parts import make_seal, make_store
 from caveau.server.seal.shares import ShareConfig
 from caveau.storage.vault_data import FileSource, Unreadable, WrongKeys
 from caveau.tests.postgresql import Cluster
-from caveau.tests.server.adoption.old_data import OldData, mount
+from caveau.tests.server.offline.adoption.old_data import OldData, mount
 
 OLD = {
     "core/mounts/u1": mount("strange/", "no-such-engine", "u1"),

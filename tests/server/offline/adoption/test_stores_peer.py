@@ -13,10 +13,10 @@ from pathlib import Path
 
 import hvac
 import pytest
-from caveau.server.adoption.report import Report
-from caveau.server.adoption.run import adopt
 from caveau.server.config import ServerConfig, load
 from caveau.server.core import Core
+from caveau.server.offline.adoption.report import Report
+from caveau.server.offline.adoption.run import adopt
 from caveau.server.process.parts import make_auto_seals, make_seal, make_store
 from caveau.storage.vault_data import Unreadable, old_store_from_config
 from caveau.tests.peers import bao_binary, server_at

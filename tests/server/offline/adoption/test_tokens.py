@@ -9,9 +9,9 @@ from caveau.framework import Auth, Engine, Request
 from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.adopting import adopt
-from caveau.tests.server.adoption.old_tokens import CREATED, NOW, SECOND, accessor, batch, name, signed, token
 from caveau.tests.server.harness import Server, enable
-from caveau.tests.server.snapshots.snapshotting import on_disk, restore, save
+from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, restore, save
+from caveau.tests.server.offline.adoption.old_tokens import CREATED, NOW, SECOND, accessor, batch, name, signed, token
 
 ID, VAULT_ID, CUSTOM_ID = "s." + "a" * 24, "hvs." + "b" * 24, "chosen-by-a-user"
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 from caveau.server.mounts.mounts import MountEntry
-from caveau.server.repair.keys import Credentials
-from caveau.server.repair.run import Request, repair
+from caveau.server.offline.repair.keys import Credentials
+from caveau.server.offline.repair.run import Request, repair
 from caveau.storage.inmem import InmemStore
 from caveau.storage.repair.location import Location
 from caveau.storage.snapshots.state import build_state

@@ -17,7 +17,7 @@ from caveau.storage.raft.store import RaftStore
 from caveau.storage.repair.location import Location
 from caveau.storage.sqlite import SqliteStore
 from caveau.tests.server.harness import Server
-from caveau.tests.server.integrity.test_damaged_entries import repair
+from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair
 
 from .model import DAMAGED, DENIED, secret_value
 

@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from caveau.server.repair.outcome import Fate
+from caveau.server.offline.repair.outcome import Fate
 from caveau.server.seal.root_key import SHAMIR_KEY
 from caveau.tests.storage.repair.stores import overwrite
 

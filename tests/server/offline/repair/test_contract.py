@@ -14,7 +14,7 @@ from caveau.storage.inmem import InmemStore
 from caveau.storage.repair.location import Location
 from caveau.storage.sqlite_wal import PAGE_BYTES
 from caveau.tests.server.harness import Server
-from caveau.tests.server.integrity.test_damaged_entries import data, repair, verify
+from caveau.tests.server.maintenance.integrity.test_damaged_entries import data, repair, verify
 from caveau.tests.storage.repair.stores import overwrite
 
 from .contract import check, repair_both_ways, repair_stopped

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 from caveau.framework.errors import NotFound, StorageDamaged
-from caveau.server.snapshots.local_directories import remember_directory
+from caveau.server.maintenance.snapshots.local_directories import remember_directory
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.disk import Directory
 from caveau.storage.raft.log.wal import Wal
@@ -30,7 +30,7 @@ from caveau.storage.repair.raft_files import prepare_single_node
 from caveau.storage.repair.sqlite_files import prepare_sqlite
 from caveau.storage.sqlite_wal import wal_path
 from caveau.tests.peers import CAVEAU
-from caveau.tests.server.integrity.test_damaged_entries import verify
+from caveau.tests.server.maintenance.integrity.test_damaged_entries import verify
 from caveau.tests.storage.repair.stores import contents, overwrite, write_raft, write_sqlite
 
 from .test_run import both_kinds, zero_page_of

@@ -7,9 +7,9 @@ from dataclasses import replace
 import pytest
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
-from caveau.server.repair.keys import Credentials, KeysDoNotFit
-from caveau.server.repair.outcome import Fate, format_sections
-from caveau.server.repair.run import Request, repair
+from caveau.server.offline.repair.keys import Credentials, KeysDoNotFit
+from caveau.server.offline.repair.outcome import Fate, format_sections
+from caveau.server.offline.repair.run import Request, repair
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import Rekey
 from caveau.server.seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, WrongShares

@@ -5,8 +5,8 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from caveau.server.integrity.engine import PLACEHOLDER
-from caveau.server.repair.outcome import Fate
+from caveau.server.maintenance.integrity.engine import PLACEHOLDER
+from caveau.server.offline.repair.outcome import Fate
 from caveau.storage.repair.btree import TreeReader
 from caveau.storage.repair.location import Location, RepairNeeded
 from caveau.storage.repair.pages import INDEX_LEAF, PageFile

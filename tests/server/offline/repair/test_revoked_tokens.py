@@ -5,7 +5,7 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from caveau.server.repair.outcome import Fate
+from caveau.server.offline.repair.outcome import Fate
 from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.pages import INDEX_LEAF, PageFile
 from caveau.storage.sqlite_wal import PAGE_BYTES

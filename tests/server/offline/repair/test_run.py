@@ -10,9 +10,9 @@ from pathlib import Path
 import orjson
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError, StoreInUse
-from caveau.server.repair.outcome import Fate, format_sections
-from caveau.server.repair.run import HasPeers
-from caveau.server.snapshots.local_directories import local_snapshots, remember_directory
+from caveau.server.maintenance.snapshots.local_directories import local_snapshots, remember_directory
+from caveau.server.offline.repair.outcome import Fate, format_sections
+from caveau.server.offline.repair.run import HasPeers
 from caveau.storage.inmem import InmemStore
 from caveau.storage.large_files import copy_database
 from caveau.storage.raft.interface import Server
@@ -24,7 +24,7 @@ from caveau.storage.repair.location import Location
 from caveau.storage.repair.raft_files import read_position, write_log
 from caveau.storage.sqlite_wal import read_wal
 from caveau.tests.server import harness
-from caveau.tests.server.snapshots.snapshotting import on_disk, put, save
+from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, put, save
 from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft, write_sqlite
 
 from .conftest import write_snapshot

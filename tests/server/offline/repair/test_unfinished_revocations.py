@@ -3,12 +3,12 @@
 from dataclasses import replace
 
 import pytest
-from caveau.framework import tasks
+from caveau.framework.concurrency import tasks
+from caveau.server.access.tokens.entry import TokenEntry
+from caveau.server.access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from caveau.server.mounts.layout import ROOT
-from caveau.server.tokens.entry import TokenEntry
-from caveau.server.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from caveau.tests.server.damaging import damage
-from caveau.tests.server.integrity.test_damaged_entries import repair, verify
+from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair, verify
 from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.waiting import eventually
 

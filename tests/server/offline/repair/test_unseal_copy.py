@@ -8,7 +8,7 @@ import pytest
 from caveau.framework.errors import CaveauError
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
-from caveau.server.repair.keys import KeysDoNotFit
+from caveau.server.offline.repair.keys import KeysDoNotFit
 from caveau.server.seal.rekey import Rekey
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
@@ -17,7 +17,7 @@ from caveau.storage.repair.location import Location
 from caveau.storage.seal_keys import KEYRING, SEAL_CONFIG, SEAL_KEYS, STORED_ROOT
 from caveau.storage.sqlite import SqliteStore
 from caveau.tests.server.harness import Server
-from caveau.tests.server.snapshots.snapshotting import put, restore, save, value
+from caveau.tests.server.maintenance.snapshots.snapshotting import put, restore, save, value
 from caveau.tests.storage.repair.stores import flip
 
 from .test_keys import static_seal

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.server.certificates.challenges import ChallengeSolver
 from caveau.server.config import ListenerConfig
 from caveau.server.http.listeners import Listener
+from caveau.server.process.certificates.challenges import ChallengeSolver
 
 
 @pytest.mark.parametrize(

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.http_client import HttpClient
-from caveau.server.certificates.client import AcmeClient, AcmeError
+from caveau.framework.clients.http_client import HttpClient
 from caveau.server.config import ListenerConfig
+from caveau.server.process.certificates.client import AcmeClient, AcmeError
 from cryptography.hazmat.primitives.asymmetric import ec
 
 

@@ -13,11 +13,11 @@ import ssl
 
 import pytest
 from caveau.server.audit.broker import AuditFailed
-from caveau.server.certificates import mount
-from caveau.server.certificates.pair import CertificatePair, load_or_create_pair
-from caveau.server.certificates.renewer import CertificateRenewer
 from caveau.server.config import ConfigError, ListenerConfig, StorageConfig
 from caveau.server.config.acme import with_cert_paths
+from caveau.server.process.certificates import mount
+from caveau.server.process.certificates.pair import CertificatePair, load_or_create_pair
+from caveau.server.process.certificates.renewer import CertificateRenewer
 from caveau.tests.server.audit.conftest import AuditedServer
 from caveau.tests.server.harness import Server
 from caveau.tests.server.sockets import serving
@@ -188,7 +188,7 @@ async def test_a_name_outside_the_name_constraints_does_not_block_the_others(ser
 
 async def test_a_reload_cancels_the_backoff(server, tmp_path, monkeypatch):
     """Users who have changed the names or fixed a mistake should not have to wait for hours."""
-    monkeypatch.setattr("caveau.server.certificates.renewer._MIN_RETRY_SECONDS", 3600.0)
+    monkeypatch.setattr("caveau.server.process.certificates.renewer._MIN_RETRY_SECONDS", 3600.0)
     await generate_root(server)
     settings, renewed = config(tmp_path), asyncio.Event()
     await asyncio.to_thread(load_or_create_pair, settings)
@@ -246,7 +246,7 @@ async def test_certificates_without_all_names_are_not_requested_in_a_tight_loop(
     async def obtain(core, listener, names):
         return other
 
-    monkeypatch.setattr("caveau.server.certificates.renewer._obtain_certificate", obtain)
+    monkeypatch.setattr("caveau.server.process.certificates.renewer._obtain_certificate", obtain)
     await asyncio.to_thread(load_or_create_pair, settings)
     async with serving(settings) as listener:
         renewer = CertificateRenewer(server.core, listener, lambda: None, asyncio.Lock())
@@ -281,7 +281,7 @@ async def test_unexpected_errors_do_not_stop_renewals(server, tmp_path, monkeypa
     async with serving(settings) as listener:
         renewer = CertificateRenewer(server.core, listener, lambda: None, asyncio.Lock())
         with monkeypatch.context() as patched:
-            patched.setattr("caveau.server.certificates.renewer._obtain_certificate", broken)
+            patched.setattr("caveau.server.process.certificates.renewer._obtain_certificate", broken)
             assert await renewer.renew_if_due() < await renewer.renew_if_due()
         assert "AttributeError" in caplog.text
         assert await renewer.renew_if_due() > 0

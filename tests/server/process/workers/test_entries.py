@@ -7,7 +7,7 @@ import socket
 
 import pytest
 from caveau.framework.errors import StoreError
-from caveau.server.workers.entries import RemoteStorage
+from caveau.server.process.workers.entries import RemoteStorage
 
 
 async def test_pending_reads_fail_only_if_the_server_exits():

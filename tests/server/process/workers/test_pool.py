@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from caveau.server.config import ServerConfig
-from caveau.server.workers import forkserver
-from caveau.server.workers.pool import WorkerPool
+from caveau.server.process.workers import forkserver
+from caveau.server.process.workers.pool import WorkerPool
 
 
 def test_a_worker_that_exited_before_a_reload_is_not_replaced_twice(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -11,12 +11,12 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.framework import Response
+from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.audit import AuditFailed
 from caveau.server.cluster.standby_reloader import StandbyReloader
 from caveau.server.config import ListenerConfig
-from caveau.server.requests.request import LogicalRequest
-from caveau.server.workers.relay import Relay, RelayReceiver
-from caveau.server.workers.worker_role import WorkerRole
+from caveau.server.process.workers.relay import Relay, RelayReceiver
+from caveau.server.process.workers.worker_role import WorkerRole
 from caveau.tests.server.harness import Server
 
 

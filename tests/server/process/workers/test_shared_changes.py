@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import threading
 
-from caveau.server.workers import shared_changes as module
-from caveau.server.workers.shared_changes import SharedChanges
+from caveau.server.process.workers import shared_changes as module
+from caveau.server.process.workers.shared_changes import SharedChanges
 from hypothesis import given
 from hypothesis import strategies as st
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 
 import pytest
-from caveau.server.logs import log_levels
-from caveau.server.logs.log_levels import TRACE
+from caveau.server.telemetry.logs import log_levels
+from caveau.server.telemetry.logs.log_levels import TRACE
 
 CORE, NODE = logging.getLogger("caveau.server.core"), logging.getLogger("caveau.server.node")
 

@@ -12,7 +12,7 @@ import time
 from pathlib import Path
 
 import pytest
-from caveau.server.logs import log_levels, logs
+from caveau.server.telemetry.logs import log_levels, logs
 from caveau.tests.logs import logging_restored
 
 LOG = logging.getLogger("caveau.server.core")
