@@ -1,4 +1,7 @@
-"""How an engine or auth method declares what a repair may do with its storage. See ``server/maintenance/integrity/engine.py``."""
+"""How an engine or auth method declares what a repair may do with its storage.
+
+``server/maintenance/integrity/engine.py`` applies these rules.
+"""
 
 from __future__ import annotations
 

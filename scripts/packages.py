@@ -1,4 +1,4 @@
-"""Write the table of the server's packages, with their purpose and their imports, into docs/design.md.
+"""Write the table of the server's areas, with their purpose and their imports, into docs/design.md.
 
 The order is that of the layers in pyproject.toml, which ``lint-imports`` checks. Imports for type annotations count.
 """
@@ -36,13 +36,14 @@ def table() -> str:
     rows, below = [], packages()
     while below:
         name = below.pop(0)
-        files = sorted((SERVER / name).rglob("*.py")) or [SERVER / f"{name}.py"]
+        files = sorted((SERVER / name).rglob("*.py"), key=lambda file: (len(file.parts), file))
+        files = files or [SERVER / f"{name}.py"]
         summary = (ast.get_docstring(ast.parse(files[0].read_text())) or "").partition("\n\n")[0].replace("\n", " ")
         others = ", ".join(
             f"`{package}`" for package in sorted({package for file in files for package in imported(file)} & {*below})
         )
         rows.append(f"| `{name}{'/' if len(files) > 1 else '.py'}` | {summary.replace('``', '`')} | {others} |\n")
-    return "| in `server/` | holds | imports |\n|---|---|---|\n" + "".join(rows)
+    return "| In `server/` | Contents | Imports |\n|---|---|---|\n" + "".join(rows)
 
 
 def page() -> str:

@@ -1,7 +1,8 @@
 """Agent templates: Go's text/template with the functions of consul-template and Sprig, as in Vault Agent.
 
-``framework/formats/gotemplate/`` parses a template, and ``evaluator`` renders it. A template can only call the functions that
-it is given, and read the values that they return. ``registry`` lists the functions that do not need a server.
+``framework/formats/gotemplate/`` parses a template, and ``evaluator`` renders it. A template can only call the
+functions that it is given, and read the values that they return. ``registry`` lists the functions that do not need a
+server.
 """
 
 from ...framework.formats.gotemplate import TemplateError

@@ -1,1 +1,1 @@
-"""Event notifications, which inform subscribed clients of changes immediately."""
+"""Event notifications for WebSocket subscriptions and webhooks. ``namespaces/events.py`` publishes the events."""

@@ -5,12 +5,12 @@ core/audit/device/<path>                  audit devices with their salts
 core/ambiguous-policies/<id>/<name>       policies that should be written again, see server/access/policy/upgrade.py
 core/anomalies/<number>                   what is usual for clients, to find unusual requests
 core/audit/headers                        request headers that audit devices record
-core/clients/seen/<id>                    in which months a client was here, see server/audit/client_counts/ledger.py
+core/clients/seen/<id>                    the months in which a client was active, see audit/client_counts/ledger.py
 core/clients/months/<month>               how many clients there were
 core/namespaces/<id>                      all namespaces except the root namespace
 core/no-namespaces                        exists as long as no namespace has ever been created
-core/applied/<hash>                         since when a watched folder lacks objects, see
-server/maintenance/apply/pending_deletions.py core/webhooks/config/<namespace>/<name>   webhooks, by the id of their namespace
+core/applied/<hash>                       since when a watched folder lacks objects, see apply/pending_deletions.py
+core/webhooks/config/<namespace>/<name>   webhooks, by the id of their namespace
 core/webhooks/events/<id>/...             events that a webhook still has to post
 core/deletions/<id>                       data of removed mounts and namespaces that is still being deleted
 namespaces/<id>/core/mounts/<uuid>        mount table, with one entry per mount
@@ -22,7 +22,7 @@ namespaces/<id>/identity/...              entities and groups, see server/identi
 namespaces/<id>/sys/policy/<name>         ACL policies
 namespaces/<id>/sys/password/<name>       password policies
 namespaces/<id>/sys/applied/<hash>        hashes of hidden values, see server/sys/applied.py; the key is in applied-key
-namespaces/<id>/adopted/<uuid>/           data of an old server for a later version, see server/offline/adoption/new_mount.py
+namespaces/<id>/adopted/<uuid>/           data of an old server for a later version, see adoption/new_mount.py
 namespaces/<id>/sys/token/...             tokens: id/, parent/, entity/, visited/, accessor/, batch-keys; in the
                                           root namespace also ending/, disabled/ and batch-generation
 namespaces/<id>/sys/cubbyhole/<token>/    cubbyholes of tokens

@@ -95,7 +95,8 @@ def set_logger_level(name: str, level: int | None) -> None:
 def logger_levels() -> dict[str, int]:
     """Return the effective level of every logger, by display name and by the name it had in earlier releases."""
     names = {display_name(name): name for name in _logger_names()}
-    names |= {alias: name for alias in _ALIASES if (name := _find_logger_name(alias)) in sys.modules}
+    loaded = {*names.values(), *sys.modules}
+    names |= {alias: name for alias in _ALIASES if (name := _find_logger_name(alias)) in loaded}
     return {shown: effective_level(name) for shown, name in sorted(names.items())}
 
 

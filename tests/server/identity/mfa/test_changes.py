@@ -22,7 +22,7 @@ WRITERS = {
     "identity/passkeys/records.py": {"__init__", "of", "replace_passkeys", "record_use"},
     # A method can be deleted only if no enforcement uses its keys, and a migration fills a new store.
     "identity/mfa/methods.py": {"delete_mfa_method", "delete_secrets"},
-    "adoption/identity.py": {"_migrate_totp_secrets"},
+    "offline/adoption/identity.py": {"_migrate_totp_secrets"},
 }
 
 

@@ -1,0 +1,1 @@
+"""Clients for other services: HTTP, the Kubernetes API, LDAP and PostgreSQL."""

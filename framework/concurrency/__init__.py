@@ -1,0 +1,1 @@
+"""Helpers that keep the event loop responsive, and that manage background tasks."""

@@ -1,0 +1,1 @@
+"""Parsers and encoders for the data formats that Caveau reads and writes."""

@@ -1,0 +1,1 @@
+"""Helpers for X.509 certificates and for verifying TLS peers."""

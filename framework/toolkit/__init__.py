@@ -1,0 +1,1 @@
+"""Optional building blocks that several secrets engines and auth methods share."""

@@ -1,0 +1,1 @@
+"""Maintenance of a running server: snapshots, storage verification and repair, and declarative configuration."""

@@ -1,1 +1,0 @@
-"""The Python process: memory, the event loop, and protection from other processes."""
