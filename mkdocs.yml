@@ -38,7 +38,7 @@ markdown_extensions:
       slugify: !!python/object/apply:pymdownx.slugs.slugify { kwds: { case: lower } } # the same anchors as on GitHub
 
 # scripts/site_hooks.py adds overview.md, security.md, contributing.md and benchmarks.md from outside docs/, and fills
-# the two empty sections with generated pages.
+# the empty sections with generated pages.
 nav:
   - Getting started:
       - Contents: README.md
@@ -87,7 +87,6 @@ nav:
           - events.md
           - sops.md
           - testing.md
-          - testing-scenarios.md
       - Plugins:
           - vault-plugins.md
           - plugins.md
@@ -112,6 +111,7 @@ nav:
       - advisories.md
       - benchmarks.md
       - contributing.md
+      - Appendices: []
   - Operations:
       - troubleshooting.md
       - upgrading.md

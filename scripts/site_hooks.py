@@ -16,6 +16,7 @@ from typing import Any
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files, InclusionLevel
 from mkdocs.structure.pages import Page
+from site_appendices import APPENDIX_PATHS, appendix_pages
 from site_reference import ReferencePage, api_pages, cli_pages
 
 ROOT = Path(__file__).resolve().parents[1]
@@ -40,6 +41,7 @@ _reference: dict[str, list[ReferencePage]] = {}
 def on_config(config: MkDocsConfig) -> None:
     """Generate the reference, and add its pages to their sections of the navigation."""
     _reference.update({"CLI reference": cli_pages(), "API reference": api_pages(ROOT / "pyproject.toml")})
+    _reference["Appendices"] = appendix_pages()
     _fill_sections(config.nav or [])
 
 
@@ -67,7 +69,7 @@ def on_files(files: Files, config: MkDocsConfig) -> None:
 def on_page_markdown(markdown: str, page: Page, **_: object) -> str:
     """Adapt a page's Markdown to the site, and set its weight in the search."""
     site_path = page.file.src_uri
-    if site_path.startswith("reference/"):
+    if site_path.startswith("reference/") or site_path in APPENDIX_PATHS.values():
         page.meta["search"] = {"boost": _REFERENCE_SEARCH_BOOST}
         return markdown
     if site_path == "README.md" or _MOVED.fullmatch(markdown):
@@ -91,7 +93,7 @@ def _translate_links(markdown: str, site_path: str) -> str:
 
     def translate(link: re.Match[str]) -> str:
         target = posixpath.normpath(posixpath.join(repository_directory, link[0]))
-        site_target = SITE_PATHS.get(target) or posixpath.relpath(target, "docs")
+        site_target = (SITE_PATHS | APPENDIX_PATHS).get(target) or posixpath.relpath(target, "docs")
         return posixpath.relpath(site_target, posixpath.dirname(site_path) or ".")
 
     return _LINK_TARGET.sub(translate, markdown)

@@ -14,9 +14,6 @@ from pathlib import Path
 import caveau
 import pytest
 from caveau.server.identity.credentials import KINDS, Event
-from caveau.tests.differential.intended import INTENDED
-from caveau.tests.differential.intended_vault import VAULT
-from caveau.tests.differential.sweep import ABSENT
 from caveau.tests.docs.page import Shell, run
 from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.peers import free_port
@@ -162,21 +159,9 @@ def check_generated_section(page: Path, name: str, content: str) -> None:
         assert old == content, f"{page.name} is behind: CAVEAU_UPDATE_DOCS=1 pytest tests/docs"
 
 
-def pattern_cell(pattern: str) -> str:
-    """Format a regular expression as a Markdown table cell."""
-    return "any" if pattern == ".*" else "`" + pattern.replace("|", "\\|") + "`"
-
-
 @pytest.mark.parametrize("block", BLOCKS)
 def test_settings_tables_are_up_to_date(block):
     check_generated_section(ROOT / "docs" / "configuration.md", block, table(BLOCKS[block]))
-
-
-@pytest.mark.parametrize(("table", "name"), [(VAULT, "differences from Vault"), (INTENDED, "intended differences")])
-def test_intended_differences_table_is_up_to_date(table, name):
-    head = "| Requests | What differs | Reason |\n|---|---|---|\n"
-    lines = (f"| {pattern_cell(row.request)} | {pattern_cell(row.aspect)} | {row.reason} |\n" for row in table)
-    check_generated_section(ROOT / "docs" / "compatibility.md", name, head + "".join(lines))
 
 
 def test_credential_tables_are_up_to_date():
@@ -193,10 +178,3 @@ def test_credential_tables_are_up_to_date():
     check_generated_section(page, "credentials", head + "".join(lines))
     lines = (f"| {' | '.join(event.value)} |\n" for event in Event)
     check_generated_section(page, "events", "| Event | Cause |\n|---|---|\n" + "".join(lines))
-
-
-def test_absent_paths_table_is_up_to_date():
-    lines = (f"| `{path.removeprefix('/')}{'*' * path.endswith('/')}` | {why} |\n" for path, why in ABSENT.items())
-    check_generated_section(
-        ROOT / "docs" / "compatibility.md", "absent", "| Path | Reason |\n|---|---|\n" + "".join(lines)
-    )

@@ -14,6 +14,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from caveau.tests.differential.intended import INTENDED
+from caveau.tests.differential.intended_vault import VAULT
+from caveau.tests.differential.sweep import ABSENT
 from caveau.tests.tools import require
 
 HERE = Path(__file__).parent
@@ -52,6 +55,22 @@ def test_pages_load_nothing_from_other_hosts(site):
     external = re.compile(r"""<(?:script|link|img|iframe)\b[^>]*\b(?:src|href)=["']?(?:https?:)?//[^>]*""")
     assert [tag for page in site.rglob("*.html") for tag in external.findall(page.read_text())] == []
     assert 'src="assets/iframe-worker.js"' in (site / "index.html").read_text()  # for searching without a web server
+
+
+def test_moved_pages_redirect_and_are_not_in_the_search(site):
+    moved = [page.stem for page in HERE.parents[1].glob("docs/*.md") if "This page has moved" in page.read_text()]
+    assert moved
+    for name in moved:
+        redirect = re.search(r'http-equiv="refresh" content="0; url=([\w-]+)', (site / f"{name}.html").read_text())
+        assert redirect, name
+        assert redirect[1] not in moved
+        assert f'"{name}.html' not in (site / "search/search_index.json").read_text()
+    assert "url=testing.html" in (site / "testing-scenarios.html").read_text()
+
+
+def test_the_appendix_has_a_row_for_every_intended_difference(site):
+    assert 'href="differences.html"' in (site / "compatibility.html").read_text().partition("<article")[2]
+    assert (site / "differences.html").read_text().count("<tr>") == len(ABSENT) + len(VAULT) + len(INTENDED) + 3
 
 
 def test_the_cli_reference_has_subcommands_with_their_options(site):

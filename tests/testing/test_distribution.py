@@ -82,8 +82,8 @@ def tool_directory(clone, tmp_path_factory):
 
 
 def test_every_example_passes_next_to_conflicting_packages(project, tool_directory):
-    pages = "".join((ROOT / "docs" / name).read_text() for name in ("testing.md", "testing-scenarios.md"))
-    examples = "\n".join(re.findall(r"^```python\n(.*?)^```$", pages, re.S | re.M))
+    page = (ROOT / "docs" / "testing.md").read_text()
+    examples = "\n".join(re.findall(r"^```python\n(.*?)^```$", page, re.S | re.M))
     count = examples.count("def test_")
     assert count >= 8
     output = project.test(SHOP + examples, path=tool_directory)

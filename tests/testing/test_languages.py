@@ -27,6 +27,7 @@ def example(tmp_path):
     """A function that runs an example from the page with the given seeded password, and returns its status and
     output.
     """
+    shutil.copytree(PAGE.parent / "examples" / "testing", tmp_path, dirs_exist_ok=True)
     for step in parse_steps(PAGE.read_text()):
         if isinstance(step, File):
             (tmp_path / step.name).write_text(step.content)
@@ -134,20 +135,14 @@ def test_the_fixture_for_node(example, tmp_path):
     assert status == 0, output
 
 
-SCENARIOS = PAGE.with_name("testing-scenarios.md")
-
-
-def blocks(language, page):
-    return re.findall(rf"^```{language}\n(.*?)^```$", page.read_text(), re.S | re.M)
-
-
-@pytest.mark.parametrize("language", ["python", "js", "console"])
-def test_scenarios_have_at_most_ten_lines(language):
-    assert max(block.count("\n") for block in blocks(language, SCENARIOS)) <= 10
+def test_scenarios_have_at_most_ten_lines():
+    text = PAGE.read_text() + (PAGE.parent / "examples/testing/scenarios.test.mjs").read_text()
+    scenarios = re.findall(r"^(?:def test_|test\().*\n(?: .*\n)+", text, re.M)
+    assert len(scenarios) >= 12
+    assert max(scenario.count("\n") for scenario in scenarios) <= 10
 
 
 @pytest.mark.slow
-def test_the_scenarios_for_node(example, tmp_path):
-    (tmp_path / "scenarios.test.mjs").write_text("\n".join(blocks("js", SCENARIOS)))
+def test_the_scenarios_for_node(example):
     status, output = example(["node", "--test", "--test-reporter=tap", "scenarios.test.mjs", "env.test.mjs"], "")
     assert (status, "# pass 7" in output) == (0, True), output

@@ -1,0 +1,49 @@
+import assert from "node:assert";
+import { test } from "node:test";
+import { caveau } from "caveau-testing";
+import { Server } from "caveau-testing/server";
+
+test("secrets survive a seal", async () => {
+  await caveau.seed({ "secret/shop/db": { password: "hunter2" } });
+  await caveau.seal();
+  await assert.rejects(caveau.request("GET", "secret/data/shop/db"), /503/);
+  await caveau.unseal();
+  await caveau.request("GET", "secret/data/shop/db");
+});
+
+test("a write whose response is lost", async () => {
+  await caveau.dropping({ path: "secret/*", processed: true }, async () => {
+    await assert.rejects(caveau.request("POST", "secret/data/order", { data: { id: "7" } }), /fetch failed/);
+  });
+  await caveau.request("GET", "secret/data/order");
+});
+
+test("Kubernetes login", async () => {
+  const jwt = await caveau.kubernetesAuth("shop", { namespace: "prod", serviceAccount: "web" });
+  const { auth } = await caveau.request("POST", "auth/kubernetes/login", { role: "shop", jwt });
+  assert.equal(auth.metadata.service_account_name, "web");
+});
+
+test("JWT login", async () => {
+  const jwt = await caveau.jwtAuth("deploy", { policies: ["deploy"], claims: { repository: "acme/shop" } });
+  const { auth } = await caveau.request("POST", "auth/jwt/login", { role: "deploy", jwt });
+  assert.deepEqual(auth.policies, ["default", "deploy"]);
+});
+
+test("OIDC login", async () => {
+  const redirect_uri = "https://shop.test/callback";
+  await caveau.oidcAuth("staff", { policies: ["staff"], redirectUris: [redirect_uri] });
+  const { data } = await caveau.request("POST", "auth/oidc/oidc/auth_url", { role: "staff", redirect_uri });
+  const { search } = new URL((await fetch(data.auth_url, { redirect: "manual" })).headers.get("Location"));
+  const { auth } = await caveau.request("GET", `auth/oidc/oidc/callback${search}`);
+  assert.deepEqual(auth.policies, ["default", "staff"]);
+});
+
+test("secrets survive a failover", async (t) => {
+  const cluster = await Server.start("-dev-three-node");
+  t.after(() => cluster.close());
+  await cluster.seed({ "secret/shop/db": { password: "hunter2" } });
+  const oldAddress = cluster.address;
+  assert.notEqual(await cluster.failover(), oldAddress);
+  await cluster.request("GET", "secret/data/shop/db");
+});

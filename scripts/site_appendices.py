@@ -1,0 +1,57 @@
+"""Generates the appendices of the documentation site from the data that the tests use."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from caveau.tests.differential.intended import INTENDED, Intended
+from caveau.tests.differential.intended_vault import VAULT
+from caveau.tests.differential.sweep import ABSENT
+from site_reference import ReferencePage
+
+APPENDIX_PATHS = {
+    "tests/differential/intended.py": "differences.md",
+}
+"""Each appendix's path in the site, keyed by its data file. On the site, a link to the file leads to the appendix."""
+
+
+def appendix_pages() -> list[ReferencePage]:
+    return [_differences()]
+
+
+def _table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
+    return "".join(f"| {' | '.join(row)} |\n" for row in (head, ("---",) * len(head), *rows))
+
+
+def _difference_table(differences: Iterable[Intended]) -> str:
+    def cell(pattern: str) -> str:
+        return "any" if pattern == ".*" else f"`{pattern}`"
+
+    rows = ((row.reason, cell(row.request), cell(row.aspect)) for row in differences)
+    return _table(("Difference", "Requests", "Part of the response"), rows)
+
+
+def _differences() -> ReferencePage:
+    absent = ((f"`{path.removeprefix('/')}{'*' * path.endswith('/')}`", reason) for path, reason in ABSENT.items())
+    markdown = f"""# All API differences
+
+[Compatibility](compatibility.md) describes the differences that you might notice. This appendix lists all that the
+tests accept, with the regular expressions that recognize them. In these, `$kv2` stands for a test mount, `$n` for a
+generated name, and a word before the HTTP method for the caller, such as `anon` for a caller without a token.
+
+## Unsupported endpoints
+
+The comparison with OpenBao skips only these paths. The unsupported ones return 404 or 400.
+
+{_table(("Path", "Reason"), absent)}
+## Differences from Vault
+
+The comparison with Vault ignores the text of error messages.
+
+{_difference_table(VAULT)}
+## Differences from OpenBao
+
+A row that does not mention Vault may describe a difference from Vault as well.
+
+{_difference_table(INTENDED)}"""
+    return ReferencePage("differences.md", "All API differences", markdown)
