@@ -126,3 +126,37 @@ def test_host_name_example_uses_the_domain_of_the_role(page, client):
         assert page.run(f"return {field}.placeholder") == "nas.attic.lan"
     finally:
         client.sys.disable_secrets_engine("attic")  # The other tests use the same server.
+
+
+def test_a_domain_outside_the_name_constraints_gets_its_own_ca(page, accessible, client):
+    client.sys.enable_secrets_engine("pki", path="attic")
+    constraints = {"permitted_dns_domains": ["lan", ".internal"], "permitted_ip_ranges": ["10.0.0.0/8"]}
+    client.write("attic/root/generate/internal", common_name="Attic CA", key_type="ec", **constraints)
+    try:
+        page.click("Certificates")
+        page.fill("Domains", "attic.lan, internal, example.com")
+        page.click("Create role")
+        page.wait_for_text("This CA cannot issue certificates for example.com.")
+        page.wait_for_text("names that end in lan, .internal.")
+        accessible()
+        assert client.list("attic/roles") is None
+
+        client.write("attic/roles/old", allowed_domains="example.com", allow_subdomains=True, key_type="ec")
+        page.run("window.confirm = () => true")
+        page.click("Secrets")
+        page.click("Certificates")
+        page.click("New certificate")
+        page.fill("Host name", "nas.example.com")
+        page.click("Issue certificate")
+        page.click("Create a CA for example.com")
+        page.click("Create CA")
+        page.click("Create role")
+        page.fill("Host name", "nas.example.com")
+        page.click("Issue certificate")
+        page.wait_for_text("The certificate for nas.example.com is ready.")
+        page.wait_for_text("Trust the CA on your devices")
+        assert len(client.list("attic/issuers")["data"]["keys"]) == 1
+        page.click("Secrets")
+    finally:
+        for mount in ("attic", "pki-example-com"):
+            client.sys.disable_secrets_engine(mount)

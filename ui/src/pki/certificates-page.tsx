@@ -6,6 +6,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { listMounts } from "../engines/mounts";
+import { navigate } from "../router";
 import { IssuedCertificates } from "./issued-certificates";
 import { PkiSetupWizard } from "./setup-wizard";
 
@@ -38,6 +39,20 @@ export function CertificatesPage(): JSX.Element {
           )
         }
       </QueryResult>
+    </>
+  );
+}
+
+/** Creates a CA for the domain `path`. It gets its own mount, so that the existing default issuer stays in use. */
+export function NewAuthorityPage({ path: domain }: { path: string }): JSX.Element {
+  const mount = `pki-${domain.replace(/[^a-z0-9]+/g, "-")}/`;
+  return (
+    <>
+      <PageTitle
+        text={`Certificates for ${domain}`}
+        description="Your existing CA and its certificates stay unchanged."
+      />
+      <PkiSetupWizard mount={mount} domain={domain} onDone={() => navigate("certificates")} />
     </>
   );
 }

@@ -9,14 +9,16 @@ import { createRootCa, guessDomain, parseDomains } from "./ca-api";
 interface Props {
   /** The PKI mount to use. If omitted, the user enters a mount path. */
   mount?: string | undefined;
+  /** The domain to suggest. */
+  domain?: string;
   /** Called with the mount path and the domain text that the user entered. */
   onCreated: (mount: string, domain: string) => void;
 }
 
 /** Renders the form that generates a root CA. */
-export function NewCaForm({ mount, onCreated }: Props): JSX.Element {
-  const [name, setName] = useState("Home CA");
-  const [domain, setDomain] = useState(guessDomain(location.hostname));
+export function NewCaForm({ mount, domain: suggestedDomain, onCreated }: Props): JSX.Element {
+  const [name, setName] = useState(`${suggestedDomain || "Home"} CA`);
+  const [domain, setDomain] = useState(suggestedDomain || guessDomain(location.hostname));
   const [constrained, setConstrained] = useState(true);
   const [ttl, setTtl] = useState("3650d");
   const [path, setPath] = useState(mount ?? "pki");

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, post } from "../api";
+import { encodePath, hasStatus, post } from "../api";
 import { Button } from "../components/button";
 import { DownloadLink } from "../components/download";
 import { Field } from "../components/field";
@@ -8,6 +8,8 @@ import { Form } from "../components/form";
 import { Select } from "../components/select";
 import { parseNameList } from "../format";
 import { useUnsavedChangesWarning } from "../router";
+import { ForbiddenDomainNotice } from "./forbidden-domain";
+import { fetchPermittedDomains, isPermitted } from "./name-constraints";
 
 interface IssueResponse {
   certificate: string;
@@ -37,12 +39,22 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
   const [addresses, setAddresses] = useState("");
   const [ttl, setTtl] = useState("");
   const [files, setFiles] = useState<CertificateFiles | null>(null);
+  const [forbidden, setForbidden] = useState<{ domain: string; permitted: string[] } | null>(null);
+  const explainRejection = async (error: unknown): Promise<never> => {
+    const permitted = hasStatus(error, 400) ? await fetchPermittedDomains(mount) : [];
+    const host = name.trim().toLowerCase();
+    if (host.includes(".") && !isPermitted(host, permitted)) {
+      setForbidden({ domain: host.replace(/^[^.]*\.(?=.*\.)/, ""), permitted });
+    }
+    throw error;
+  };
   const create = async (): Promise<void> => {
+    setForbidden(null);
     const response = await post<IssueResponse>(`${encodePath(mount)}issue/${encodeURIComponent(role)}`, {
       common_name: name,
       ip_sans: parseNameList(addresses),
       ...(ttl ? { ttl } : {}),
-    });
+    }).catch(explainRejection);
     setFiles({
       name,
       chain: [response.certificate, ...(response.ca_chain ?? [])].join("\n"),
@@ -62,6 +74,7 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
         />
       ) : null}
       <Field label="Host name" required placeholder={`nas.${domain}`} value={name} onValueChange={setName} />
+      {forbidden ? <ForbiddenDomainNotice {...forbidden} /> : null}
       <Field
         label="IP addresses"
         value={addresses}

@@ -6,6 +6,8 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
 import { formatTtl, parseDomains, type PkiRole, writeRole } from "./ca-api";
+import { ForbiddenDomainNotice } from "./forbidden-domain";
+import { fetchPermittedDomains, isPermitted } from "./name-constraints";
 
 const KEY_TYPES = [
   ["ec", "EC (all current devices)"],
@@ -27,8 +29,14 @@ export function RoleForm({ mount, role, domain = "", onSaved }: Props): JSX.Elem
   const [ttl, setTtl] = useState(role ? formatTtl(role.max_ttl) : "365d");
   const [allowIpSans, setAllowIpSans] = useState(role?.allow_ip_sans ?? true);
   const [keyType, setKeyType] = useState(role?.key_type ?? "ec");
+  const [forbidden, setForbidden] = useState<{ domain: string; permitted: string[] } | null>(null);
   const save = async (): Promise<void> => {
-    await writeRole(mount, name, { domains: parseDomains(allowedDomains), allowIpSans, keyType, ttl }, role);
+    const domains = parseDomains(allowedDomains);
+    const permitted = role ? [] : await fetchPermittedDomains(mount); // an existing role may use another issuer
+    const outside = domains.find((each) => !isPermitted(each, permitted) && !isPermitted(`host.${each}`, permitted));
+    setForbidden(outside ? { domain: outside, permitted } : null);
+    if (outside) return;
+    await writeRole(mount, name, { domains, allowIpSans, keyType, ttl }, role);
     onSaved();
   };
   const keyOptions = KEY_TYPES.some(([type]) => type === keyType)
@@ -42,8 +50,9 @@ export function RoleForm({ mount, role, domain = "", onSaved }: Props): JSX.Elem
         required
         value={allowedDomains}
         onValueChange={setAllowedDomains}
-        hint="The role can issue certificates for these domains and their subdomains."
+        hint="The role can issue certificates for these domains and their subdomains, such as home.lan for nas.home.lan."
       />
+      {forbidden ? <ForbiddenDomainNotice {...forbidden} /> : null}
       <Field
         label="Lifetime"
         value={ttl}

@@ -20,14 +20,16 @@ const STEPS = [
 interface Props {
   /** A PKI mount that lacks an issuer or a role. If omitted, the first step creates the mount. */
   mount?: string;
+  /** The domain to suggest for the CA and the role. */
+  domain?: string;
   /** Called when the user leaves the wizard. */
   onDone: () => void;
 }
 
 /** Guides the user through creating a CA, a role and a certificate, starting at the first that is missing. */
-export function PkiSetupWizard({ mount: initialMount, onDone }: Props): JSX.Element {
+export function PkiSetupWizard({ mount: initialMount, domain: initialDomain = "", onDone }: Props): JSX.Element {
   const [mount, setMount] = useState(initialMount);
-  const [domain, setDomain] = useState("");
+  const [domain, setDomain] = useState(initialDomain);
   const [issued, setIssued] = useState(false);
   const query = useQuery(async () => {
     if (!mount) return { step: 0, roles: [] };
@@ -47,6 +49,7 @@ export function PkiSetupWizard({ mount: initialMount, onDone }: Props): JSX.Elem
             <Card title="Create a certificate authority (CA)">
               <NewCaForm
                 mount={mount}
+                domain={domain}
                 onCreated={(path, domain) => {
                   setDomain(domain);
                   setMount(path);
