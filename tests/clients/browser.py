@@ -122,6 +122,11 @@ class Browser:
         field = f"[../@id=//label[normalize-space(.)={json.dumps(within)}]/@for]" if within else ""
         self._send_element_command("click", {}, f"//option[normalize-space(.)={json.dumps(option)}]{field}")
 
+    def toggle(self, label: str) -> None:
+        """Select or clear the checkbox with this label."""
+        quoted = json.dumps(label, ensure_ascii=False)
+        self._send_element_command("click", {}, f"//label[normalize-space(.)={quoted}]/input")
+
     def press(self, *keys: str) -> None:
         """Press keys in sequence in the focused element. Special keys are named in ``KEYS``."""
         strokes = [{"type": kind, "value": KEYS.get(key, key)} for key in keys for kind in ("keyDown", "keyUp")]
@@ -243,7 +248,7 @@ def browser(**preferences: str) -> Iterator[Browser]:
         home, port, debugger = Path(name), free_port(), free_port()
         arguments = [
             "--no-sandbox", "--in-process-gpu", "--disable-background-networking", "--force-prefers-reduced-motion",
-            "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
+            "--host-resolver-rules=MAP *.home.arpa 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
             f"--remote-debugging-port={debugger}", f"--user-data-dir={home / 'profile'}",
             *(f"--{name.replace('_', '-')}={value}" for name, value in preferences.items()),
             "about:blank",

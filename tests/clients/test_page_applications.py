@@ -59,8 +59,7 @@ def add_application(page, title, fields):
     for label, value in fields.items():
         page.fill(label, value)
     page.click("Continue")
-    page.wait_for_text("family")
-    page.run("document.querySelector('[aria-label=Groups] input').click()")
+    page.toggle("family")
     page.click("Add application")
     page.wait_for_text("Test the login")
 
@@ -113,6 +112,44 @@ def test_oauth2_proxy_with_the_copied_configuration(page, accessible, server, cl
         page.click("Log out")
         page.wait_for_text(f"Log in to 127.0.0.1:{port}")
         assert session_count(client, ada) == 0
+
+
+def test_a_group_and_missing_claims_are_added_without_leaving_the_guide(chromium, accessible, server, client):
+    page = chromium
+    ids = {}
+    for name, fields in {"bob": {}, "cleo": {"metadata": {"email": "c@home.example"}}, "outsider": {}}.items():
+        ids[name] = client.write("identity/entity", name=name, **fields)["data"]["id"]
+    client.write("identity/group", name="taken", member_entity_ids=[ids["outsider"]])
+    unnamed = client.write("identity/entity", metadata={"email": "d@home.example"})["data"]
+    log_in(page, server)
+    page.click("OIDC applications")
+    page.click("Add an application")
+    page.fill("Address", "https://grafana.home.lan")
+    page.click("Continue")
+    page.click("New group")
+    page.fill("Name", "Taken")
+    for name in ("bob", "cleo", unnamed["name"]):
+        page.toggle(name)
+    page.click("Create group")
+    page.wait_for_text("The group Taken already exists.")
+    assert client.read("identity/group/name/taken")["data"]["member_entity_ids"] == [ids["outsider"]]
+    page.fill("Name", "Home & garden")
+    accessible()
+    page.click("Create group")
+    page.click("Add application")
+    page.wait_for_text("No email address, which the application needs.")
+    page.wait_for_text(f"would call this user {unnamed['name']}.")
+    assert "cleo" not in page.text
+    assert "outsider" not in page.text
+    accessible()
+    group = client.read("identity/group/name/Home & garden")["data"]
+    assert client.read("identity/oidc/assignment/app-grafana")["data"]["group_ids"] == [group["id"]]
+    page.click("Edit bob")
+    page.fill("Email address", "bob@home.example")
+    page.click("Save")
+    until(lambda: "No email address" not in page.text)
+    assert client.read("identity/entity/name/bob")["data"]["metadata"] == {"email": "bob@home.example"}
+    page.wait_for_text("root_url = https://grafana.home.lan/")
 
 
 def test_the_openid_client_library(page, accessible, server, client, ada, node, tmp_path):

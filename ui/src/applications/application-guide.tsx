@@ -2,6 +2,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { get } from "../api";
 import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
@@ -13,6 +14,7 @@ import { DoneButton } from "../guides/done-button";
 import { AudienceFields } from "./audience-fields";
 import { type Audience, type Client, clientPath, createApplication, type NewApplication } from "./clients-api";
 import { Instructions } from "./instructions";
+import { MissingClaims } from "./missing-claims";
 import { ADDRESS_PATTERN, OTHER, type Preset, PRESETS, redirectUris } from "./presets";
 
 const STEPS = [
@@ -42,17 +44,21 @@ export function ApplicationGuide(): JSX.Element {
         </Card>
       </div>
       {!application ? null : isCreated ? (
-        <LastStep name={application.name} />
+        <LastStep name={application.name} audience={audience} />
       ) : (
         <Card title="Choose the users">
-          <Form
-            action={() => create(application)}
-            submitLabel="Add application"
-            cancelLabel="Back"
-            onCancel={() => setApplication(null)}
-          >
-            <AudienceFields value={audience} onChange={setAudience} />
-          </Form>
+          <AudienceFields value={audience} onChange={setAudience}>
+            {(fields) => (
+              <Form
+                action={() => create(application)}
+                submitLabel="Add application"
+                cancelLabel="Back"
+                onCancel={() => setApplication(null)}
+              >
+                {fields}
+              </Form>
+            )}
+          </AudienceFields>
         </Card>
       )}
     </>
@@ -69,12 +75,13 @@ function parseAddress(text: string, example: string): string {
 function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => void }): JSX.Element {
   const [preset, setPreset] = useState(PRESETS[0] as Preset);
   const [editedName, setEditedName] = useState<string>();
+  const [hasNoSecret, setHasNoSecret] = useState(false);
   const name = editedName ?? preset.name;
   const submit = async (fields: FormData): Promise<void> => {
     const address = parseAddress(String(fields.get("address")), preset.exampleAddress);
     const uris = preset === OTHER ? [String(fields.get("redirect_uri")).trim()] : redirectUris(preset, address);
     await requireAbsent(clientPath(name), `The application ${name}`);
-    onDone({ name, preset, address, redirectUris: uris });
+    onDone({ name, preset, address, redirectUris: uris, isPublic: preset === OTHER && hasNoSecret });
   };
   return (
     <Form action={submit} submitLabel="Continue">
@@ -99,23 +106,37 @@ function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => 
         required
       />
       {preset === OTHER ? (
-        <Field
-          label="Redirect URI"
-          name="redirect_uri"
-          type="url"
-          hint="The application's documentation may call this the callback URL."
-          required
-        />
+        <>
+          <Field
+            label="Redirect URI"
+            name="redirect_uri"
+            type="url"
+            hint="The application's documentation may call this the callback URL."
+            required
+          />
+          <Checkbox
+            label="The application has no server that can keep a client secret (public client)"
+            checked={hasNoSecret}
+            onChange={setHasNoSecret}
+          />
+        </>
       ) : null}
     </Form>
   );
 }
 
-function LastStep({ name }: { name: string }): JSX.Element {
+function LastStep({ name, audience }: { name: string; audience: Audience }): JSX.Element {
   const query = useQuery(() => get<Client>(clientPath(name)), []);
   return (
     <>
-      <QueryResult query={query}>{(client) => <Instructions client={client} />}</QueryResult>
+      <QueryResult query={query}>
+        {(client) => (
+          <>
+            <MissingClaims client={client} audience={audience} />
+            <Instructions client={client} />
+          </>
+        )}
+      </QueryResult>
       <DoneButton />
     </>
   );

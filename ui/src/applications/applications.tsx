@@ -27,6 +27,7 @@ import {
   saveAudience,
 } from "./clients-api";
 import { Instructions } from "./instructions";
+import { MissingClaims } from "./missing-claims";
 
 /** Lists the applications that log in through this server. */
 export function ApplicationsPage(): JSX.Element {
@@ -90,6 +91,7 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
                 <p>Assignments: {client.assignments.join(", ") || "none"}</p>
               )}
             </Card>
+            {audience === undefined ? null : <MissingClaims client={client} audience={audience} />}
             <Instructions client={client} />
             {may(path, "delete") ? (
               <ConfirmButton
@@ -109,8 +111,10 @@ function AudienceForm({ name, saved, onSaved }: { name: string; saved: Audience;
   const [audience, setAudience] = useState(saved);
   const changes = useChanges();
   return (
-    <SaveForm action={() => saveAudience(changes, name, saved, audience).then(onSaved)}>
-      <AudienceFields value={audience} onChange={setAudience} />
-    </SaveForm>
+    <AudienceFields value={audience} onChange={setAudience}>
+      {(fields) => (
+        <SaveForm action={() => saveAudience(changes, name, saved, audience).then(onSaved)}>{fields}</SaveForm>
+      )}
+    </AudienceFields>
   );
 }

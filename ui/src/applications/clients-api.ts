@@ -35,6 +35,8 @@ export interface NewApplication {
   /** Without a trailing slash. */
   address: string;
   redirectUris: string[];
+  /** Whether it runs only in a browser or on a device, and therefore uses PKCE without a client secret. */
+  isPublic: boolean;
 }
 
 export const clientPath = (name: string): string => `${CLIENTS_PATH}/${encodePath(name)}`;
@@ -51,6 +53,7 @@ export const createApplication = (changes: Changes, application: NewApplication,
       await changes.create(`the assignment ${assignmentName(name)}`, assignmentPath(name), { group_ids: audience });
     await changes.create(`the application ${name}`, clientPath(name), {
       client_id: name,
+      client_type: application.isPublic ? "public" : "confidential",
       redirect_uris: application.redirectUris,
       post_logout_redirect_uris: [address, `${address}/`, `${address}/login`],
       assignments: [audience ? assignmentName(name) : EVERYONE],

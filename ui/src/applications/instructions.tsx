@@ -111,8 +111,8 @@ function Configuration({ client, discovery }: { client: Client; discovery: Disco
     <>
       {serverOptions}
       {caCertificate ? (
-        <Snippet label={CA_FILE} fileName={CA_FILE} text={caCertificate}>
-          The application must trust this CA. If the configuration below names this file, save the file there.
+        <Snippet label={CA_FILE} fileName={CA_FILE} text={caCertificate} hideText>
+          The application must trust this CA certificate. If the configuration below names the file, save it there.
           Otherwise, add it to the trust store of the application's host or container.
         </Snippet>
       ) : null}
@@ -142,12 +142,7 @@ function LoginTest({ client }: { client: Client }): JSX.Element {
   const show = (claim: string): string => [claims?.[claim] ?? []].flat().join(", ") || "none";
   return (
     <Card title="Test the login">
-      <Form action={() => testLogin(client).then(setClaims)} submitLabel="Test with my account" secondary>
-        <p>
-          Most applications require an email address. Set each user's address on their page under{" "}
-          <a href="#/people">Users</a>.
-        </p>
-      </Form>
+      <Form action={() => testLogin(client).then(setClaims)} submitLabel="Test with my account" secondary />
       {claims ? (
         <div role="status">
           <p>Caveau accepted the login. The application receives these claims:</p>

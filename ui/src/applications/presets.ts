@@ -31,6 +31,8 @@ export interface Preset {
   exampleAddress: string;
   /** Paths below the application's address, or complete URIs. The first one must be a path. */
   redirectUris: string[];
+  /** Whether a user who has no email address can log in. */
+  worksWithoutEmail?: boolean;
   /** Additional settings of the OIDC client. */
   settings?: Record<string, string>;
   /** Return what to copy. An application that is configured in a form has none, and uses the table of settings. */
@@ -114,6 +116,7 @@ const PROXMOX: Preset = {
   title: "Proxmox VE",
   exampleAddress: "https://pve.home.lan:8006",
   redirectUris: ["", "/"],
+  worksWithoutEmail: true,
   configure: ({ issuer, clientId, clientSecret }) => [
     {
       label: "Proxmox command",
@@ -184,10 +187,15 @@ const GITEA: Preset = {
   title: "Gitea or Forgejo",
   exampleAddress: "https://git.home.lan",
   redirectUris: ["/user/oauth2/caveau/callback"],
-  configure: ({ issuer, clientId, clientSecret }) => [
+  configure: ({ issuer, clientId, clientSecret, caFile }) => [
+    {
+      label: "app.ini",
+      text: "[oauth2_client]\nENABLE_AUTO_REGISTRATION = true\nUSERNAME = preferred_username\n",
+      note: "Add these settings to app.ini, so that Gitea creates each user's account at their first login. They also apply to any other OAuth2 sources.",
+    },
     {
       label: "Gitea command",
-      text: command("gitea admin auth add-oauth", {
+      text: command(`${caFile && `SSL_CERT_FILE="$PWD/${caFile}" `}gitea admin auth add-oauth`, {
         name: "caveau",
         provider: "openidConnect",
         key: clientId,
@@ -196,7 +204,7 @@ const GITEA: Preset = {
         scopes: "profile,email,groups",
         "group-claim-name": "groups",
       }),
-      note: "Run this command as the user that runs Gitea. For Forgejo, replace the word gitea at the start with forgejo.",
+      note: `Run this command as the user that runs Gitea. ${caFile && `Set SSL_CERT_FILE to the full path of ${caFile} in Gitea's own environment too. `}Then restart Gitea. For Forgejo, replace the command gitea with forgejo.`,
     },
   ],
 };
@@ -206,6 +214,7 @@ const NEXTCLOUD: Preset = {
   title: "Nextcloud",
   exampleAddress: "https://cloud.home.lan",
   redirectUris: ["/apps/user_oidc/code", "/index.php/apps/user_oidc/code"],
+  worksWithoutEmail: true,
   configure: ({ issuer, clientId, clientSecret }) => [
     {
       label: "Nextcloud commands",

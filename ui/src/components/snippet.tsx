@@ -17,12 +17,14 @@ interface Props {
   fileName?: string;
   /** Secrets within the text. They are masked on screen until revealed, and are always included in copies. */
   secrets?: string[];
+  /** Offer only the buttons, for text that nobody reads, such as a certificate. */
+  hideText?: boolean;
   /** A note below the text, such as where to put it. */
   children?: ComponentChildren;
 }
 
 /** Renders configuration or commands for the user to copy. */
-export function Snippet({ label, text, fileName, secrets = [], children }: Props): JSX.Element {
+export function Snippet({ label, text, fileName, secrets = [], hideText, children }: Props): JSX.Element {
   const [revealed, setRevealed] = useState(false);
   const containedSecrets = secrets.filter((secret) => secret && text.includes(secret));
   const hasSecret = containedSecrets.length > 0;
@@ -59,7 +61,7 @@ export function Snippet({ label, text, fileName, secrets = [], children }: Props
           onClick={() => void copyToClipboard(text, label, hasSecret)}
         />
       </div>
-      <pre tabIndex={0}>{displayed}</pre>
+      {hideText ? null : <pre tabIndex={0}>{displayed}</pre>}
       {children ? <figcaption class="quiet">{children}</figcaption> : null}
     </figure>
   );

@@ -1,0 +1,79 @@
+import { UserRound } from "lucide-preact";
+import type { JSX } from "preact";
+import { get, listWithInfo, nullOnClientError } from "../api";
+import { Card } from "../components/card";
+import { DialogButton } from "../components/dialog-button";
+import { ListItem } from "../components/list-item";
+import { MAX_ROWS } from "../components/truncation-notice";
+import { useQuery } from "../components/use-query";
+import { type Entity, entityDisplayName, isGeneratedEntityName } from "../identity/model";
+import { ProfileCard } from "../identity/profile";
+import type { Audience, Client } from "./clients-api";
+import { detectPreset, OTHER, type Preset } from "./presets";
+
+/** The auth methods for machines and CI jobs, which do not log in to applications. */
+const MACHINE_METHODS = ["approle", "aws", "azure", "gcp", "jwt", "kubernetes"];
+
+const isMachine = ({ aliases }: Entity): boolean =>
+  Boolean(aliases?.length && aliases.every((alias) => MACHINE_METHODS.includes(alias.mount_type)));
+
+/** Return the users who may log in, among the first MAX_ROWS. Each needs a request, because lists omit metadata. */
+async function fetchUsers(audience: Audience): Promise<{ users: Entity[]; isComplete: boolean }> {
+  const { key_info: entities = {} } = await listWithInfo<Entity>("identity/entity/id");
+  const ids = Object.entries(entities).flatMap(([id, entity]) => (isMachine(entity) ? [] : [id]));
+  const users = await Promise.all(ids.slice(0, MAX_ROWS).map((id) => get<Entity>(`identity/entity/id/${id}`)));
+  return {
+    users: users
+      .filter(({ disabled, group_ids }) => !disabled && (!audience || group_ids?.some((id) => audience.includes(id))))
+      .sort((a, b) => entityDisplayName(a).localeCompare(entityDisplayName(b))),
+    isComplete: ids.length <= MAX_ROWS,
+  };
+}
+
+/** Describe what a user lacks for logging in to an application, or return "". */
+function describeMissingClaims({ name, metadata }: Entity, preset: Preset): string {
+  const sentences = [];
+  if (!metadata?.email && !preset.worksWithoutEmail) {
+    sentences.push(`No email address, which ${preset === OTHER ? "most applications need" : "the application needs"}.`);
+  }
+  if (isGeneratedEntityName(name)) sentences.push(`No username, so the application would call this user ${name}.`);
+  return sentences.join(" ");
+}
+
+/** Lists the users who may log in to an application but lack a claim that it needs, and lets the user add it. */
+export function MissingClaims({ client, audience }: { client: Client; audience: Audience }): JSX.Element | null {
+  const { preset } = detectPreset(client.redirect_uris);
+  // The application's administrator may not be allowed to read users.
+  const query = useQuery(() => nullOnClientError(fetchUsers(audience)), [audience?.join()]);
+  if (!client.standard_scopes || !query.value) return null;
+  const incomplete = query.value.users.filter((user) => describeMissingClaims(user, preset));
+  if (!incomplete.length && query.value.isComplete) return null;
+  return (
+    <Card title="Complete these users before they log in">
+      <ul class="list">
+        {incomplete.map((user) => (
+          <ListItem
+            key={user.id}
+            icon={UserRound}
+            name={entityDisplayName(user)}
+            subtitle={describeMissingClaims(user, preset)}
+          >
+            <DialogButton label={`Edit ${entityDisplayName(user)}`}>
+              {(close) => (
+                <ProfileCard
+                  path={`identity/entity/id/${user.id}`}
+                  entity={user}
+                  onChanged={() => {
+                    close();
+                    query.reload();
+                  }}
+                />
+              )}
+            </DialogButton>
+          </ListItem>
+        ))}
+      </ul>
+      {query.value.isComplete ? null : <p class="quiet">Only the first {MAX_ROWS} users were checked.</p>}
+    </Card>
+  );
+}
