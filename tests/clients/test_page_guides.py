@@ -305,8 +305,14 @@ def test_the_configuration_works_in_a_namespace_of_a_server_with_its_own_ca(chro
         chromium.click("Done")
 
 
-def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, client, page_server, shell, tmp_path):
+def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, client, shell, tmp_path):
     require("sshd", "ssh-keygen")
+    client.sys.enable_auth_method("userpass")
+    logins = {}
+    for name in ("ann", "ben"):
+        client.write(f"auth/userpass/users/{name}", password="correct horse battery")
+        logins[name] = client.write(f"auth/userpass/login/{name}", password="correct horse battery")["auth"]
+    client.write("identity/group/name/operators", member_entity_ids=[logins["ann"]["entity_id"]], policies=["kept"])
     open_guide(page, "Log in with SSH certificates")
     page.click("Create CA")
     page.fill("Usernames", "*")
@@ -318,7 +324,19 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
     page.wait_for_text("Enter an absolute path without spaces")
     page.fill("File for the CA's public key", f"{tmp_path}/ca.pub")
     page.fill("Host", "web.invalid")
+    page.toggle("operators")
     accessible()
+    client.sys.create_or_update_policy("ssh-admins", 'path "*" { capabilities = ["read"] }')
+    page.click("Give access")
+    page.wait_for_text("The policy ssh-admins already exists.")
+    client.sys.delete_policy("ssh-admins")
+    fail_requests(page, "POST .*/identity/group/")
+    page.click("Give access")
+    page.wait_for_text("could not be undone")
+    page.run("window.fetch = realFetch")
+    page.click("Give access")
+    page.wait_for_text("Access given to operators.")
+    assert client.read("identity/group/name/operators")["data"]["policies"] == ["kept", "ssh-admins"]
     run(copy(page, "Command that adds the key"), tmp_path, shell)
     run('mkdir .ssh; for key in host .ssh/id_ed25519; do ssh-keygen -q -t ed25519 -N "" -f $key; done', tmp_path, shell)
     if os.geteuid() == 0:
@@ -334,7 +352,10 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
         "</dev/null\n"
     )
     (tmp_path / "bin" / "ssh").chmod(0o755)
-    assert "welcome" in run(copy(page, "Login commands"), tmp_path, shell | {"VAULT_TOKEN": page_server.token})
+    commands = copy(page, "Login commands")
+    with pytest.raises(AssertionError, match="permission denied"):
+        run(commands, tmp_path, shell | {"VAULT_TOKEN": logins["ben"]["client_token"]})
+    assert "welcome" in run(commands, tmp_path, shell | {"VAULT_TOKEN": logins["ann"]["client_token"]})
     with pytest.raises(InvalidRequest, match="stranger"):
         client.write("ssh/sign/admins", public_key=(tmp_path / "host.pub").read_text(), valid_principals="stranger")
 
@@ -388,6 +409,13 @@ def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_s
     assert "permission denied for table orders" in insert_order().stderr
     output = run(copy(page, "Commands for a new credential"), tmp_path, shell | {"VAULT_TOKEN": page_server.token})
     assert "database/creds/shop-read/" in output
+    page.fill("New machine", "shop")
+    page.click("Give access")
+    for name in ("role-id", "secret-id", "agent.hcl"):
+        (tmp_path / name).write_text(copy(page, name))
+    credential = json.loads(run(copy(page, "Test commands"), tmp_path, shell))
+    assert postgresql.psql(f"SELECT rolname FROM pg_roles WHERE rolname = '{credential['username']}'")
+    page.run("window.confirm = () => true")
 
     open_guide(page, "Generate database credentials")
     page.choose("shop in database/")
@@ -397,6 +425,12 @@ def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_s
     page.click("Create role")
     page.wait_for_text("The role shop-write is ready.")
     assert insert_order().stdout == "INSERT 0 1\n"
+    machine_token = (tmp_path / "token").read_text()
+    assert client.sys.get_capabilities("database/creds/shop-write", token=machine_token)["capabilities"] == ["deny"]
+    page.toggle("machine-shop")
+    page.click("Give access")
+    page.wait_for_text("Access given to machine-shop.")
+    assert client.sys.get_capabilities("database/creds/shop-write", token=machine_token)["capabilities"] == ["read"]
     assert client.read("database/config/shop")["data"]["allowed_roles"] == ["shop-read", "shop-write"]
     client.sys.disable_secrets_engine("database")  # revokes the leases
     assert not postgresql.psql("SELECT rolname FROM pg_roles WHERE rolname ~ '^v-.*-shop-(rea|wri)'")

@@ -13,6 +13,7 @@ import { extendSessionForLease } from "../../login/token-renewal";
 import { quoteShell } from "../../quoting";
 import { NAME_FIELD, useChanges } from "../changes";
 import { DoneButton } from "../done-button";
+import { RoleAccessCard } from "../role-access";
 import { CA_FILE, exportCommand, useServerAccess } from "../server-access";
 import { ConnectionForm } from "./connection-form";
 import { type Connection, createRole, type Credential } from "./database-api";
@@ -21,7 +22,7 @@ import { ACCESS_LEVELS, type AccessLevel, DATABASE_CA_FILE, psqlCommand } from "
 const STEPS = [
   ["Database", "Caveau logs in to the database to manage its users."],
   ["Role", "The role defines what the generated users may do."],
-  ["Credential", "Log in with the first generated user."],
+  ["Access", "Test a credential, and choose who may get one."],
 ] as const;
 
 /** Guides the user through connecting to PostgreSQL, creating a role and generating a credential. */
@@ -111,7 +112,7 @@ function Instructions({ connection, credential }: { connection: Connection; cred
           ]}
         />
         {testCommand && connection.caCertificate ? (
-          <Snippet label={DATABASE_CA_FILE} fileName={DATABASE_CA_FILE} text={connection.caCertificate} />
+          <Snippet label={DATABASE_CA_FILE} fileName={DATABASE_CA_FILE} text={connection.caCertificate} hideText />
         ) : null}
         {testCommand ? (
           <Snippet label="Test command" text={testCommand}>
@@ -120,19 +121,18 @@ function Instructions({ connection, credential }: { connection: Connection; cred
           </Snippet>
         ) : null}
       </Card>
+      <RoleAccessCard mount={connection.mount} role={role} rule={{ path, capability: "read" }} />
       <Card title="Generate more credentials">
         {serverOptions}
-        {server.caCertificate ? <Snippet label={CA_FILE} fileName={CA_FILE} text={server.caCertificate} /> : null}
+        {server.caCertificate ? (
+          <Snippet label={CA_FILE} fileName={CA_FILE} text={server.caCertificate} hideText />
+        ) : null}
         <Snippet
           label="Commands for a new credential"
           text={`${exportCommand(server)}\ncaveau read -- ${quoteShell(path)}`}
         />
-        <p>
-          An application needs a <a href="#/policies">policy</a> with the <code>read</code> capability on{" "}
-          <code>{path}</code>.
-        </p>
-        <DoneButton />
       </Card>
+      <DoneButton />
     </>
   );
 }

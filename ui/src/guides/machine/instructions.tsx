@@ -43,7 +43,6 @@ interface Props {
 export function Instructions({ role, grants, kvs }: Props): JSX.Element {
   const [server, serverOptions] = useServerAccess();
   const [selected, setSelected] = useState("");
-  useUnsavedChangesWarning("appRole" in role, "Leave this page? The secret ID will not be shown again.");
   // A failed search must not hide the secret ID, which cannot be read again.
   const query = useQuery(() => listReadableSecrets(grants).catch((): string[] => []), []);
   return (
@@ -103,7 +102,8 @@ interface AgentFilesProps {
 }
 
 /** Shows the files that an agent needs, and the commands that test them. */
-function AgentFiles({ server, credentials: { roleId, secretId }, secret }: AgentFilesProps): JSX.Element {
+export function AgentFiles({ server, credentials: { roleId, secretId }, secret }: AgentFilesProps): JSX.Element {
+  useUnsavedChangesWarning(true, "Leave this page? The secret ID will not be shown again.");
   return (
     <>
       <p>Save these files in one directory on the machine.</p>
@@ -111,7 +111,9 @@ function AgentFiles({ server, credentials: { roleId, secretId }, secret }: Agent
       <Snippet label="secret-id" text={secretId} secrets={[secretId]}>
         The secret ID is the machine's password. It is shown only once, and it does not expire.
       </Snippet>
-      {server.caCertificate ? <Snippet label={CA_FILE} fileName={CA_FILE} text={server.caCertificate} /> : null}
+      {server.caCertificate ? (
+        <Snippet label={CA_FILE} fileName={CA_FILE} text={server.caCertificate} hideText />
+      ) : null}
       <Snippet label="agent.hcl" fileName="agent.hcl" text={agentConfig(server, secret)} />
       <Snippet label="Test commands" text={agentTestCommands(secret)}>
         Run these commands in that directory. Without <code>-exit-after-auth</code>, the agent keeps running and keeps

@@ -6,6 +6,7 @@ import { Snippet } from "../../components/snippet";
 import { Steps } from "../../components/steps";
 import { quoteShell } from "../../quoting";
 import { DoneButton } from "../done-button";
+import { RoleAccessCard } from "../role-access";
 import { CA_FILE, exportCommand, useServerAccess } from "../server-access";
 import { type SshCa, SshCaForm } from "./ca-form";
 import { type SshRole, SshRoleForm } from "./role-form";
@@ -13,7 +14,7 @@ import { type SshRole, SshRoleForm } from "./role-form";
 const STEPS = [
   ["CA", "Your hosts trust one certificate authority."],
   ["Role", "The role defines which accounts a certificate is valid for."],
-  ["Connect", "Configure a host, and log in to it."],
+  ["Connect", "Configure a host, choose who may log in, and test it."],
 ] as const;
 
 /** An absolute path without special characters, because quoting in sshd_config differs between OpenSSH versions. */
@@ -39,7 +40,13 @@ export function SshGuide(): JSX.Element {
       ) : (
         <>
           <HostInstructions ca={ca} />
+          <RoleAccessCard
+            mount={ca.mount}
+            role={role.name}
+            rule={{ path: `${ca.mount}/sign/${role.name}`, capability: "update" }}
+          />
           <LoginInstructions mount={ca.mount} role={role} />
+          <DoneButton />
         </>
       )}
     </>
@@ -98,7 +105,9 @@ function LoginInstructions({ mount, role }: { mount: string; role: SshRole }): J
     <Card title="Log in">
       <Field label="Host" placeholder="nas.home.lan" value={input} onValueChange={setInput} />
       {serverOptions}
-      {server.caCertificate ? <Snippet label={CA_FILE} fileName={CA_FILE} text={server.caCertificate} /> : null}
+      {server.caCertificate ? (
+        <Snippet label={CA_FILE} fileName={CA_FILE} text={server.caCertificate} hideText />
+      ) : null}
       {HOST.test(host) ? (
         <Snippet label="Login commands" text={`${exportCommand(server)}\n${login.join(" ")}`}>
           Run these commands on your computer. You need a token from <code>caveau login</code>, and a key pair from{" "}
@@ -109,11 +118,6 @@ function LoginInstructions({ mount, role }: { mount: string; role: SshRole }): J
           Enter a host name or an IP address.
         </p>
       )}
-      <p>
-        To let other users log in, give them a <a href="#/policies">policy</a> with the <code>update</code> capability
-        on <code>{`${mount}/sign/${role.name}`}</code>.
-      </p>
-      <DoneButton />
     </Card>
   );
 }
