@@ -35,6 +35,7 @@ MOUNTS: dict[str, tuple[str, dict[str, object]]] = {
 }
 """The mounts that a case can request, each with its path prefix and the body of the mount request."""
 _READY_TIMEOUT_SECONDS = 60.0
+_RESPONSE_TIMEOUT_SECONDS = 300.0  # only catches a hang: on a busy machine, generating an RSA key can take a minute
 NOT_CAPTURED = "nothing-captured"
 
 # Bodies that would not fit on a line.
@@ -77,7 +78,7 @@ class Side:
     _connection: http.client.HTTPConnection = field(init=False)
 
     def __post_init__(self) -> None:
-        self._connection = http.client.HTTPConnection(self.server.netloc, timeout=30)
+        self._connection = http.client.HTTPConnection(self.server.netloc, timeout=_RESPONSE_TIMEOUT_SECONDS)
         self.variables |= {"root": self.server.token, "anon": "", "nowhere": REFUSING_ADDRESS} | LARGE_BODIES
         self.variables["address"] = self.server.address
         self.variables |= _ssh_key()
@@ -112,6 +113,8 @@ class Side:
             response = connection.getresponse()
             response_headers = {name.lower(): value for name, value in response.getheaders()}
             return Response(response.status, response_headers, response.read())
+        except TimeoutError:
+            raise  # as a failed request, it would hide the results of the rest of the case
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             return Response(0, {}, repr(error).encode())

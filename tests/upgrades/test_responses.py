@@ -39,7 +39,7 @@ def _cases(releases):
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)
+@pytest.mark.timeout(1800)
 def test_requests_that_worked_with_a_release_still_work(releases, postgresql):
     cases = _cases(releases)
     with kubernetes_api() as api:
