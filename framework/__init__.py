@@ -2,8 +2,11 @@
 
 An engine is a class of routes (``Engine``, ``read``, ``update``, ...) with typed parameters (``Params``, ``Field``). It
 accesses storage through a ``View``. ``__all__`` is the public API for the entry point group ``caveau.engines``.
+
+The modules directly in this package define that API. The subpackages contain internal helpers.
 """
 
+from . import moved as moved  # installs the finder for old module names
 from .engine import Context, Engine, System
 from .errors import CaveauError, InvalidRequest, MultipleErrors, NotFound, PermissionDenied, Unavailable, existing
 from .leases import recover, renew, revoke

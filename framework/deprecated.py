@@ -2,12 +2,12 @@
 
 Importing this module adds the old names to the modules and classes in the tables below. The server imports it before
 it loads a third-party plugin, and never otherwise. An old name is only an alias, so it performs the same checks as its
-replacement. The tables name their targets as text, because most of them are in higher layers.
+replacement. The tables name their targets as text, because most of them are in higher layers. ``moved``
+restores the old names of modules.
 """
 
 from __future__ import annotations
 
-import sys
 import warnings
 from collections.abc import Callable, Iterator, Mapping
 from functools import wraps
@@ -18,7 +18,6 @@ from typing import Any
 _ROOT = __name__.partition(".")[0]
 _SERVERS = "engines.database.servers"
 
-MODULES = {"storage.unknown": "storage.unknown_settings"}
 NAMES = {
     "auth.userpass": {"hash_of": "resolve_password_hash"},
     _SERVERS: {"Undone": "PluginRolledBack", "Unanswered": "DatabaseFailed"},
@@ -158,23 +157,14 @@ def _resolve(path: str) -> Any:
     return resolve_name(f"{_ROOT}.{path}")
 
 
-def _restore_module(old: str, new: str) -> None:
-    """Register a module under its old name."""
-    module, alias = _resolve(new), ModuleType(f"{_ROOT}.{old}")
-    _restore_names(alias, module, {name: name for name in vars(module) if not name.startswith("_")})
-    sys.modules[alias.__name__] = alias
-    package, _, name = old.rpartition(".")
-    setattr(_resolve(package), name, alias)
-
-
-def _restore_names(module: ModuleType, source: ModuleType, renames: Mapping[str, str]) -> None:
-    """Make ``module`` provide members of ``source`` under their old names."""
+def _restore_names(module: ModuleType, renames: Mapping[str, str]) -> None:
+    """Make ``module`` provide its members under their old names."""
 
     def old_name(name: str) -> Any:
         if name not in renames:
             raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
-        _warn(f"{module.__name__}.{name}", f"{source.__name__}.{renames[name]}")
-        return getattr(source, renames[name])
+        _warn(f"{module.__name__}.{name}", f"{module.__name__}.{renames[name]}")
+        return getattr(module, renames[name])
 
     vars(module)["__getattr__"] = old_name
 
@@ -209,10 +199,8 @@ def _adapt_subclasses(base: Any, classes: Mapping[type, Mapping[str, str]]) -> N
 
 
 def _restore() -> None:
-    for old, new in MODULES.items():
-        _restore_module(old, new)
     for path, renames in NAMES.items():
-        _restore_names(_resolve(path), _resolve(path), renames)
+        _restore_names(_resolve(path), renames)
     for path, renames in KEYWORDS.items():
         _restore_keywords(path, renames)
     classes = {_resolve(path): renames for path, renames in MEMBERS.items()}

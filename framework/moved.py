@@ -1,0 +1,84 @@
+"""Lets plugins and tests import modules by the names that they had in earlier releases, with a DeprecationWarning.
+
+Python asks this finder only after an import has failed, so it adds no work to other imports. ``deprecated`` restores
+renamed classes, functions and parameters.
+"""
+
+from __future__ import annotations
+
+import sys
+import warnings
+from importlib import import_module
+from importlib.machinery import ModuleSpec
+from types import ModuleType
+from typing import Any
+
+_ROOT = __name__.partition(".")[0]
+_REGROUPED = {
+    ("framework", "framework.clients"): """dialing http_client json_api kubernetes_api ldap postgresql_parameters
+        postgresql_url retries stdlib_http_client""",
+    ("framework", "framework.concurrency"): "cooperative_yield offload tasks",
+    ("framework", "framework.formats"): """base64text cidr cron globs go_dates gotemplate hcl jsonlimits jsonpieces
+        jsontext protobuf redirect_uris regex varint web_tokens yamltext""",
+    ("framework", "framework.help"): "openapi operation_names pathhelp",
+    ("framework", "framework.host"): "files install_command library_parts machine optional_packages owners pod",
+    ("framework", "framework.tls"): "certificates name_constraints trust",
+    (
+        "framework",
+        "framework.toolkit",
+    ): "cel folder hosted intact_reads kv_backend limits schedules stored_config tools",
+    ("server", "server.access"): "expiry leases logins policy requests tokens",
+    ("server", "server.audit"): "anomalies",
+    ("server", "server.events"): "webhooks",
+    ("server", "server.http"): "ui",
+    ("server", "server.identity"): "grants",
+    ("server", "server.maintenance"): "apply integrity snapshots",
+    ("server", "server.mounts"): "external_keys",
+    ("server", "server.offline"): "adoption diagnose repair",
+    ("server", "server.process"): "certificates edge workers",
+    ("server", "server.telemetry"): "logs",
+}
+"""The modules and packages that kept their names, by their old and their new parent."""
+_RENAMED = {
+    "server.clients": "server.audit.client_counts",
+    "server.events.events": "server.namespaces.events",
+    "server.filters": "framework.formats.filters",
+    "server.lost_writes": "server.maintenance.integrity.lost_writes",
+    "server.runtime": "framework.host",
+    "server.settings": "server.config.settings",
+    "storage.unknown": "storage.unknown_settings",
+}
+
+
+def new_names() -> dict[str, str]:
+    """Return the current name of each moved module or package, by its old name."""
+    regrouped = {f"{old}.{name}": f"{new}.{name}" for (old, new), names in _REGROUPED.items() for name in names.split()}
+    return {f"{_ROOT}.{old}": f"{_ROOT}.{new}" for old, new in (regrouped | _RENAMED).items()}
+
+
+class _Finder:
+    """Provides an old module as an empty package that looks up every name in the new one."""
+
+    def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+        if not name.startswith(f"{_ROOT}."):
+            return None
+        for old, new in new_names().items():
+            if f"{name}.".startswith(f"{old}."):
+                return ModuleSpec(name, self, loader_state=new + name.removeprefix(old), is_package=True)  # type: ignore[arg-type]
+        return None
+
+    def create_module(self, spec: ModuleSpec) -> None:
+        return None
+
+    def exec_module(self, alias: ModuleType) -> None:
+        assert alias.__spec__ is not None
+        module = import_module(alias.__spec__.loader_state)
+        warnings.warn(f"{alias.__name__} is deprecated: use {module.__name__}", DeprecationWarning, stacklevel=2)
+
+        def look_up(name: str) -> Any:
+            return getattr(module, name)
+
+        vars(alias)["__getattr__"] = look_up
+
+
+sys.meta_path.append(_Finder())

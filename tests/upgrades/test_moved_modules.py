@@ -1,0 +1,40 @@
+"""Modules can still be imported by the names that they had in the last release."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+from importlib.util import find_spec
+
+import pytest
+from caveau.framework import moved
+
+
+def test_every_old_name_leads_to_a_module():
+    assert [new for new in moved.new_names().values() if not find_spec(new)] == []
+
+
+def test_every_framework_module_of_the_last_release_can_be_found(releases):
+    names = [path.stem for path in (releases["39766766"] / "caveau/framework").iterdir() if path.name[0] != "_"]
+    assert len(names) > 60
+    assert [name for name in names if not find_spec(f"caveau.framework.{name}")] == []
+
+
+def test_a_plugin_imports_a_moved_module_without_a_server():
+    script = """
+from caveau.framework.http_client import HttpClient
+from caveau.framework.gotemplate import parser
+from caveau.server.policy.acl import ACL
+from caveau.framework.clients import http_client
+from caveau.framework.formats.gotemplate import parser as current
+from caveau.server.access import policy
+assert (HttpClient, parser, ACL) == (http_client.HttpClient, current, policy.ACL)
+"""
+    result = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
+    assert result.returncode == 0, result.stderr
+    assert "caveau.framework.http_client is deprecated: use caveau.framework.clients.http_client" in result.stderr
+
+
+def test_a_module_that_never_existed_is_still_missing():
+    with pytest.raises(ModuleNotFoundError):
+        __import__("caveau.framework.nothing")
