@@ -66,3 +66,16 @@ def test_a_barcode_is_a_png_as_wide_as_fits():
     assert size(barcode(text, 1))[0] < 100
     with pytest.raises(ValueError, match="Data too large"):
         barcode("x" * 5000, 200)
+
+
+@pytest.mark.parametrize("algorithm", ["SHA1", "SHA256", "SHA512"])
+@pytest.mark.parametrize("size", [0, 1, 10, 200])
+def test_keys_of_any_length_are_accepted(size, algorithm):
+    key = bytes(range(size))
+    assert hotp(key, 1, 6, algorithm) == hotp(key, 1, 10, algorithm)[-6:]
+
+
+def test_plugins_can_use_other_parameters_than_the_server():
+    # RFC 4226, appendix D, lists the values before they are shortened to six digits.
+    assert [hotp(KEYS["SHA1"], 0, digits, "sha1") for digits in (4, 7, 10)] == ["5224", "4755224", "1284755224"]
+    assert len(hotp(KEYS["SHA1"], 0, 6, "SHA384")) == 6
