@@ -13,7 +13,9 @@ class Target(NamedTuple):
 
 # Modules of which only these functions are mutated, because the target's quick tests do not cover the others.
 SELECTED_FUNCTIONS = {
-    "storage/raft/consensus/raft.py": {"Raft.step", "Raft._requires_cycle"},
+    "storage/raft/consensus/raft.py": {
+        f"Raft.{name}" for name in ("step", "_check_term", "_handle_append_entries", "_requires_cycle")
+    },
     "server/maintenance/integrity/objects.py": {"Objects.missing"},
     "server/maintenance/integrity/offline.py": {"verify_snapshot_file"},
     "server/offline/repair/run.py": {"_save_alarm"},

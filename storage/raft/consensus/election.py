@@ -19,7 +19,6 @@ from ..transport.messages import (
     PreVoteResponse,
     RequestVote,
     RequestVoteResponse,
-    StaleTermResponse,
     TimeoutNow,
 )
 from .damage import Damage
@@ -196,44 +195,23 @@ class Election:
         """Whether this node must reject candidates, because it leads or has recently heard from the leader."""
         return self.is_leader or self._clock() < self.leader_lease_expiry
 
-    # Terms
+    def ignores_candidate(self, request: RequestVote) -> bool:
+        """Return whether the leader's lease forbids this node to vote, and even to adopt the candidate's term."""
+        # See dissertation §4.2.3. The leader serves reads without a round of heartbeats because a quorum has granted it
+        # a lease, so a vote now could elect a second leader and make them stale. A leader gives up its lease before it
+        # sends TimeoutNow, which makes the exception safe.
+        return self._in_lease and not request.leadership_transfer
 
-    def accept_leader(self, sender: str, term: int) -> bool:
-        """Check the term of a leader's request. Rejects a stale term and returns False; otherwise cancels any pre-vote
-        and returns True. Raises LogDiverged if this node leads in the same term."""
-        own_term = self._adapter.term
-        if term < own_term:
-            self._reject_stale_term(sender)
-            return False
-        if term == own_term and self.is_leader:
-            raise LogDiverged(f"{sender} and this node are both leader in term {term}")
+    # Messages. ``Raft.step`` has already compared their terms with this node's.
+
+    def accept_leader(self, sender: str) -> None:
+        """Cancel any pre-vote, because ``sender`` leads this term. Raises LogDiverged if this node does too."""
+        if self.is_leader:
+            raise LogDiverged(f"{sender} and this node are both leader in term {self.term}")
         self._pre_vote_term, self._won_pre_vote = 0, False
-        return True
-
-    def _reject_stale_term(self, sender: str) -> None:
-        """Respond to a request from an earlier term with the current term (§5.1)."""
-        self._outbox.send_after_sync(sender, StaleTermResponse(self.term))
-
-    def handle_stale_term_response(self, sender: str, response: StaleTermResponse) -> None:
-        """Become a follower if the responder's term is later than this node's (§5.1)."""
-        if response.term > self.term:
-            self.become_follower(response.term)
-
-    # RequestVote
 
     def handle_request_vote(self, candidate: str, request: RequestVote) -> None:
-        """Handle RequestVote (§5.2, §5.4.1): adopt a later term, and grant the vote if it is still free and the
-        candidate's log is up-to-date. During the leader's lease, only a leadership transfer is considered."""
-        if request.term < self.term:
-            self._reject_stale_term(candidate)
-            return
-        if self._in_lease and not request.leadership_transfer:
-            # Do not even adopt the term (dissertation §4.2.3). The leader serves reads without a round of heartbeats
-            # because a quorum has granted it a lease, so a vote now could elect a second leader and make them stale.
-            # A leader gives up its lease before it sends TimeoutNow, which makes the exception safe.
-            return
-        if request.term > self.term:
-            self.become_follower(request.term)
+        """Handle RequestVote (§5.2, §5.4.1): grant the vote if it is free and the candidate's log is up-to-date."""
         may_lack_entries = (request.last_log_term, request.last_log_index) < self.min_candidate_log
         if not may_lack_entries and self._adapter.request_vote(candidate, request):
             self.reset_timer()
@@ -241,21 +219,15 @@ class Election:
 
     def handle_request_vote_response(self, voter: str, response: RequestVoteResponse) -> None:
         """Count a vote for the current election, once for each voter, and become the leader with a quorum."""
-        is_current = response.term == self.term and self._adapter.role is Role.CANDIDATE
-        if is_current and voter in self.other_voters and voter not in self._votes:
+        if self._adapter.role is Role.CANDIDATE and voter in self.other_voters and voter not in self._votes:
             self._votes.add(voter)
             self._adapter.count_vote(voter)
             if self.is_leader:
                 self.become_leader()
 
-    # PreVote and TimeoutNow
-
     def handle_pre_vote(self, sender: str, request: PreVote) -> None:
         """Respond whether this node would vote for ``sender`` (dissertation §9.6), without changing its term or vote.
         Of two simultaneous pre-candidates, only one grants the other's request."""
-        if request.term <= self.term:
-            self._reject_stale_term(sender)
-            return
         own_log = max((self._log.last_term, self._log.last_index), self.min_candidate_log)
         sender_log = request.last_log_term, request.last_log_index
         granted = sender_log >= own_log and not (self._in_lease or self._won_pre_vote)
@@ -273,9 +245,7 @@ class Election:
 
     def handle_pre_vote_response(self, voter: str, response: PreVoteResponse) -> None:
         """Count a granted pre-vote. With a quorum, the next ``tick`` starts the election."""
-        # If this node has reached the term in the meantime, it has voted for another node in it, or leads.
-        is_current = response.term == self._pre_vote_term > self.term
-        if not (is_current and response.granted and voter in self.other_voters):
+        if not (response.term == self._pre_vote_term and response.granted and voter in self.other_voters):
             return
         self._pre_votes.add(voter)
         if self.is_quorum(len(self._pre_votes)):
@@ -284,5 +254,5 @@ class Election:
     def handle_timeout_now(self, sender: str, request: TimeoutNow) -> None:
         """Make the next ``tick`` start an election without a pre-vote, if the current leader has asked this voter to
         take over (dissertation §3.10)."""
-        if self.is_voter and request.term >= self.term and sender == self.leader_id:
+        if self.is_voter and sender == self.leader_id:
             self._received_timeout_now, self.deadline = True, 0.0

@@ -162,11 +162,9 @@ class SnapshotSender:
 
     def handle_install_snapshot_response(self, peer: str, response: InstallSnapshotResponse) -> None:
         """Send the chunk that the follower requests, or resume log replication after the snapshot if it needs no more.
-        Ignores responses from other terms and transfers."""
+        Ignores responses from other transfers."""
         transfer, progress = self._transfers.get(peer), self._replication.progress.get(peer)
-        if transfer is None or progress is None:
-            return
-        if response.term != self._election.term or response.transfer_id != transfer.transfer_id:
+        if transfer is None or progress is None or response.transfer_id != transfer.transfer_id:
             return
         if response.next_offset < transfer.source.size_bytes:
             transfer.offset = response.next_offset
@@ -238,8 +236,7 @@ class SnapshotReceiver:
         """Handle InstallSnapshot (figure 13): schedule the write of the expected chunk, or respond with the offset that
         is needed instead. A snapshot whose last entry this node already has is acknowledged without being received,
         unless it can repair the state machine."""
-        if not self._election.accept_leader(leader, request.term):
-            return
+        self._election.accept_leader(leader)
         self._election.become_follower(request.term, leader)
         index = request.last_included_index
         is_in_log = self._log.term_at(index) == request.last_included_term

@@ -46,7 +46,15 @@ from .replication import Replication
 _log = logging.getLogger(__name__)
 
 _RETRY_INTERVAL_SECONDS = 0.5
-_HANDLED_WHILE_QUERYING = (RecoveryRequest, RecoveryResponse, DamageReport, NodeRemoved, ReadIndex, ReadIndexResponse)
+_HANDLED_WHILE_QUERYING = (
+    AppendEntries,
+    RecoveryRequest,
+    RecoveryResponse,
+    DamageReport,
+    NodeRemoved,
+    ReadIndex,
+    ReadIndexResponse,
+)
 
 
 class LogRecovery:
@@ -85,8 +93,9 @@ class LogRecovery:
 
     def handle_match_index_check(self, leader: str, request: MatchIndexCheck) -> None:
         """Start to recover if the log ends before an entry that this node has acknowledged to the current leader."""
+        self._election.accept_leader(leader)
         last_index = self._log.last_index
-        if not self._election.accept_leader(leader, request.term) or last_index >= request.match_index:
+        if last_index >= request.match_index:
             return
         _log.error(
             "this node acknowledged entry %d to the leader %s, but its log ends at entry %d: its disk has lost writes, "
@@ -100,21 +109,23 @@ class LogRecovery:
         self._election.become_follower(request.term, leader)
         self._start_round(is_second=False)
 
-    def intercept(self, sender: str, message: object) -> bool:
-        """Handle a message that this node must not act on yet, and return True. Otherwise, return False.
+    def ignores(self, message: object) -> bool:
+        """Return whether this node must drop a message unread, because it may have forgotten its term and its vote."""
+        return self.is_querying and not isinstance(message, _HANDLED_WHILE_QUERYING)
+
+    def intercept(self, leader: str, request: AppendEntries) -> bool:
+        """Handle AppendEntries if this node must not accept entries yet, and return True. Otherwise, return False.
 
         The node still learns who leads, so that it can forward requests. A placeholder state machine accepts no
         entries, because replaying old ones would replace the current keyring with an earlier one.
         """
         if not (self.is_querying or self._damage.state_is_placeholder):
             return False
-        if isinstance(message, AppendEntries):
-            if self._election.accept_leader(sender, message.term):
-                self._election.become_follower(message.term, sender)
-                if not self.is_querying:
-                    self._replication.send_keepalive(sender, message)
-            return True
-        return self.is_querying and not isinstance(message, _HANDLED_WHILE_QUERYING)
+        self._election.accept_leader(leader)
+        self._election.become_follower(request.term, leader)
+        if not self.is_querying:
+            self._replication.send_keepalive(leader, request)
+        return True
 
     def _start_round(self, *, is_second: bool) -> None:
         """Discard all responses, and choose a request ID that no earlier request has had, even before a restart."""

@@ -49,6 +49,18 @@ class AppendEntriesDelayed:
 SAFE_DURING_CYCLE = (AppendEntriesResponse, ReadIndex, ReadIndexResponse, AppendEntriesDelayed)
 """The messages that change neither the log nor the term, and so need not wait for the disk."""
 
+_REQUESTS = (AppendEntries, messages.InstallSnapshot, messages.MatchIndexCheck, messages.RequestVote)
+_RESPONSES = (AppendEntriesResponse, messages.InstallSnapshotResponse, messages.RequestVoteResponse)
+_PRE_VOTES = (messages.PreVote, messages.PreVoteResponse)
+_VALID_IN_ANY_TERM = (
+    ReadIndex,
+    ReadIndexResponse,
+    messages.NodeRemoved,
+    messages.DamageReport,
+    messages.RecoveryRequest,
+    messages.RecoveryResponse,
+)
+
 
 class RemovedFromCluster(Exception):
     """This node is not part of the committed configuration at ``index``, and must stop."""
@@ -129,13 +141,13 @@ class Raft:
             # The three RPCs of the paper
             messages.RequestVote: election.handle_request_vote,
             messages.RequestVoteResponse: election.handle_request_vote_response,
-            messages.AppendEntries: replication.handle_append_entries,
+            messages.AppendEntries: self._handle_append_entries,
             messages.AppendEntriesResponse: replication.handle_append_entries_response,
             messages.InstallSnapshot: self._snapshot_receiver.handle_install_snapshot,
             messages.InstallSnapshotResponse: self._snapshot_sender.handle_install_snapshot_response,
-            messages.StaleTermResponse: election.handle_stale_term_response,
+            messages.StaleTermResponse: lambda sender, response: None,  # it contains nothing but its term
             # From the dissertation
-            messages.PreVote: self._handle_pre_vote,
+            messages.PreVote: election.handle_pre_vote,
             messages.PreVoteResponse: election.handle_pre_vote_response,
             messages.TimeoutNow: election.handle_timeout_now,
             messages.ReadIndex: self.reads.handle_read_index,
@@ -178,14 +190,44 @@ class Raft:
         RemovedFromCluster if this node must stop.
         """
         was_leader = self.is_leader
-        if not (self.damage.log_incomplete and self.recovery.intercept(sender, message)):
-            self._handlers[type(message)](sender, message)
+        if not self.recovery.ignores(message):
+            if self._check_term(sender, message):
+                self._handlers[type(message)](sender, message)
+            if isinstance(message, messages.PreVote) and sender not in self.replication.progress:
+                self._notify_removed(sender)  # in any term, because a removed node usually has an old one
         if isinstance(message, SAFE_DURING_CYCLE):
             return self._requires_cycle(message)
         if self.is_leader and not was_leader:
             self.replication.send_append_entries()  # announce the new leader before another node times out (§5.2)
         self._handle_state_change()
         return True
+
+    def _check_term(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
+        """Apply the rules for terms (§5.1), and return whether to handle the message.
+
+        An earlier term is rejected, and a later one makes this node a follower. No handler compares terms again.
+        """
+        if isinstance(message, _VALID_IN_ANY_TERM):
+            return True
+        if isinstance(message, AppendEntriesDelayed):  # its term cannot be adopted while the disk is busy
+            return message.request.term == self.term
+        if isinstance(message, _RESPONSES):  # they repeat the term of this node's request, so they bring no news
+            return message.term == self.term
+        # A pre-vote names the term after the pre-candidate's own, which no node may enter because of it.
+        term = message.term - 1 if isinstance(message, _PRE_VOTES) else message.term
+        if term < self.term:
+            if isinstance(message, (*_REQUESTS, messages.PreVote)):
+                self.outbox.send_after_sync(sender, messages.StaleTermResponse(self.term))
+            return False
+        if isinstance(message, messages.RequestVote) and self.election.ignores_candidate(message):
+            return False
+        if term > self.term and isinstance(message, (*_REQUESTS, messages.StaleTermResponse)):
+            self.election.become_follower(term)
+        return True
+
+    def _handle_append_entries(self, leader: str, request: AppendEntries) -> None:
+        if not (self.damage.log_incomplete and self.recovery.intercept(leader, request)):
+            self.replication.handle_append_entries(leader, request)
 
     def _requires_cycle(self, message: Message | AppendEntriesDelayed) -> bool:
         """Return whether a message from ``SAFE_DURING_CYCLE`` that was just handled has left work for a cycle."""
@@ -396,12 +438,6 @@ class Raft:
         self.leadership_transfer.complete()
 
     # Removed nodes
-
-    def _handle_pre_vote(self, sender: str, request: messages.PreVote) -> None:
-        """Handle PreVote, and tell a sender that is not a member that it was removed."""
-        self.election.handle_pre_vote(sender, request)
-        if sender not in self.replication.progress:
-            self._notify_removed(sender)
 
     def _notify_removed(self, peer: str) -> bool:
         """Send NodeRemoved to a non-member if this node's configuration is committed and current. Returns whether it

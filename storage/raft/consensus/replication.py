@@ -268,9 +268,9 @@ class Replication:
 
     def handle_append_entries_response(self, peer: str, response: AppendEntriesResponse) -> None:
         """Update a member's progress, lease and round trip from its response, and back up its next index after a
-        rejection. Ignores responses from other terms, from non-members, and beyond the end of the log."""
+        rejection. Ignores responses from non-members, and those beyond the end of the log."""
         progress = self.progress.get(peer)
-        if response.term != self._adapter.term or not self._is_leader or progress is None:
+        if not self._is_leader or progress is None:
             return
         if response.next_index - 1 > self._log.last_index:
             return
@@ -360,12 +360,11 @@ class Replication:
     # A follower
 
     def handle_append_entries(self, leader: str, request: AppendEntries) -> None:
-        """Handle AppendEntries (§5.3): check the term and the preceding entry, truncate conflicting entries, append the
-        new ones, advance the commit index, and respond once the log is durable. Raises LogDiverged if the leader
-        contradicts a committed entry."""
+        """Handle AppendEntries (§5.3): check the preceding entry, truncate conflicting entries, append the new ones,
+        advance the commit index, and respond once the log is durable. Raises LogDiverged if the leader contradicts a
+        committed entry."""
         log, election = self._log, self._election
-        if not election.accept_leader(leader, request.term):
-            return
+        election.accept_leader(leader)
         election.extend_leader_lease(request.lease_seconds)
         self._timeouts.adopt_leader_timeout(request.election_timeout_seconds)
         own_prev_term = log.term_at(request.prev_log_index)
@@ -417,13 +416,13 @@ class Replication:
     def send_keepalive(self, leader: str, request: AppendEntries) -> None:
         """Respond to an AppendEntries that cannot be handled yet, without acknowledging any entry. This resets the
         election timer and renews the lease, so that the leader does not lose its quorum."""
-        election, term = self._election, self._adapter.term
-        if leader != election.leader_id or request.term != term or self._log.must_sync_before_sending:
+        election = self._election
+        if leader != election.leader_id or self._log.must_sync_before_sending:
             return
         election.reset_timer()
         election.extend_leader_lease(request.lease_seconds)
         response = AppendEntriesResponse(
-            term=term,
+            term=request.term,
             success=True,
             next_index=1,  # a match index of 0, which cannot change the leader's progress
             conflict=False,
