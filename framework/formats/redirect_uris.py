@@ -15,6 +15,10 @@ _LOOPBACK_URI: Final = re.compile(
     r"(?::(?P<port>[0-9]{0,5}))?(?P<rest>[/?#].*)?",
     re.ASCII | re.IGNORECASE,
 )
+_ORIGIN: Final = re.compile(
+    r"(?P<origin>[a-z][a-z0-9+.-]*://(?:[\w.-]+|\[[0-9a-f:]+\])(?::[0-9]+)?)(?:[/?#]|$)", re.ASCII
+)
+_DEFAULT_PORT: Final = re.compile(r"^(http://.*):80$|^(https://.*):443$")
 _MAX_PORT: Final = 65535
 
 
@@ -24,6 +28,12 @@ def is_allowed_redirect(uri: str, allowed: Collection[str]) -> bool:
         return True
     loopback = _without_loopback_port(uri)
     return loopback is not None and loopback in map(_without_loopback_port, allowed)
+
+
+def is_allowed_origin(origin: str, allowed: Collection[str]) -> bool:
+    """Return whether a browser's ``Origin`` header names the origin of one of the ``allowed`` redirect URIs."""
+    matches = filter(None, (_ORIGIN.match(uri.lower()) for uri in allowed))
+    return is_allowed_redirect(origin, [_DEFAULT_PORT.sub(r"\1\2", match["origin"]) for match in matches])
 
 
 def _without_loopback_port(uri: str) -> str | None:

@@ -849,6 +849,13 @@ INTENDED = (
         r".*(GET|LIST) identity/oidc/(provider|client).*",
     ),
     Intended(
+        "Caveau's OIDC provider names its issuer in authorization responses (RFC 9207), and its discovery document "
+        "lists its claims, response modes, prompts and languages. OpenBao's does neither.",
+        r"keys (iss|(authorization_response_iss_parameter|claims_parameter|response_modes|prompt_values|ui_locales)"
+        r"_supported)|\w+ claims_supported.*",
+        r".*(GET|POST) identity/oidc/provider/.*",
+    ),
+    Intended(
         "In an OIDC authorization request, Caveau treats `max_age=0` as a request for a new login, as OpenID Connect "
         "Core specifies. OpenBao rejects the value as invalid.",
         r"value error(_description)?",

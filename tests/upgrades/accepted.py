@@ -80,6 +80,16 @@ LISTED = {
     "Deleting an auth role ends its refresh tokens": SecurityFix("access outlived the role that gave it"),
     "Templates cannot set `sid` or `azp`": SecurityFix("a template could forge the session or the client of a token"),
     "Redirect URIs are compared strictly": SecurityFix("a code could be sent to an address that was not registered"),
+    "The provider follows more request parameters": CorrectedResult(
+        "a client got its code in the wrong place, or for a user whom it had ruled out"
+    ),
+    "Every authorization response names its issuer": CorrectedResult(
+        "RFC 9207 requires iss for all clients or none, and RFC 6749 has no invalid_grant at this endpoint"
+    ),
+    "A reused authorization code revokes its access token": SecurityFix("the thief of a code kept their access"),
+    "Applications in the browser need no CORS settings": CorrectedResult(
+        "such applications could not log in, and allowing their origin locked out the web UI"
+    ),
     # Users
     "More events revoke credentials": SecurityFix("credentials outlived the access of their holder or issuer"),
     "Offboarding covers disabled userpass mounts": SecurityFix("restoring the mount let an offboarded user log in"),

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import gzip
 import mimetypes
+import re
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
+AUTHORIZATION_PAGE: Final = re.compile(r"/ui/vault/(?P<api_path>(?:[^/]+/)*identity/oidc/provider/[^/]+/authorize)/?")
+"""The authorization endpoint of an OIDC provider."""
+_LOGIN_CALLBACK: Final = re.compile(r"/ui/vault/auth/.+/oidc/callback/?")  # can continue as the authorization page
 _STATIC_DIRECTORY = Path(__file__).parent / "static"
 _INDEX: Final = "index.html"
 _MAX_ROUTE_DEPTH: Final = 256
@@ -61,6 +65,11 @@ def find(path: str, encodings: str = "") -> File | None:
     # The page refers to its files with relative URLs, because a reverse proxy may serve the UI under a sub-path that
     # the server does not know. From a nested route, those URLs must first go back up to /ui/.
     headers, content = _load_files()[_INDEX][0]
+    if AUTHORIZATION_PAGE.fullmatch(path) or _LOGIN_CALLBACK.fullmatch(path):
+        # With response_mode=form_post, the page submits a form to the application. Browsers also apply form-action to
+        # the application's own redirects after that, so it cannot name one origin.
+        policy = headers["Content-Security-Policy"].replace("form-action 'none'", "form-action http: https:")
+        headers = {**headers, "Content-Security-Policy": policy}
     depth = min(path.count("/") - 2, _MAX_ROUTE_DEPTH)
     index = File(headers, content.replace(b'="./', b'="./' + b"../" * depth))
     return index.compressed() if use_gzip else index

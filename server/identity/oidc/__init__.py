@@ -3,8 +3,8 @@
 Identity tokens are implemented in ``keys.py``, ``roles.py`` (including token and introspect) and ``wellknown.py``
 (including the issuer). The provider is configured in ``clients.py``, ``assignments.py``, ``scopes.py`` and
 ``providers.py``, and its flows are in ``authorize.py``, ``token.py`` (including userinfo), ``refresh.py`` and
-``logout.py``. ``session.py`` finds the user's login. ``signing.py`` and ``template.py`` do no I/O. ``records.py``
-defines the stored records.
+``logout.py``. ``session.py`` finds the user's login. ``parameters.py``, ``signing.py`` and ``template.py`` do no I/O.
+``records.py`` defines the stored records.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class OidcRoutes(LogoutRoutes, RoleRoutes, TokenRoutes):
 
 
 def expiry_handlers(router: Router, expiry: Expiry) -> Mapping[str, ExpiryHandler]:
-    """Return the OIDC handlers for a namespace's expiry index, by entry kind. They rotate keys and delete unused
+    """Return the OIDC handlers for a namespace's expiry index, by entry kind. They rotate keys and delete
     authorization codes.
     """
 

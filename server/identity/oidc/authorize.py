@@ -12,9 +12,9 @@ from __future__ import annotations
 
 import hashlib
 import re
-from typing import Annotated, Final
+from typing import Final
 
-from ....framework import Field, Response, read, update
+from ....framework import Response, read, update
 from ....framework.formats.redirect_uris import is_allowed_redirect
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
@@ -22,47 +22,19 @@ from ...access.tokens.tokens import TokenEntry, random_id
 from ..records import Profile
 from . import signing
 from .assignments import AssignmentRoutes
-from .base import Name, OAuthError
+from .base import OAuthError
 from .clients import PUBLIC
+from .parameters import CHALLENGE_METHODS, RESPONSE_MODES, UNSUPPORTED_PARAMETERS, AuthorizeParams, parse_claims
 from .providers import ProviderRoutes, provider_issuer
 from .records import Client, Code, Provider
 from .scopes import OPENID, allowed_scopes
 from .session import is_login_after_challenge, login_token, new_login_challenge, source_token
 
 CODE_KIND: Final = "oidc-code"
-"""The kind of entries in the expiry index that delete unused codes."""
+"""The kind of entries in the expiry index that delete codes."""
 _CODE_TTL_SECONDS = 300
 _CODE_LENGTH = 32
 _CHALLENGE_PATTERN = re.compile(r"[A-Za-z0-9\-._~]{43,128}")  # RFC 7636 section 4.2
-_CHALLENGE_METHODS = ("plain", "S256")
-
-
-class AuthorizeParams(Name):
-    client_id: Annotated[str, Field("ID of the client.")] = ""
-    scope: Annotated[str, Field("Scopes, separated by spaces; must include openid.")] = ""
-    redirect_uri: Annotated[str, Field("Where to redirect the user.")] = ""
-    response_type: Annotated[str, Field("The type of response; must be code.")] = ""
-    state: Annotated[str, Field("Opaque value that is returned to the client unchanged.")] = ""
-    nonce: Annotated[str, Field("Value for the nonce claim in the ID token.")] = ""
-    max_age: Annotated[int, Field("Maximum time since the user's login, in seconds.")] = 0
-    code_challenge: Annotated[str, Field("PKCE code challenge.")] = ""
-    code_challenge_method: Annotated[
-        str, Field("How the challenge was computed from the code verifier: plain or S256.")
-    ] = "plain"
-    request: Annotated[str, Field("Not supported.")] = ""
-    request_uri: Annotated[str, Field("Not supported.")] = ""
-    prompt: Annotated[
-        str, Field("Required interactions, separated by spaces: login, consent or select_account. Or none.")
-    ] = ""
-    id_token_hint: Annotated[
-        str, Field("With prompt=none: an ID token of the user who is expected to be logged in.", sensitive=True)
-    ] = ""
-    login_challenge: Annotated[
-        str, Field("With prompt=login or max_age: the result of authorize/check from before the user logged in.")
-    ] = ""
-    confirmed: Annotated[
-        bool, Field("With prompt=consent or select_account: whether the user has agreed to use this account.")
-    ] = False
 
 
 class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
@@ -92,10 +64,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         return Response(data={"login_challenge": new_login_challenge(req, _request_identity(p)), **issuer}, bare=True)
 
     async def _issuer_parameter(self, req: CoreRequest, p: AuthorizeParams) -> dict[str, str]:
-        """Return ``iss`` if the client gets it. RFC 9207 requires it in error responses too."""
-        client = await self.client_by_id(req.storage, p.client_id) if p.client_id else None
-        if client is None or not client.uses_extensions:
-            return {}
+        """Return the ``iss`` parameter. RFC 9207 requires it in error responses too."""
         provider = await self.oidc.providers.get(req.storage, p.name)
         return {"iss": provider_issuer(req, p.name, provider)} if provider else {}
 
@@ -103,10 +72,11 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         """Check what does not depend on the user, and return the provider and the client. Raises OAuthError."""
         # Checked first, because the user must not be redirected to an unverified client.
         client = await self._validate_client(req.storage, p)
-        if p.request:
-            raise OAuthError("request_not_supported", "request parameter is not supported")
-        if p.request_uri:
-            raise OAuthError("request_uri_not_supported", "request_uri parameter is not supported")
+        for name in UNSUPPORTED_PARAMETERS:
+            if getattr(p, name):
+                raise OAuthError(f"{name}_not_supported", f"{name} parameter is not supported")
+        if p.response_mode not in ("", *RESPONSE_MODES):
+            raise OAuthError("invalid_request", f"response_mode must be one of {', '.join(RESPONSE_MODES)}")
         provider = await self.oidc.providers.get(req.storage, p.name)
         if provider is None:
             raise OAuthError("invalid_request", "provider not found")
@@ -119,7 +89,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         if not provider.allows(client.client_id):
             raise OAuthError("unauthorized_client", "client is not authorized to use the provider")
         if not client.authorization_code:
-            raise OAuthError("invalid_grant", "client not allowed to perform authorization code credential flow")
+            raise OAuthError("unauthorized_client", "client not allowed to perform authorization code credential flow")
         prompts = set(p.prompt.split())
         if "none" in prompts and len(prompts) > 1:
             raise OAuthError("invalid_request", "prompt=none cannot be combined with other values")
@@ -131,10 +101,13 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         """Check that the caller may log in to the client, and return the record for the code. Raises OAuthError."""
         identity = await self._caller_profile(req)
         login = await login_token(req, req.caller)
-        _check_interaction(req, p, identity, login)  # first, so that the user can switch to an assigned account
+        required = parse_claims(p.claims)
+        # Checked first, so that the user can switch to an assigned account.
+        _check_interaction(req, p, login, _is_expected_user(p, required.subject, identity))
         if not await self.is_assigned(req.storage, client, identity):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
         self._check_challenge(client, p)
+        has_auth_time = required.needs_auth_time or "max_age" in p.given or client.uses_extensions
         return Code(
             provider=p.name,
             client_id=client.client_id,
@@ -145,7 +118,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             nonce=p.nonce,
             code_challenge=p.code_challenge,
             code_challenge_method=p.code_challenge_method if p.code_challenge else "",
-            auth_time=int(login.creation_time) if "max_age" in p.given or client.uses_extensions else 0,
+            auth_time=int(login.creation_time) if has_auth_time else 0,
             session=req.caller.key if client.uses_extensions and req.caller.is_direct_login else "",
             client_instance=client.instance,
             source=await source_token(req, identity.id),
@@ -182,7 +155,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             if client.client_type == PUBLIC:
                 raise OAuthError("invalid_request", "PKCE is required for public clients")
             return
-        if p.code_challenge_method not in _CHALLENGE_METHODS:
+        if p.code_challenge_method not in CHALLENGE_METHODS:
             raise OAuthError("invalid_request", "invalid code_challenge_method")
         if not _CHALLENGE_PATTERN.fullmatch(p.code_challenge):
             raise OAuthError("invalid_request", "invalid code_challenge")
@@ -193,18 +166,22 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         self.oidc.codes.put(req.storage, name, code)
         req.tenant.expiry.add(req.root, code.expires, CODE_KIND, name)
 
-    async def redeem_code(self, req: CoreRequest, raw_code: str) -> Code | None:
-        """Redeem an authorization code, which invalidates it. Returns None if the code is unknown or has expired."""
+    def delete_code(self, req: CoreRequest, raw_code: str, code: Code) -> None:
+        """Delete the record of an authorization code."""
         name = code_name(raw_code)
-        code = await self.oidc.codes.get(req.storage, name)
-        if code is not None:
-            self.oidc.codes.delete(req.storage, name)
-            req.tenant.expiry.remove(req.root, code.expires, CODE_KIND, name)
-        return None if code is None or code.expires <= self.clock.time() else code
+        self.oidc.codes.delete(req.storage, name)
+        req.tenant.expiry.remove(req.root, code.expires, CODE_KIND, name)
 
 
-def _check_interaction(req: CoreRequest, p: AuthorizeParams, identity: Profile, login: TokenEntry) -> None:
-    """Raise OAuthError if ``prompt`` or ``max_age`` requires something that the user has not done yet.
+def _is_expected_user(p: AuthorizeParams, subject: object, identity: Profile) -> bool:
+    """Return whether the user is the one whom ``id_token_hint`` and ``claims`` name, if any (section 3.1.2.2)."""
+    # The hint can only prevent a login, so its signature does not matter.
+    hinted = signing.unverified_claim(p.id_token_hint, "sub") if p.id_token_hint else None
+    return all(expected in (None, identity.id) for expected in (subject, hinted))
+
+
+def _check_interaction(req: CoreRequest, p: AuthorizeParams, login: TokenEntry, is_expected_user: bool) -> None:
+    """Raise OAuthError if the request requires something that the user has not done yet.
 
     Unknown values of ``prompt`` are ignored, as section 3.1.2.1 allows.
     """
@@ -217,9 +194,10 @@ def _check_interaction(req: CoreRequest, p: AuthorizeParams, identity: Profile, 
     if "max_age" in p.given and is_too_old and not just_logged_in:
         error = "login_required" if "none" in prompts else "max_age_violation"
         raise OAuthError(error, "active re-authentication is required by max_age")
-    # The hint can only prevent a login, so its signature does not matter.
-    if "none" in prompts and p.id_token_hint and signing.unverified_claim(p.id_token_hint, "sub") != identity.id:
-        raise OAuthError("login_required", "the user in id_token_hint is not logged in")
+    if not is_expected_user:
+        # The user gets one chance to switch accounts. Asking again would keep them on the login page forever.
+        error = "access_denied" if just_logged_in else "login_required"
+        raise OAuthError(error, "the user in id_token_hint or claims is not logged in")
     if "consent" in prompts and not p.confirmed:
         raise OAuthError("consent_required", "the user's consent is required by prompt=consent")
     if "select_account" in prompts and not (p.confirmed or just_logged_in):

@@ -24,6 +24,9 @@ ROTATION_KIND = "oidc-key"
 """The kind of entries in the expiry index that rotate keys."""
 _MIN_ROTATION_PERIOD_SECONDS = 60
 _MAX_VERIFICATION_PERIODS = 10  # in rotation periods
+# An application sends its ID token with a logout, often weeks after the token has expired. With daily rotation, this
+# many public keys verify the tokens of more than three months.
+_MAX_UNPUBLISHED_KEYS = 100
 
 
 class KeyParams(Name, fields_of=Key): ...
@@ -140,7 +143,8 @@ def _retire_signing_pair(key: Key, until: float, now: float, successor: signing.
     ``successor`` becomes the signing pair. Without one, the unused next pair is discarded too.
     """
     assert key.signing is not None
-    retired = (*((expires, jwk) for expires, jwk in key.retired if expires > now), (until, key.signing.jwk))
+    unpublished = [entry for entry in key.retired if entry[0] <= now][-_MAX_UNPUBLISHED_KEYS:]
+    retired = (*unpublished, *(entry for entry in key.retired if entry[0] > now), (until, key.signing.jwk))
     return replace(key, signing=successor, following=None, retired=retired)
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hmac
+import math
 import urllib.parse
 from typing import Annotated, Any, Final
 
@@ -34,6 +35,8 @@ class LogoutParams(RedirectParams):
         str, Field("An ID token that the client received for the user. It may have expired.", sensitive=True)
     ] = ""
     state: Annotated[str, Field("Opaque value that is returned to the client unchanged.")] = ""
+    logout_hint: Annotated[str, Field("The user to log out. A browser has only one session to choose from.")] = ""
+    ui_locales: Annotated[str, Field("Preferred languages of the logout page, which is always in English.")] = ""
 
 
 class LogoutCheckParams(RedirectParams):
@@ -88,7 +91,8 @@ class LogoutRoutes(ProviderRoutes):
         client = await self._allowed_client(req, provider, client_id)
         if client is None or p.client_id not in ("", client_id):
             return None
-        jwks = await self.jwks(req.storage, [client.key])
+        # The hint may be older than every published key. It grants no access, so any key that we still have will do.
+        jwks = existing(await self.oidc.keys.get(req.storage, client.key)).jwks(-math.inf)
         try:
             claims = await asyncio.to_thread(signing.verify, p.id_token_hint, jwks)
         except ValueError:

@@ -7,13 +7,19 @@ from typing import Annotated, Any
 
 from ....framework import Field, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, existing
+from ....framework.formats.redirect_uris import is_allowed_origin
+from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
+from . import template
 from .base import ISSUER_WARNING, Name, check_issuer, oidc_url, requested_changes
 from .clients import ClientRoutes
-from .records import ANY, Provider
+from .parameters import CHALLENGE_METHODS, PROMPTS, RESPONSE_MODES
+from .records import ANY, Provider, Scope
 from .scopes import OPENID, STANDARD_SCOPES, ScopeRoutes
 from .signing import ALGORITHMS
 from .wellknown import CACHE_HEADERS, WellKnownRoutes
+
+_ID_TOKEN_CLAIMS = ("iss", "sub", "aud", "exp", "iat", "auth_time", "nonce", "sid", "at_hash", "c_hash", "namespace")
 
 
 class ProviderParams(Name, fields_of=Provider): ...
@@ -84,6 +90,11 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         issuer = provider_issuer(req, p.name, provider)
         clients = [client async for _, client in self.oidc.clients.items(req.storage) if client.standard_scopes]
         standard_scopes = STANDARD_SCOPES if any(provider.allows(client.client_id) for client in clients) else ()
+        scopes = {name: STANDARD_SCOPES[name] for name in standard_scopes}
+        for name in provider.scopes_supported:
+            scopes[name] = tuple(
+                template.claims_of((await self.oidc.scopes.get(req.storage, name) or Scope()).template)
+            )
         document = {
             "issuer": issuer,
             "jwks_uri": f"{issuer}/.well-known/keys",
@@ -96,13 +107,27 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
             "id_token_signing_alg_values_supported": ALGORITHMS,
             "response_types_supported": ["code"],
             "scopes_supported": list(dict.fromkeys([*provider.scopes_supported, *standard_scopes, OPENID])),
-            "claims_supported": [],
+            "claims_supported": sorted(set(_ID_TOKEN_CLAIMS).union(*scopes.values())),
+            "claims_parameter_supported": False,
+            "response_modes_supported": RESPONSE_MODES,
+            "prompt_values_supported": PROMPTS,
+            "ui_locales_supported": ["en"],
+            "authorization_response_iss_parameter_supported": True,
             "subject_types_supported": ["public"],
             "grant_types_supported": ["authorization_code", "client_credentials", "refresh_token"],
             "token_endpoint_auth_methods_supported": ["none", "client_secret_basic", "client_secret_post"],
-            "code_challenge_methods_supported": ["plain", "S256"],
+            "code_challenge_methods_supported": list(CHALLENGE_METHODS),
         }
-        return Response(data=document, bare=True, headers=CACHE_HEADERS)
+        # Without Vary, a cache could give an application in the browser a copy that has no CORS headers.
+        return Response(data=document, bare=True, headers={**CACHE_HEADERS, "Vary": "Origin"})
+
+    async def is_client_origin(self, view: ReadView, name: str, origin: str) -> bool:
+        """Return whether a client of the provider ``name`` has a redirect URI with this origin."""
+        if (provider := await self.oidc.providers.get(view, name)) is not None:
+            async for _, client in self.oidc.clients.items(view):
+                if provider.allows(client.client_id) and is_allowed_origin(origin, client.redirect_uris):
+                    return True
+        return False
 
 
 def provider_issuer(req: CoreRequest, name: str, provider: Provider) -> str:

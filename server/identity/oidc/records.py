@@ -36,7 +36,7 @@ class Key(Settings):
     next_rotation: float = 0.0
     signing: KeyPair | None = None  # None for the default key before its first use
     following: KeyPair | None = None
-    # pairs of the time until which a JWK is published, and the JWK
+    # Pairs of the time until which a JWK is published, and the JWK. After that time, it only verifies logout requests.
     retired: tuple[tuple[float, Mapping[str, str]], ...] = ()
 
     @classmethod
@@ -131,7 +131,7 @@ class Client(Settings):
 
     @property
     def uses_extensions(self) -> bool:
-        """Whether the client has a setting that Vault lacks. Other clients get exactly Vault's claims and fields."""
+        """Whether the client has a setting that Vault lacks. Other clients get exactly Vault's claims and tokens."""
         return bool(self.standard_scopes or self.refresh_token_ttl or self.post_logout_redirect_uris)
 
     def is_same(self, client_id: str, instance: str) -> bool:
@@ -172,8 +172,9 @@ class Code(Settings):
     # key of the user's token; empty unless that is a direct login and the client uses extensions
     session: str = later_field("", ignorable=True)
     client_instance: str = later_field("")
-    # Set once the code has been exchanged for a refresh token, which is revoked if the code is used again.
-    grant_name: str = later_field("")
+    # A used code is kept for as long as its tokens are valid, so that a second use can revoke them.
+    is_used: bool = later_field(False)
+    grant_name: str = later_field("")  # set if the code was exchanged for a refresh token
     source: str = later_field("", ignorable=True)  # see ``session.source_token``
     is_delegated: bool = later_field(False, ignorable=True)  # the user's token is not a direct login
 

@@ -17,8 +17,12 @@ from .base import Name, OAuthError, OidcEngine, check_unused
 from .records import Client, Provider, Scope
 
 OPENID = "openid"
-STANDARD_SCOPES = ("profile", "email", "groups")
-"""The built-in scopes, which only clients with ``standard_scopes`` can request."""
+STANDARD_SCOPES = {
+    "profile": ("name", "preferred_username"),
+    "email": ("email", "email_verified"),
+    "groups": ("groups",),
+}
+"""The built-in scopes with their claims, which only clients with ``standard_scopes`` can request."""
 
 
 class ScopeParams(Name, fields_of=Scope): ...

@@ -10,6 +10,7 @@ import asyncio
 import base64
 import hashlib
 import hmac
+import re
 import urllib.parse
 import uuid
 from dataclasses import replace
@@ -22,7 +23,7 @@ from ...access.tokens.tokens import TokenEntry
 from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from . import refresh, signing
-from .authorize import AuthorizeRoutes
+from .authorize import AuthorizeRoutes, code_name
 from .base import Name, OAuthError, basic_claims
 from .clients import CONFIDENTIAL
 from .providers import provider_issuer
@@ -32,6 +33,7 @@ from .session import has_disabled_creator, session_id
 
 _TOKEN_PATH_PREFIX = "oidc/provider/"  # not under an auth mount, so clients cannot create tokens with this path
 _NO_CACHE_HEADERS: Final = {"Cache-Control": "no-store", "Pragma": "no-cache"}
+_NOT_IN_DESCRIPTION: Final = re.compile(r"[^ !#-\[\]-~]")  # RFC 6750 section 3
 _GRANT_TYPES: Final = ("authorization_code", "client_credentials", "refresh_token")
 
 
@@ -115,6 +117,9 @@ class TokenRoutes(AuthorizeRoutes):
         secret_matches = hmac.compare_digest(client.client_secret.encode(), secret.encode("utf-8", "surrogatepass"))
         if client.client_type == CONFIDENTIAL and not secret_matches:
             raise OAuthError("invalid_client", "client failed to authenticate")
+        # RFC 6749 section 2.3 allows only one method. Many clients repeat the same values, which is harmless.
+        if p.client_id not in ("", client_id) or p.client_secret not in ("", secret):
+            raise OAuthError("invalid_request", "the header and the parameters have different credentials")
         return client
 
     async def _redeem(
@@ -123,13 +128,7 @@ class TokenRoutes(AuthorizeRoutes):
         """Exchange an authorization code for tokens. Raises OAuthError."""
         if not p.code:
             raise OAuthError("invalid_request", "code parameter is required")
-        code = await self.redeem_code(req, p.code)
-        if code is not None:
-            _check_code(code, p, client)
-            if code.grant_name:  # Either this request or the first one was not the user's (RFC 6749 section 4.1.2).
-                req.tenant.identity.refresh_grants.delete(req.root, code.entity_id, code.grant_name)
-        if code is None or code.grant_name:
-            raise OAuthError("invalid_grant", "authorization grant is invalid or expired")
+        code = await self._take_code(req, p, client)
         identity = await self.enabled_profile(req, code.entity_id)
         if identity is None:
             raise OAuthError("invalid_request", "identity entity for authorization grant not found")
@@ -146,11 +145,32 @@ class TokenRoutes(AuthorizeRoutes):
         refresh_token = None
         if client.refresh_token_ttl and code.session:
             refresh_token = await refresh.issue(req, client, code, identity)
-        if refresh_token is not None:
-            self.store_code(req, p.code, replace(code, grant_name=refresh_token.grant_name))
         # Only a direct login can give an application access that lasts longer than the token itself.
         login = _Login(identity, code.scopes, claims, refresh_token, source if code.is_delegated else TokenEntry())
-        return await _user_tokens(req, p, provider, client, key, login)
+        response = await _user_tokens(req, p, provider, client, key, login)
+        lifetime = max(response["expires_in"], client.refresh_token_ttl if refresh_token else 0)
+        grant_name = refresh_token.grant_name if refresh_token else ""
+        used = replace(code, is_used=True, grant_name=grant_name, source="", expires=self.clock.time() + lifetime)
+        self.store_code(req, p.code, used)
+        return response
+
+    async def _take_code(self, req: CoreRequest, p: TokenParams, client: Client) -> Code:
+        """Consume the request's authorization code and return its record. Raises OAuthError unless it is valid.
+
+        A second use revokes the tokens of the first, because one of the two was not the user's (RFC 6749 section
+        4.1.2). That takes an otherwise valid request, so that a code from a browser's history cannot log a user out.
+        """
+        code = await self.oidc.codes.get(req.storage, code_name(p.code))
+        if code is not None and code.expires > self.clock.time():
+            if not (code.is_used or code.grant_name):
+                self.delete_code(req, p.code, code)  # a failed attempt consumes the code too
+                _check_code(code, p, client)
+                return code
+            _check_code(code, p, client)
+            self.delete_code(req, p.code, code)  # an access token without a grant depends on this record
+            if code.grant_name:
+                req.tenant.identity.refresh_grants.delete(req.root, code.entity_id, code.grant_name)
+        raise OAuthError("invalid_grant", "authorization grant is invalid or expired")
 
     async def _refresh(
         self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
@@ -216,7 +236,8 @@ class TokenRoutes(AuthorizeRoutes):
         except OAuthError as error:
             if error.error == "access_denied":
                 return error.response(403)
-            challenge = f'Bearer error="{error.error}",error_description="{error}"'
+            description = _NOT_IN_DESCRIPTION.sub("'", str(error))
+            challenge = f'Bearer error="{error.error}",error_description="{description}"'
             status = 400 if error.error == "invalid_request" else 401  # RFC 6750 section 3.1
             return error.response(status, {"WWW-Authenticate": challenge})
 
@@ -243,7 +264,8 @@ class TokenRoutes(AuthorizeRoutes):
         instance = meta.get("client_instance", "")
         if client is None or not client.is_same(meta["client_id"], instance) or not provider.allows(client.client_id):
             raise OAuthError("access_denied", "client is not authorized to use the provider")
-        if await _is_revoked(req, req.token, identity):
+        is_code_reused = "code" in meta and await self.oidc.codes.get(req.storage, meta["code"]) is None
+        if is_code_reused or await _is_revoked(req, req.token, identity):
             raise OAuthError("invalid_token", "access token was revoked")
         if not await self.is_assigned(req.storage, client, identity):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
@@ -347,8 +369,10 @@ async def _create_access_token(
         meta["client_instance"] = client.instance
     if login.refresh_token is not None:
         meta["grant"] = login.refresh_token.grant_name
-    elif generation := await req.tenant.identity.access_token_generations.current(req.root, login.identity.id):
-        meta["generation"] = generation
+    else:
+        meta["code"] = code_name(p.code)
+        if generation := await req.tenant.identity.access_token_generations.current(req.root, login.identity.id):
+            meta["generation"] = generation
     entry = TokenEntry(
         namespace=req.tenant.namespace.token_id,
         path=_token_path(p.name),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import logging
 import math
 from codecs import BOM_UTF8
@@ -29,7 +30,6 @@ from ....framework.metrics import Counter
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...config import ListenerConfig
 from ...core import Core
-from ...http.cors import METHODS
 from ...http.forwarded import client_address, client_certificates
 from ...http.http_request import HttpRequest, Target
 from ...http.redaction import redacted_fields
@@ -37,7 +37,8 @@ from ...http.request_headers import RequestHeaders
 from ...http.response import HttpResponse, build_error_response
 from ...http.ui import files
 from .bodies import BodyReader, BodyRejected
-from .parsing import OPERATIONS, parse_api_path, parse_form, parse_query, pop_read_operation
+from .cross_origin import check_origin
+from .parsing import OPERATIONS, form_as_query, parse_api_path, parse_form, parse_query, pop_read_operation
 from .rendering import allowed_methods, redirect, render, render_error, render_timeout
 
 _log = logging.getLogger("caveau.server.edge")
@@ -94,9 +95,10 @@ class Edge:
         logical_request: LogicalRequest | None = None
         try:
             cached_head = request.cached_head
-            if (origin := request.headers.get("Origin")) is not None or request.method == "OPTIONS":
+            # A node checks the origin before it forwards a request, while the Host header is still the client's.
+            if (origin := request.headers.get("Origin")) and not self._between_nodes:
                 await self._core.role.catch_up()  # other processes can change these settings
-                cors, preflight = self._check_cors(request, origin)
+                cors, preflight = await check_origin(self._core, request, origin)
                 if preflight:
                     return HttpResponse(200, headers=cors)
             if cached_head is None or cached_head.target is None:
@@ -195,24 +197,6 @@ class Edge:
         """Return whether the request reads one of the public status endpoints, which every namespace has."""
         return request.op == "read" and self._core.sealed_api.is_public(self._core.normalized_path(request))
 
-    def _check_cors(self, request: HttpRequest, origin: str | None) -> tuple[dict[str, str], bool]:
-        """Return the CORS headers for a request, and whether it is a preflight request.
-
-        Raises PermissionDenied if the origin is not allowed.
-        """
-        cors = self._core.cors
-        if not cors.enabled or not origin:
-            return {}, False
-        if not cors.allows(origin):
-            raise PermissionDenied("origin not allowed")
-        headers = cors.response_headers(origin)
-        requested_method = request.headers.get("Access-Control-Request-Method")
-        if request.method != "OPTIONS" or requested_method is None:
-            return headers, False
-        if requested_method not in METHODS:
-            raise UnsupportedOperation("", OPERATIONS.values())
-        return headers | cors.preflight_headers(), True
-
     async def _resolve_target(self, request: HttpRequest) -> Target | HttpResponse:
         """Parse the request line into an operation, a path and query parameters, and apply the listener's restrictions.
 
@@ -263,6 +247,12 @@ class Edge:
             if (file := await asyncio.to_thread(files.find, path, encodings)) is not None:
                 await self._core.role.catch_up()
                 return HttpResponse(200, file.content, {**file.headers, **self._core.ui_headers})
+        if self._serves_ui and request.method == "POST" and (page := files.AUTHORIZATION_PAGE.fullmatch(path)):
+            # An application may post its request (OpenID Connect Core 1.0, section 3.1.2.1). A page cannot read a body.
+            anonymous = partial(LogicalRequest, new_request_id(), "update", f"{page['api_path']}/check")
+            with contextlib.suppress(BodyRejected):
+                query = form_as_query(await self._bodies.read(request, anonymous))
+                return HttpResponse(303, headers={"Location": f"?{query}"})
         await self._core.role.catch_up()
         if not self._core.config.ui:
             raise NotFound("the web UI is disabled: set ui = true in the server configuration to enable it")

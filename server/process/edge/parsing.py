@@ -17,6 +17,7 @@ OPERATIONS = {
 }  # fmt: skip
 _BROKEN_ESCAPE = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 _MAX_FORM_FIELDS = 10_000
+_MAX_QUERY_BYTES = 7000  # reverse proxies limit the request line to 8 KiB
 _DECODE_CHUNK_BYTES = 4096  # decoded between two yields to the event loop
 _OCSP_REQUEST = re.compile(r"/v1/.+/ocsp/+M[A-Za-z0-9+/=%]{60,}")
 """An OCSP request in base64 (RFC 6960, appendix A.1). Many clients do not escape its slashes, so it must not be
@@ -65,6 +66,14 @@ async def parse_form(raw: bytes) -> dict[str, Any]:
     except ValueError:
         raise InvalidRequest("error parsing form data") from None
     return {key: ",".join(value) for key, value in values.items()}
+
+
+def form_as_query(raw: bytes) -> str:
+    """Return a form as a query string that is safe in a Location header."""
+    query = urllib.parse.quote_from_bytes(raw[: _MAX_QUERY_BYTES + 1], safe="%&=+")
+    if len(query) > _MAX_QUERY_BYTES:
+        raise InvalidRequest(f"the form must not exceed {_MAX_QUERY_BYTES} bytes")
+    return query
 
 
 async def _percent_decode(text: bytes, yielder: CooperativeYield) -> str:

@@ -245,7 +245,7 @@ export const OTHER: Preset = {
   title: "Other application",
   exampleAddress: "https://app.home.lan",
   redirectUris: [],
-  settings: { refresh_token_ttl: "720h" },
+  settings: { refresh_token_ttl: "720h", refresh_token_reuse_interval: "30s" },
   instructions: "Enter these values in the application's OpenID Connect (OIDC) settings.",
 };
 

@@ -28,7 +28,7 @@ export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Eleme
   const proceed = (next: Promise<NextStep>): void => {
     setStep(null);
     setError(null);
-    next.then((result) => (result.kind === "redirect" ? location.replace(result.url) : setStep(result)), setError);
+    next.then((result) => (result.kind === "redirect" ? result.leave() : setStep(result))).catch(setError);
   };
   useEffect(() => {
     proceed(authorize(request));

@@ -11,6 +11,7 @@ import { PageTitle } from "../components/page-title";
 import { session } from "../session";
 import { logOut } from "./log-out";
 import { parseRedirectUrl, type ProviderRequest } from "./oidc-provider";
+import { withQuery } from "./response-modes";
 
 interface LogoutCheck {
   current_session: boolean;
@@ -30,8 +31,7 @@ export function LogoutPage({ request: { path, parameters, namespace } }: { reque
     if (session.token) await logOut();
     const url = redirect_allowed ? parseRedirectUrl(parameters.post_logout_redirect_uri) : null;
     if (!url) return setIsDone(true);
-    if (parameters.state) url.searchParams.set("state", parameters.state);
-    location.replace(url.href);
+    location.replace(withQuery(url, new URLSearchParams(parameters.state ? { state: parameters.state } : {})));
   };
   useEffect(() => {
     apiRequest<LogoutCheck>("POST", `${path}/check`, parameters, { namespace })

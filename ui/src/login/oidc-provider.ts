@@ -5,6 +5,7 @@ import { ApiError, apiRequest, hasStatus, nullOnClientError } from "../api";
 import { BASE_PATH, currentPagePath } from "../base-url";
 import { session } from "../session";
 import { revokeLogin } from "./log-out";
+import { RESPONSE_MODES } from "./response-modes";
 
 const PROVIDER_URL_PATTERN = /^\/ui\/vault\/((?:[^/]+\/)*)(identity\/oidc\/provider\/[^/]+\/(authorize|logout))\/?$/;
 const UNSAFE_PROTOCOLS = ["javascript:", "data:", "vbscript:", "blob:"];
@@ -25,6 +26,8 @@ export interface ProviderRequest {
   namespace: string;
   path: string;
   parameters: Record<string, string>;
+  /** The parameters for the server. One with conflicting values is a list, which the server rejects if it knows it. */
+  body: Record<string, string | string[]>;
 }
 
 export interface AuthorizationRequest extends ProviderRequest {
@@ -37,8 +40,11 @@ export function currentProviderRequest(endpoint: "authorize" | "logout"): Provid
   const [, namespace = "", path = "", name] = PROVIDER_URL_PATTERN.exec(currentPagePath()) ?? [];
   if (name !== endpoint) return null;
   // Parameters without a value count as omitted (RFC 6749 section 3.1).
-  const parameters = Object.fromEntries([...new URLSearchParams(location.search)].filter(([, value]) => value));
-  return { namespace: namespace.slice(0, -1), path, parameters };
+  const query = new URLSearchParams([...new URLSearchParams(location.search)].filter(([, value]) => value));
+  const body = Object.fromEntries(
+    [...query].map(([key, value]) => [key, new Set(query.getAll(key)).size > 1 ? query.getAll(key) : value]),
+  );
+  return { namespace: namespace.slice(0, -1), path, parameters: Object.fromEntries(query), body };
 }
 
 /** Parse the page's URL as an authorization request. Returns null if it is not one. */
@@ -68,7 +74,7 @@ interface AuthorizationResponse {
 
 /** What has to happen next. With "log out", the user must agree to give up the current session. */
 export type NextStep =
-  | { kind: "redirect"; url: string }
+  | { kind: "redirect"; leave: () => void }
   | { kind: "log in" | "log out"; reason: string }
   | { kind: "confirm"; username: string };
 
@@ -89,17 +95,20 @@ const send = (path: string, body: object, options: { namespace: string; token?: 
 function redirect({ parameters }: ProviderRequest, response: AuthorizationResponse): NextStep {
   const { error = "", error_description: description = error } = response;
   const url = parseRedirectUrl(parameters.redirect_uri);
-  if (NON_REDIRECTABLE_ERRORS.includes(error) || !url) {
+  const deliver = RESPONSE_MODES.get(parameters.response_mode ?? "query");
+  if (NON_REDIRECTABLE_ERRORS.includes(error) || !url || !deliver) {
     throw new Error(`The application sent an invalid authorization request: ${description || "no redirect URI"}.`);
   }
-  for (const [name, value] of Object.entries(response)) if (value) url.searchParams.set(name, String(value));
+  // An error description may contain only printable ASCII without quotes and backslashes (RFC 6749 section 4.1.2.1).
+  const fields = { ...response, error_description: response.error_description?.replace(/[^ !#-[\]-~]/g, "'") };
+  const query = new URLSearchParams(Object.entries(fields).filter((field): field is [string, string] => !!field[1]));
   localStorage.removeItem(LOGIN_CHALLENGE_KEY);
-  return { kind: "redirect", url: url.href };
+  return { kind: "redirect", leave: () => deliver(url, query) };
 }
 
 /** Have the server verify a request that needs no token. Returns a login challenge or an OAuth error. */
-const check = ({ path, parameters, namespace }: ProviderRequest): Promise<AuthorizationResponse> =>
-  send(`${path}/check`, parameters, { namespace, token: "" });
+const check = ({ path, body, namespace }: ProviderRequest): Promise<AuthorizationResponse> =>
+  send(`${path}/check`, body, { namespace, token: "" });
 
 /** Return the step that reports `error` to the application, unless the request itself is invalid. */
 export async function decline(request: ProviderRequest, error: string): Promise<NextStep> {
@@ -118,7 +127,7 @@ export async function requireLogin(request: ProviderRequest, reason = ""): Promi
 
 /** Submit an authorization request, and return what has to happen next. `confirmed` is the user's consent. */
 export async function authorize(request: ProviderRequest, confirmed = false): Promise<NextStep> {
-  const { path, parameters, namespace } = request;
+  const { path, namespace } = request;
   const requireLogout = async (reason: string): Promise<NextStep> =>
     isSilent(request) ? requireLogin(request) : { kind: "log out", reason };
   if (!session.token || session.mustChangePassword) return requireLogin(request);
@@ -129,7 +138,7 @@ export async function authorize(request: ProviderRequest, confirmed = false): Pr
   const lookUpToken = () =>
     nullOnClientError(apiRequest<{ entity_id: string; display_name: string }>("GET", "auth/token/lookup-self"));
   // These two values come last, so that the application's URL cannot supply them.
-  const body = { ...parameters, confirmed, login_challenge: localStorage.getItem(LOGIN_CHALLENGE_KEY) ?? "" };
+  const body = { ...request.body, confirmed, login_challenge: localStorage.getItem(LOGIN_CHALLENGE_KEY) ?? "" };
   let response: AuthorizationResponse;
   try {
     response = await send(path, body, { namespace });

@@ -129,11 +129,11 @@ async def test_changing_the_algorithm_generates_new_keys_and_keeps_the_old_publi
     assert next_key not in {key["kid"] for key in keys}
 
 
-async def test_a_key_does_not_grow_with_its_rotations(provider):
+async def test_a_key_stops_growing_with_its_rotations(provider):
     server = provider.server
     await role(server, rotation_period="1m", verification_ttl="2m")
     sizes = []
-    for _ in range(6):
+    for _ in range(106):
         server.clock.advance(60)
         await server.reap()
         (entry,) = [value for key, value in (await server.plain()).items() if key.endswith("oidc/key/k")]

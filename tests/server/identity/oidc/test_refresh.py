@@ -71,7 +71,7 @@ async def test_a_refresh_can_narrow_the_scopes_but_not_widen_them(app):
 async def test_a_client_without_the_new_settings_gets_what_it_always_got(provider):
     await provider.server.write("entity/id/" + provider.id, metadata={"email": "ada@example.com"})
     response = await provider.authorize(scope="openid profile email groups offline_access")
-    assert response.data.keys() == {"code", "state"}
+    assert response.data.keys() == {"code", "state", "iss"}
     tokens = (await provider.exchange(response.data["code"])).data
     assert tokens.keys() == {"access_token", "expires_in", "id_token", "token_type"}
     assert sorted(unverified_claims(tokens["id_token"])) == [

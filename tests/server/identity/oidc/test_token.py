@@ -274,7 +274,7 @@ async def test_client_credentials_grant(provider):
     assert (claims["sub"], claims["aud"]) == (client["client_id"],) * 2
     assert claims["exp"] - claims["iat"] == data["expires_in"] == 300
     assert await userinfo_error(provider.userinfo(data["access_token"])) == "invalid_token"
-    assert (await provider.authorize()).data["error"] == "invalid_grant"
+    assert (await provider.authorize()).data["error"] == "unauthorized_client"
     await provider.register("app2")
     assert await token_error(provider.exchange("", **params)) == "invalid_grant"
 

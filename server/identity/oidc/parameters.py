@@ -1,0 +1,90 @@
+"""The parameters of an authorization request (OpenID Connect Core 1.0, sections 3.1.2.1, 5.2, 5.5, 6 and 7.2.1).
+
+Every parameter that the specification defines is declared here. Others are ignored, as RFC 6749 requires.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Final, NamedTuple
+
+from ....framework import Field
+from ....framework.formats import jsontext
+from .base import Name, OAuthError
+
+RESPONSE_MODES: Final = ("query", "fragment", "form_post")
+PROMPTS: Final = ("none", "login", "consent", "select_account")
+CHALLENGE_METHODS: Final = ("plain", "S256")
+UNSUPPORTED_PARAMETERS: Final = ("request", "request_uri", "registration")
+"""The specification defines the error ``NAME_not_supported`` for each of these."""
+_MAX_CLAIMS_LENGTH: Final = 8192
+
+
+class AuthorizeParams(Name):
+    client_id: Annotated[str, Field("ID of the client.")] = ""
+    scope: Annotated[str, Field("Scopes, separated by spaces; must include openid.")] = ""
+    redirect_uri: Annotated[str, Field("Where to redirect the user.")] = ""
+    response_type: Annotated[str, Field("The type of response; must be code.")] = ""
+    response_mode: Annotated[
+        str, Field("How the web UI passes the response to the client: query, fragment or form_post.")
+    ] = ""
+    state: Annotated[str, Field("Opaque value that is returned to the client unchanged.")] = ""
+    nonce: Annotated[str, Field("Value for the nonce claim in the ID token.")] = ""
+    max_age: Annotated[int, Field("Maximum time since the user's login, in seconds.")] = 0
+    code_challenge: Annotated[str, Field("PKCE code challenge.")] = ""
+    code_challenge_method: Annotated[
+        str, Field("How the challenge was computed from the code verifier: plain or S256.")
+    ] = "plain"
+    request: Annotated[str, Field("Not supported.")] = ""
+    request_uri: Annotated[str, Field("Not supported.")] = ""
+    registration: Annotated[str, Field("Not supported.")] = ""
+    claims: Annotated[str, Field(
+        "Requirements for the ID token, as JSON: a value for sub, or auth_time. An essential acr is rejected. All "
+        "other claims are selected by scope.",
+    )] = ""  # fmt: skip
+    login_hint: Annotated[str, Field("Username that the login page suggests.")] = ""
+    display: Annotated[str, Field("Preferred layout. The login page adapts to every window and device.")] = ""
+    ui_locales: Annotated[str, Field("Preferred languages of the login page, which is always in English.")] = ""
+    claims_locales: Annotated[str, Field("Preferred languages of the claims, which each have only one value.")] = ""
+    acr_values: Annotated[str, Field("Preferred authentication classes. ID tokens have no acr claim.")] = ""
+    prompt: Annotated[
+        str, Field("Required interactions, separated by spaces: login, consent or select_account. Or none.")
+    ] = ""
+    id_token_hint: Annotated[str, Field("An ID token of the user who must be logged in.", sensitive=True)] = ""
+    login_challenge: Annotated[
+        str, Field("With prompt=login or max_age: the result of authorize/check from before the user logged in.")
+    ] = ""
+    confirmed: Annotated[
+        bool, Field("With prompt=consent or select_account: whether the user has agreed to use this account.")
+    ] = False
+
+
+class Requirements(NamedTuple):
+    """What the client demands of the ID token in the ``claims`` parameter."""
+
+    subject: object  # None if any user may log in
+    needs_auth_time: bool
+
+
+def parse_claims(text: str) -> Requirements:
+    """Parse the ``claims`` parameter. Raises OAuthError if it is malformed or cannot be satisfied.
+
+    The user's own claims are not selected here: the client receives those of its scopes, which section 5.5.1 allows.
+    """
+    try:
+        request = jsontext.loads(text.encode() or b"{}") if len(text) <= _MAX_CLAIMS_LENGTH else ""
+    except ValueError:
+        request = ""
+    claims = _json_object(_json_object(request).get("id_token"))
+    acr = _json_object(claims.get("acr"))
+    if acr.get("essential") and (acr.get("values") or acr.get("value")):  # section 5.5.1.1
+        raise OAuthError("unmet_authentication_requirements", "the provider does not issue the acr claim")
+    return Requirements(_json_object(claims.get("sub")).get("value"), "auth_time" in claims)
+
+
+def _json_object(value: object) -> dict[str, Any]:
+    """Return a member of the ``claims`` parameter. PHP encodes an empty object as ``[]``, so that is accepted too."""
+    if value is None or value == []:
+        return {}
+    if not isinstance(value, dict):
+        raise OAuthError("invalid_request", f"claims must be a JSON object of at most {_MAX_CLAIMS_LENGTH} characters")
+    return value
