@@ -219,9 +219,13 @@ class Userpass(Engine):
     def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
         return internal.get("username", ""), internal.get("uid", "")
 
+    async def has_user(self, storage: ReadView, username: str) -> bool:
+        """Return whether a user exists."""
+        return await self._get_user(storage, username) is not None
+
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         username, uid = account
-        return await self._get_user(storage, username) is not None and await _uid(storage, username) == uid
+        return await self.has_user(storage, username) and await _uid(storage, username) == uid
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", "")}
