@@ -47,6 +47,8 @@ def test_the_default_of_a_stored_field_never_changes():
             )
         elif name not in pinned_defaults and is_later:  # such a field is omitted whenever it has its default
             problems.append(f"add {json.dumps({name: default})} to {record} in {PINNED.name}")
+    found = {record for record, *_ in defaults()}
+    problems += [f"{record} has moved or is gone: rename or remove its line" for record in pinned.keys() - found]
     assert not problems, "\n".join(problems)
     assert pinned.keys() <= {record for record, *_ in defaults()}, f"rename or remove these classes in {PINNED.name}"
 
