@@ -111,6 +111,7 @@ nav:
       - advisories.md
       - benchmarks.md
       - contributing.md
+      - maintaining.md
       - Appendices: []
   - Operations:
       - troubleshooting.md

@@ -7,16 +7,19 @@ from collections.abc import Iterable
 from caveau.tests.differential.intended import INTENDED, Intended
 from caveau.tests.differential.intended_vault import VAULT
 from caveau.tests.differential.sweep import ABSENT
+from caveau.tests.docs.security_tests import AREAS, THREATS, advisory_tests
 from site_reference import ReferencePage
 
 APPENDIX_PATHS = {
     "tests/differential/intended.py": "differences.md",
+    "tests/docs/guarantees.toml": "security-tests.md",
+    "tests/docs/advisories.toml": "advisory-tests.md",
 }
 """Each appendix's path in the site, keyed by its data file. On the site, a link to the file leads to the appendix."""
 
 
 def appendix_pages() -> list[ReferencePage]:
-    return [_differences()]
+    return [_differences(), _guarantees(), _advisories()]
 
 
 def _table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
@@ -55,3 +58,28 @@ A row that does not mention Vault may describe a difference from Vault as well.
 
 {_difference_table(INTENDED)}"""
     return ReferencePage("differences.md", "All API differences", markdown)
+
+
+def _test_list(tests: Iterable[str]) -> str:
+    return "".join(f"- `tests/{test}`\n" for test in tests)
+
+
+def _guarantees() -> ReferencePage:
+    title = "Security guarantees and their tests"
+    parts = [f"# {title}\n\nThe [security model](security.md) summarizes these guarantees.\n"]
+    for threat in THREATS:
+        parts.append(f"## {threat['name']}\n")
+        parts += (f"{guarantee['text']}\n\n{_test_list(guarantee['tests'])}" for guarantee in threat["guarantee"])
+    return ReferencePage("security-tests.md", title, "\n".join(parts))
+
+
+def _advisories() -> ReferencePage:
+    title = "Regression tests for advisories"
+    parts = [f"# {title}\n\n[Security advisories](advisories.md) explains what this list covers.\n"]
+    marked = advisory_tests()
+    for area in AREAS:
+        parts.append(f"## {area['name']}\n")
+        for advisory in area["advisory"]:
+            tests = sorted(set.intersection(*(marked[name] for name in advisory["ids"])))
+            parts.append(f"**{', '.join(advisory['ids'])}.** {advisory['text']}\n\n{_test_list(tests)}")
+    return ReferencePage("advisory-tests.md", title, "\n".join(parts))

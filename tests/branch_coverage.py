@@ -117,7 +117,7 @@ def main() -> int:
     combined.combine()
     combined.save()
     if combined.report() < 100:
-        print("The security core has branches that no test covers. See 'Branch coverage' in CONTRIBUTING.md.")
+        print("The security core has branches that no test covers. See 'Branch coverage' in tests/README.md.")
         return 1
     return 0
 

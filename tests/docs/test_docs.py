@@ -24,7 +24,8 @@ PAGES = sorted((ROOT / "docs").glob("*.md"))
 DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
 BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
-TEXTS = [ROOT / "README.md", ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PAGES]
+READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "tests/mutation", "ui")]
+TEXTS = [*READMES, ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PAGES]
 
 
 @pytest.mark.slow
@@ -107,7 +108,7 @@ def test_files_that_are_named_exist(text):
             and (name.endswith("/") or Path(name).suffix)
             and not re.search(r"[A-Z]{3}", Path(name).stem)
         ):
-            assert (ROOT / name).exists() or (ROOT / "tests" / name).exists(), name  # SECURITY.md names tests
+            assert (ROOT / name).exists(), name
 
 
 # Settings

@@ -73,6 +73,16 @@ def test_the_appendix_has_a_row_for_every_intended_difference(site):
     assert (site / "differences.html").read_text().count("<tr>") == len(ABSENT) + len(VAULT) + len(INTENDED) + 3
 
 
+def test_the_appendices_name_the_tests_of_guarantees_and_advisories(site):
+    shares = section_text(
+        site / "security-tests.html", "An attacker who has some key shares, but fewer than the threshold"
+    )
+    assert "test_fewer_shares_fit_every_secret" in shares
+    assert "test_only_what_is_configured_needs_no_token" in section_text(
+        site / "advisory-tests.html", "Open by default"
+    )
+
+
 def test_the_cli_reference_has_subcommands_with_their_options(site):
     text = section_text(site / "reference/cli/kv.html", "caveau kv get")
     assert "-version int" in text
