@@ -1,1 +1,1 @@
-"""HTTP: listeners, connections, and parsing."""
+"""Listeners, TLS, HTTP parsing, CORS, and the files of the web UI."""

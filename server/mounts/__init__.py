@@ -1,1 +1,1 @@
-"""The storage layout, the mount table and router, and plugin discovery."""
+"""The router, the storage layout, the plugin catalog and external keys."""

@@ -1,1 +1,1 @@
-"""Monitoring: metrics in two formats, traces and profiles."""
+"""Monitoring: the server's log, metrics, traces and profiles."""
