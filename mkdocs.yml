@@ -117,7 +117,6 @@ nav:
       - troubleshooting.md
       - upgrading.md
       - backup.md
-      - storage-damage.md
       - cluster.md
       - postgresql-cluster.md
       - helm.md

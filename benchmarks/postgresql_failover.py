@@ -3,7 +3,7 @@
     python benchmarks/postgresql_failover.py            # about two minutes
     python benchmarks/postgresql_failover.py --quick    # every failure once, and a short database outage
 
-The clusters are otherwise idle, so each failure is injected into all of them concurrently. docs/postgresql-cluster.md
+The clusters are otherwise idle, so each failure is injected into all of them concurrently. benchmarks/README.md
 describes the method.
 """
 

@@ -4,7 +4,7 @@
     python benchmarks/postgresql_load.py --quick    # one round of one second
 
 Both clusters have a file audit device, and are loaded alternately with wrk, as in compare.py.
-docs/postgresql-cluster.md describes the method.
+benchmarks/README.md describes the method.
 """
 
 from __future__ import annotations

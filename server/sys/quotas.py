@@ -37,7 +37,13 @@ class LeaseCountParams(ScopeParams, fields_of=LeaseCount): ...
 
 class QuotaConfigParams(Params):
     rate_limit_exempt_paths: Annotated[
-        tuple[str, ...], Field("Prefixes of paths that are exempt from rate limits in every namespace.", STRINGS)
+        tuple[str, ...],
+        Field(
+            "Prefixes of paths that are exempt from rate limits in every namespace. An entry that starts with ! is "
+            "an exception. Initially sys/health, sys/seal-status, sys/unseal and the paths that generate a root or "
+            "recovery token.",
+            STRINGS,
+        ),
     ] = ()
     absolute_rate_limit_exempt_paths: Annotated[
         tuple[str, ...], Field("Path prefixes that are exempt from rate limits, including the namespace.", STRINGS)
@@ -45,7 +51,13 @@ class QuotaConfigParams(Params):
     enable_rate_limit_audit_logging: Annotated[
         bool, Field("If true, requests that a rate limit rejects are written to the audit log.")
     ] = False
-    enable_rate_limit_response_headers: Annotated[bool, Field("If true, responses include rate limit headers.")] = False
+    enable_rate_limit_response_headers: Annotated[
+        bool,
+        Field(
+            "If true, responses include X-Ratelimit-Limit, X-Ratelimit-Remaining and X-Ratelimit-Reset, and "
+            "rejections include Retry-After."
+        ),
+    ] = False
 
 
 class QuotaRoutes(SystemRoutes):

@@ -38,7 +38,9 @@ class ScheduleParams(ScheduleName):
     retain: Annotated[int, Field("Number of snapshots to keep. 0 keeps all, without listing them.")] = 1
     path_prefix: Annotated[str, Field("Directory for local snapshots, or object key prefix in the S3 bucket.")] = ""
     file_prefix: Annotated[str, Field("Prefix of file names.")] = "vault-snapshot"
-    storage_type: Annotated[str, Field("Type of storage: local or aws-s3.")] = ""
+    storage_type: Annotated[
+        str, Field("Type of storage: local or aws-s3. azure-blob and google-gcs are not supported.")
+    ] = ""
     local_max_space: Annotated[
         int, Field("Maximum total size of the snapshots in the directory, in bytes; 0 for no limit.")
     ] = 0
@@ -51,7 +53,9 @@ class ScheduleParams(ScheduleName):
     aws_session_token: Annotated[str, Field("Session token of temporary credentials.", sensitive=True)] = ""
     aws_s3_endpoint: Annotated[str, Field("Host of an S3-compatible service other than AWS.")] = ""
     aws_s3_disable_tls: Annotated[bool, Field("Connect without TLS.")] = False
-    aws_s3_force_path_style: Annotated[bool, Field("Put the bucket name in the path, not in the host.")] = False
+    aws_s3_force_path_style: Annotated[
+        bool, Field("Put the bucket name in the path, not in the host. This is automatic if the name contains a dot.")
+    ] = False
     aws_s3_server_side_encryption: Annotated[
         bool, Field("If true, uses S3 server-side encryption with bucket-managed keys.")
     ] = False

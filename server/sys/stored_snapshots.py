@@ -46,7 +46,8 @@ class StoredSnapshotRoutes(SystemRoutes):
     async def list_stored_snapshots(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the snapshots that the schedules have stored, newest first.
 
-        A destination that cannot be listed causes a warning.
+        The list has up to 1,000 snapshots of each schedule, and omits symbolic links and files with other names. A
+        destination that cannot be listed causes a warning.
         """
         listed, warnings = list[dict[str, Any]](), list[str]()
         for name, schedule in sorted(self.server.schedules.all.items()):
@@ -69,6 +70,7 @@ class StoredSnapshotRoutes(SystemRoutes):
         """Restore a snapshot that a schedule has stored. This resets all stored data to that time.
 
         This also requires the update capability on sys/storage/raft/snapshot, and checks the snapshot like that path.
+        It is denied if that path has a control group. The restore continues if the request times out.
         """
         # The subrequest applies the restrictions on uploads, such as a deny rule or a control group, to this route too.
         options = {"allow_incomplete": True} if p.allow_incomplete else {}

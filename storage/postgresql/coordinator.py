@@ -1,6 +1,6 @@
 """Leader election through a lease in PostgreSQL. To the server, this is what the ``Driver`` is in a Raft cluster.
 
-docs/postgresql-cluster.md explains why no acknowledged write is lost and no read is stale.
+README.md in this directory explains why no acknowledged write is lost and no read is stale.
 """
 
 from __future__ import annotations

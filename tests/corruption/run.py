@@ -1,4 +1,4 @@
-"""Runs many cases of the corruption test, and prints the table for docs/storage-damage.md.
+"""Runs many cases of the corruption test, and prints the table for benchmarks/README.md.
 
     python -m caveau.tests.corruption.run --cases 1000 --openbao-cases 100
 

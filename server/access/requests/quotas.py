@@ -75,8 +75,16 @@ class RateLimit(Quota):
     kind = "rate-limit"
     rate: Annotated[float, Field("Allowed requests per interval.", NUMBER)] = 0.0
     interval: Annotated[int, Field("Length of an interval.", SECONDS)] = 1
-    block_interval: Annotated[int, Field("How long a client that exceeds the rate limit is blocked.", SECONDS)] = 0
-    group_by: Annotated[str, Field(f"How requests are grouped for counting: {', '.join(GROUPS)}.")] = "ip"
+    block_interval: Annotated[
+        int, Field("How long a client that exceeds the limit is blocked. 0 means until the interval ends.", SECONDS)
+    ] = 0
+    group_by: Annotated[
+        str,
+        Field(
+            "Which requests share a limit: those from one address (ip), or all (none). With entity_then_ip and "
+            "entity_then_none, each entity has its own limit, and other requests are grouped as with ip or none."
+        ),
+    ] = "ip"
     secondary_rate: Annotated[float, Field("Rate for requests without an entity, if grouped by entity.", NUMBER)] = 0.0
 
     def check(self) -> None:

@@ -7,7 +7,7 @@ The first step that works is used:
 3. An older version is used, if the owner has declared that this cannot grant access.
 4. The entry stays damaged, so that the requests that depend on it fail.
 
-See ``framework/repair.py`` for the declarations, and docs/storage-damage.md for the contract.
+See ``framework/repair.py`` for the declarations, and docs/backup.md for the contract.
 """
 
 from __future__ import annotations

@@ -47,7 +47,7 @@ class LostWrites:
             )
         return (
             f"acknowledged writes may have been lost when the storage was repaired at {alarm.time}. Revoked tokens and "
-            "deleted permissions may be valid again. Check them as described in docs/storage-damage.md, and then "
+            "deleted permissions may be valid again. Check them as described in docs/backup.md, and then "
             f"acknowledge this with: {ACKNOWLEDGE_COMMAND}"
         )
 

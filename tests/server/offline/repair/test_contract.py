@@ -1,4 +1,4 @@
-"""Checks the five lines of the contract in docs/storage-damage.md against a model, without starting any process."""
+"""Checks the five lines of the contract in docs/backup.md against a model, without starting any process."""
 
 import errno
 import os
