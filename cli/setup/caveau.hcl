@@ -49,6 +49,37 @@ initialize "setup" {
       token_no_default_policy = true
     }
   }
+  # OIDC applications receive the entity's name as the username. A login would create an entity with a random name.
+  request "entity" {
+    operation = "update"
+    path      = "identity/entity"
+    data      = { name = "admin" }
+  }
+  request "userpass" {
+    operation = "read"
+    path      = "sys/auth/userpass"
+  }
+  request "alias" {
+    operation = "update"
+    path      = "identity/entity-alias"
+    data = {
+      name = "admin"
+      canonical_id = {
+        eval_source     = "response"
+        eval_type       = "string"
+        initialize_name = "setup"
+        response_name   = "entity"
+        field_selector  = ["data", "id"]
+      }
+      mount_accessor = {
+        eval_source     = "response"
+        eval_type       = "string"
+        initialize_name = "setup"
+        response_name   = "userpass"
+        field_selector  = ["data", "accessor"]
+      }
+    }
+  }
   request "secrets" {
     operation = "update"
     path      = "sys/mounts/secret"

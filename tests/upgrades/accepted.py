@@ -91,6 +91,7 @@ LISTED = {
         "such applications could not log in, and allowing their origin locked out the web UI"
     ),
     # Users
+    "A new setup names the administrator's entity `admin`": Compatible("existing servers are not changed"),
     "More events revoke credentials": SecurityFix("credentials outlived the access of their holder or issuer"),
     "Offboarding covers disabled userpass mounts": SecurityFix("restoring the mount let an offboarded user log in"),
     "A recreated userpass user or AppRole cannot renew the old one's tokens": SecurityFix(

@@ -69,6 +69,12 @@ def test_a_second_setup_changes_nothing(machine):
 
 @pytest.mark.slow
 def test_the_administrator_may_choose_the_name_that_applications_learn(machine):
+    assert (
+        machine.run(
+            "sh", "-lc", "caveau read -field=name identity/entity/id/$(caveau token lookup -field=entity_id)"
+        ).strip()
+        == "admin"
+    )
     rename = "caveau write identity/entity/id/$(caveau token lookup -field=entity_id) name=sam"
     assert "Success" in machine.run("sh", "-lc", rename)
 
