@@ -25,6 +25,8 @@ def add(run: Invocation) -> int:
     """Create a userpass user with an entity, and print the invitation link if there is one."""
     name = run.args[0]
     body = _login_fields(run) | {"name": name, "policies": run.flags.get_strings("policy")}
+    profile = {"full_name": run.flags.get_string("full-name"), "email": run.flags.get_string("email")}
+    body |= {key: value for key, value in profile.items() if value}
     with run.on_error(f"Error adding {name}"):
         body["group_ids"] = [_lookup_id(run, "group", group) for group in run.flags.get_strings("group")]
         user = _extract_data(run, run.client.write("identity/user", body))
@@ -292,13 +294,15 @@ USER = Group(
             "Creates a userpass user and an identity entity. The command prints an invitation link, "
             "which the user opens\n"
             "to choose a password.\n\n"
-            "    $ caveau user add -group=family mia",
+            "    $ caveau user add -email=mia@example.com -group=family mia",
             summary="Add a user",
             usage="[options] NAME",
             arity=ONE,
             formats=True,
             flags=(
                 *_LOGIN_FLAGS,
+                Flag("email", "string", "Email address of the user, which many OIDC applications require."),
+                Flag("full-name", "string", "Full name of the user, for OIDC applications."),
                 Flag("group", "strings", "Name of an identity group to add the user to. May be repeated."),
                 Flag("policy", "strings", "Name of a policy for the user. May be repeated."),
             ),

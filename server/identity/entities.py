@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import Annotated, Any, Final
 
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.clock import rfc3339
@@ -23,6 +23,11 @@ from .base import (
 from .credentials import Event, revoke
 from .mfa.requirements import release_entity, save_entity
 from .records import Entity, display_policies, new_id
+
+_DISABLED_SELF_WARNING: Final = (
+    "You have disabled your own entity, and can no longer log in. Another administrator can enable it again. If there "
+    'is none, run "caveau setup -new-password" on a server that "caveau setup" installed, or generate a root token.'
+)
 
 
 class EntityParams(Params):
@@ -58,6 +63,9 @@ class EntityRoutes(Engine):
             # Enabling counts too, because the entity may have been disabled by an earlier release, which revoked less.
             await revoke(req, Event.DISABLED, entity)
         await save_entity(req, entity, old)
+        if entity.disabled and req.caller.entity_id in (entity.id, *entity.merged):
+            # Vault allows this, so clients may rely on it. Offboarding, which is our own operation, rejects it.
+            return Response(status=200, warnings=[_DISABLED_SELF_WARNING])
         if old is not None:
             return Response(status=200)
         return {"aliases": None, "id": entity.id, "name": entity.name}

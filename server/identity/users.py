@@ -38,7 +38,13 @@ class LoginParams(Params):
 
 
 class NewUserParams(LoginParams):
-    name: Annotated[str, Field("Name of the user and of the entity.")] = ""
+    name: Annotated[str, Field("Name of the user and of the entity. OIDC applications receive it as the username.")] = (
+        ""
+    )
+    full_name: Annotated[str, Field("Full name for OIDC applications. Stored as name in the entity's metadata.")] = ""
+    email: Annotated[str, Field(
+        "Email address, which OIDC applications receive as verified. Stored as email in the entity's metadata."
+    )] = ""  # fmt: skip
     policies: Annotated[tuple[str, ...], Field("Policies of the entity.")] = ()
     group_ids: Annotated[tuple[str, ...], Field("IDs of the groups that the entity joins.")] = ()
     grants: Annotated[dict[str, Any], Field("KV grants of the entity, as in sys/grants.")] = field(default_factory=dict)
@@ -71,7 +77,11 @@ class UserRoutes(Engine):
             raise InvalidRequest(f"an entity named {p.name} already exists")
 
         policies = [*p.policies, await _own_account_policy(subrequests, mount)]
-        entity = await subrequests.send("update", "identity/entity", {"name": p.name, "policies": policies})
+        fields: dict[str, Any] = {"name": p.name, "policies": policies}
+        profile = {"name": p.full_name.strip(), "email": p.email.strip()}
+        if metadata := {key: value for key, value in profile.items() if value}:  # a policy may deny this parameter
+            fields["metadata"] = metadata
+        entity = await subrequests.send("update", "identity/entity", fields)
         entity_id: str = entity.data["id"]
         # Writing the alias would move it away from its current entity, together with that entity's logins.
         if await req.tenant.identity.entities.by_alias(req.root, mount.entry.accessor, username) is not None:

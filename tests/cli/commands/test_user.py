@@ -46,7 +46,9 @@ def log_in(as_, name, password, options="", code=0):
 def test_an_invitation_in_a_namespace(run_as):
     run_as("root", "namespace create team")
     run_as("root", "auth enable -namespace=team -path=people userpass")
-    link = link_in(run_as("root", "user add -namespace=team ann"))
+    link = link_in(run_as("root", "user add -namespace=team -full-name=Ann -email=ann@example.com ann"))
+    entity = json.loads(run_as("root", "read -namespace=team -format=json identity/entity/name/ann"))
+    assert entity["data"]["metadata"] == {"name": "Ann", "email": "ann@example.com"}
     accepted = run_as("", "user accept -", f"{link}\nchosen\n")
     assert "caveau login -method=userpass -namespace=team/ -path=people/ username=ann" in accepted
     assert log_in(run_as, "ann", "chosen", "-namespace=team/ -path=people/")

@@ -44,6 +44,30 @@ async def test_an_invited_user_chooses_a_password_and_manages_the_account(server
     await server.call("update", "auth/userpass/users/mia/change-password", change, session)
 
 
+async def test_the_name_and_email_address_are_stored_where_applications_get_them(server):
+    await create(server, "mia", full_name="Mia Hall", email=" mia@example.com ")
+    await create(server, "tom")
+    mia, tom = [(await server.call("read", f"identity/entity/name/{name}")).data for name in ("mia", "tom")]
+    assert (mia["metadata"], tom["metadata"]) == ({"name": "Mia Hall", "email": "mia@example.com"}, None)
+
+
+async def test_a_caller_who_may_not_set_metadata_cannot_give_a_new_user_an_email_address(server):
+    limit = 'path "identity/entity" { capabilities = ["update"] denied_parameters = { metadata = [] } }'
+    await server.policy("desk", allow("*") + limit)
+    desk = await server.token(["desk"])
+    with pytest.raises(PermissionDenied):
+        await create(server, "mia", desk, email="admin@example.com")
+    await create(server, "mia", desk)
+
+
+async def test_disabling_oneself_works_as_in_vault_but_explains_the_way_back(server):
+    ann, bob = await add_user(server, "ann", allow("*"), token_no_default_policy=True), await add_user(server, "bob")
+    session = await log_in(server, "ann")
+    assert not (await server.call("update", f"identity/entity/id/{bob}", {"disabled": True}, session)).warnings
+    (warning,) = (await server.call("update", f"identity/entity/id/{ann}", {"disabled": True}, session)).warnings
+    assert "caveau setup -new-password" in warning
+
+
 async def test_an_invitation_for_another_user_cannot_be_forged(server):
     ann, mallory = await create(server, "ann"), await create(server, "mallory", password="known")
     session = await log_in(server, "mallory", "known")
