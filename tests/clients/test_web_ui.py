@@ -794,7 +794,7 @@ def test_policies_with_spaces_in_their_names_stay(chromium, server, client):
     open_secrets(chromium, server)
     chromium.run("location.hash = arguments[0]", f"#/entity/{entity}")
     chromium.fill("Policies", "my family, backups guests")
-    chromium.click("Save")
+    chromium.press("Enter")
     chromium.wait_for_text("Saved.")
     assert client.secrets.identity.read_entity(entity)["data"]["policies"] == ["backups", "guests", "my family"]
 

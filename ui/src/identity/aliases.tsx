@@ -12,55 +12,39 @@ import { ListItem } from "../components/list-item";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { listMounts, type Mount } from "../engines/mounts";
-import { LostPhoneButton } from "./lost-phone";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
-import { ResetPasswordButton } from "./reset-password";
-import { userPath } from "./userpass";
-import { isUserpassAlias, toUserpassAccount } from "./users-api";
 
 const ALIAS_PATH = "identity/entity-alias";
 
 interface AliasesProps {
   entity: Entity;
   onChanged: () => void;
-
-  onSessionsRevoked: () => void;
 }
 
-/** Lists an entity's aliases, with actions to add or remove one, reset a password and reset MFA. */
-export function AliasesCard({ entity, onChanged, onSessionsRevoked }: AliasesProps): JSX.Element {
+/** Lists an entity's aliases, with actions to add or remove one. */
+export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
   const methodsQuery = useQuery(
     async () => (await listMounts("auth")).filter(({ type }) => !type.endsWith("token")),
     [],
   );
   const authMounts = methodsQuery.value ?? [];
   const aliases = entity.aliases ?? [];
-  const userPaths = aliases.filter(isUserpassAlias).map((alias) => userPath(toUserpassAccount(alias)));
-  const may = useQuery(
-    () => fetchCapabilities(ALIAS_PATH, `${ALIAS_PATH}/id/new`, ...userPaths),
-    [userPaths.join()],
-  ).value;
+  const may = useQuery(() => fetchCapabilities(ALIAS_PATH, `${ALIAS_PATH}/id/new`), []).value;
   return (
     <Card
       title="Aliases"
       actions={
-        <>
-          {aliases.length ? <LostPhoneButton entity={entity} onSessionsRevoked={onSessionsRevoked} /> : null}
-          {authMounts.length && may?.(ALIAS_PATH, "update") ? (
-            <DialogButton label="Add alias" icon={Plus}>
-              {(close) => <NewAliasForm entity={entity} methods={authMounts} onChanged={onChanged} onClose={close} />}
-            </DialogButton>
-          ) : null}
-        </>
+        authMounts.length && may?.(ALIAS_PATH, "update") ? (
+          <DialogButton label="Add alias" icon={Plus}>
+            {(close) => <NewAliasForm entity={entity} methods={authMounts} onChanged={onChanged} onClose={close} />}
+          </DialogButton>
+        ) : null
       }
     >
       {aliases.length ? (
         <ul class="list">
           {aliases.map((alias) => (
             <ListItem key={alias.id} icon={LogIn} name={describeAlias(alias)} subtitle={alias.mount_type}>
-              {isUserpassAlias(alias) && may?.(userPath(toUserpassAccount(alias)), "update") ? (
-                <ResetPasswordButton entity={entity} alias={alias} onSessionsRevoked={onSessionsRevoked} />
-              ) : null}
               {may?.(`${ALIAS_PATH}/id/new`, "delete") ? (
                 <ConfirmButton
                   label="Remove"

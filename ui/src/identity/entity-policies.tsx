@@ -2,7 +2,6 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { post } from "../api";
 import { Card } from "../components/card";
-import { Checkbox } from "../components/checkbox";
 import { PolicyField } from "../components/policy-field";
 import { SaveForm } from "../components/save-form";
 import { parseNameList } from "../format";
@@ -14,16 +13,14 @@ interface Props {
   mayChange: boolean;
 }
 
-/** Shows an entity's policies. If `mayChange`, lets the user edit them and disable the entity. */
+/** Shows an entity's policies. If `mayChange`, lets the user edit them. */
 export function EntityPoliciesCard({ path, entity, mayChange }: Props): JSX.Element {
   // Undefined until edited, and only sent then, so that concurrent changes are not overwritten.
   const [policies, setPolicies] = useState<string>();
-  const [disabled, setDisabled] = useState<boolean>();
   const savedPolicies = entity.policies ?? [];
   const save = async (): Promise<void> => {
     await post(path, {
       policies: policies === undefined ? undefined : parseNameList(policies, savedPolicies),
-      disabled,
     });
   };
   return (
@@ -34,11 +31,6 @@ export function EntityPoliciesCard({ path, entity, mayChange }: Props): JSX.Elem
             value={policies ?? savedPolicies.join(", ")}
             onValueChange={setPolicies}
             hint="These policies apply to every login of this entity, in addition to the policies from the auth method."
-          />
-          <Checkbox
-            label="Disable this entity (blocks its logins and tokens)"
-            checked={disabled ?? entity.disabled}
-            onChange={setDisabled}
           />
         </SaveForm>
       ) : (

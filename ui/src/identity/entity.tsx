@@ -1,16 +1,23 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, get, listWithInfo } from "../api";
+import { encodePath, get, listWithInfo, nullOnClientError, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Breadcrumbs } from "../components/breadcrumbs";
+import { Button } from "../components/button";
+import { Collapsible } from "../components/collapsible";
+import { ConfirmButton } from "../components/confirm-button";
+import { DescriptionList } from "../components/description-list";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
+import { showErrorToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
 import { routeHref } from "../router";
+import { AdministratorBadge, useAdministratorCheck } from "./administrators";
 import { AliasesCard } from "./aliases";
 import { EntityPoliciesCard } from "./entity-policies";
 import { GrantsCard } from "./grants";
+import { LoginsCard } from "./logins";
 import { EntityMfaBadge } from "./mfa";
 import { type Entity, entityDisplayName, type Group } from "./model";
 import { OffboardButton } from "./offboard";
@@ -18,70 +25,123 @@ import { ProfileCard } from "./profile";
 import { SessionsCard } from "./sessions";
 import { entityOperationPath } from "./users-api";
 
-/** Shows an entity's aliases, sessions, grants and policies. `path` is the entity ID. */
+/** Shows who a user is and what they can do, and then their logins and sessions. `path` is the entity ID. */
 export function EntityPage({ path: id }: { path: string }): JSX.Element {
   const path = `identity/entity/id/${id}`;
   const [reloadCount, setReloadCount] = useState(0);
   const query = useQuery(async () => {
-    const entity = await get<Entity>(encodePath(path));
+    const [entity, may, token] = await Promise.all([
+      get<Entity>(encodePath(path)),
+      fetchCapabilities(path),
+      nullOnClientError(get<{ entity_id: string }>("auth/token/lookup-self")),
+    ]);
     const groups = entity.group_ids?.length
       ? (await listWithInfo<Group>("identity/group/id").catch(() => null))?.key_info
       : {};
     return {
       entity,
       groups: (entity.group_ids ?? []).map((groupId) => [groupId, groups?.[groupId]?.name ?? groupId] as const),
-      may: await fetchCapabilities(path),
+      may,
+      isSelf: token?.entity_id === entity.id,
     };
   }, []);
+  const loaded = query.value?.entity;
+  const isAdministrator = useAdministratorCheck([loaded && JSON.stringify(loaded)]);
   return (
     <>
       <Breadcrumbs links={[["#/people", "Users and applications"]]} />
       <QueryResult query={query}>
-        {({ entity, groups, may }) => (
+        {({ entity, groups, may, isSelf }) => (
           <>
             <PageTitle
               text={entityDisplayName(entity)}
-              description={
-                groups.length ? (
-                  <>
-                    Member of {groups.length > 1 ? "the groups" : "the group"}{" "}
-                    {groups.map(([groupId, name], index) => (
-                      <span key={groupId}>
-                        {index ? ", " : ""}
-                        <a href={routeHref("group", groupId)}>{name}</a>
-                      </span>
-                    ))}
-                  </>
-                ) : (
-                  "Not a member of any group"
-                )
-              }
+              description={[entity.metadata?.name, entity.metadata?.email].filter(Boolean).join(", ")}
             >
+              {isAdministrator(entity) ? <AdministratorBadge /> : null}
               {entity.aliases?.length ? <EntityMfaBadge entity={entity} /> : null}
               {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
             </PageTitle>
-            <AliasesCard
-              entity={entity}
-              onChanged={query.reload}
-              onSessionsRevoked={() => setReloadCount(reloadCount + 1)}
-            />
+            <p>
+              {isAdministrator(entity) ? "An administrator, who can change what everyone may access. " : null}
+              <Memberships groups={groups} />
+            </p>
+            {may(path, "update") ? (
+              <>
+                <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
+                <GrantsCard path={encodePath(path)} policies={entity.policies ?? []} onChanged={query.reload} />
+              </>
+            ) : null}
+            {entity.aliases?.length ? (
+              <LoginsCard entity={entity} onSessionsRevoked={() => setReloadCount(reloadCount + 1)} />
+            ) : null}
             <SessionsCard path={entityOperationPath(entity.id, "sessions")} reloadCount={reloadCount} />
-            {may(path, "update") ? (
-              <GrantsCard path={encodePath(path)} policies={entity.policies ?? []} onChanged={query.reload} />
-            ) : null}
-            <EntityPoliciesCard
-              key={entity.policies?.join()}
-              path={encodePath(path)}
-              entity={entity}
-              mayChange={may(path, "update")}
-            />
-            {may(path, "update") ? (
-              <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
-            ) : null}
-            {may(path, "delete") ? <OffboardButton entity={entity} /> : null}
+            <Collapsible label="Advanced" open={!entity.aliases?.length}>
+              <DescriptionList
+                items={[
+                  ["Entity name", entity.name],
+                  ["Entity ID", entity.id],
+                ]}
+              />
+              <AliasesCard entity={entity} onChanged={query.reload} />
+              <EntityPoliciesCard
+                key={entity.policies?.join()}
+                path={encodePath(path)}
+                entity={entity}
+                mayChange={may(path, "update")}
+              />
+            </Collapsible>
+            {isSelf ? (
+              <p class="quiet">This is your own account. Only another administrator can disable or delete it here.</p>
+            ) : (
+              <div class="buttons">
+                {may(path, "update") ? (
+                  <DisableButton path={encodePath(path)} entity={entity} onChanged={query.reload} />
+                ) : null}
+                {may(path, "delete") ? <OffboardButton entity={entity} /> : null}
+              </div>
+            )}
           </>
         )}
       </QueryResult>
     </>
+  );
+}
+
+/** Names a user's groups, given as pairs of ID and name. */
+function Memberships({ groups }: { groups: (readonly [string, string])[] }): JSX.Element {
+  if (!groups.length) return <>Not a member of any group.</>;
+  return (
+    <>
+      Member of {groups.length > 1 ? "the groups" : "the group"}{" "}
+      {groups.map(([groupId, name], index) => (
+        <span key={groupId}>
+          {index ? ", " : ""}
+          <a href={routeHref("group", groupId)}>{name}</a>
+        </span>
+      ))}
+      .
+    </>
+  );
+}
+
+/** Renders a button that disables a user after a confirmation, or enables a disabled one. */
+function DisableButton({
+  path,
+  entity,
+  onChanged,
+}: {
+  path: string;
+  entity: Entity;
+  onChanged: () => void;
+}): JSX.Element {
+  const setDisabled = (disabled: boolean): Promise<void> => post(path, { disabled }).then(onChanged);
+  return entity.disabled ? (
+    <Button label="Enable" onClick={() => void setDisabled(false).catch(showErrorToast)} />
+  ) : (
+    <ConfirmButton
+      label="Disable"
+      question={`Disable ${entityDisplayName(entity)}? They lose access immediately, and cannot log in until you enable them again.`}
+      action={() => setDisabled(true)}
+    />
   );
 }

@@ -16,7 +16,9 @@ export interface Entity {
   disabled: boolean;
   metadata?: Record<string, string> | null;
   aliases: Alias[] | null;
+  /** Includes the groups that contain those in `direct_group_ids`. */
   group_ids: string[] | null;
+  direct_group_ids: string[] | null;
 }
 
 export interface Group {
@@ -38,3 +40,7 @@ export const entityDisplayName = ({ name, aliases }: Pick<Entity, "name" | "alia
 
 /** Format an alias as "NAME at MOUNT". */
 export const describeAlias = (alias: Alias): string => `${alias.name} at ${alias.mount_path.replace(/^auth\//, "")}`;
+
+/** Describe a login for readers who do not know auth methods. The usual password login needs no mount name. */
+export const describeLogin = (alias: Alias): string =>
+  alias.mount_path === "auth/userpass/" ? alias.name : describeAlias(alias);

@@ -1,9 +1,7 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { listWithInfo, nullOnClientError } from "../api";
 import { Button } from "../components/button";
-import { Checkbox } from "../components/checkbox";
 import { Dialog } from "../components/dialog";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
@@ -12,32 +10,31 @@ import { useQuery } from "../components/use-query";
 import { listKvMounts, toKvMount } from "../secrets/kv";
 import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "./grant-fields";
 import type { GrantsByPath } from "./grants-api";
-import type { Group } from "./model";
 import { type NewCredentials, NewCredentialsDisplay } from "./new-credentials";
+import { listInternalGroups, type Profile, ProfileFields } from "./profile";
 import { InitialPasswordField } from "./reset-password";
 import { createUser } from "./users-api";
 
 const ADDITIONAL_GRANT: GrantDraft = { ...EMPTY_GRANT, level: "reader" };
 
-/** Creates a userpass user with grants and groups, and then shows the invitation link or password. */
+/** Creates a userpass user with a profile and grants, and then shows the invitation link or password. */
 export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdded: () => void }): JSX.Element {
   const [name, setName] = useState("");
   const [password, setPassword] = useState("");
   const [drafts, setDrafts] = useState<GrantDraft[]>([EMPTY_GRANT]);
-  const [groups, setGroups] = useState<string[]>([]);
+  const [profile, setProfile] = useState<Profile>({ fullName: "", email: "", groups: [] });
   const [credentials, setCredentials] = useState<NewCredentials | null>(null);
-  const query = useQuery(async () => {
-    const response = await nullOnClientError(listWithInfo<Group>("identity/group/id"));
-    const allGroups = (response?.keys ?? []).map((id) => ({ id, ...response?.key_info?.[id] }));
-    return { kvs: (await listKvMounts()).map(toKvMount), groups: allGroups.filter(({ type }) => type !== "external") };
-  }, []);
+  const query = useQuery(
+    async () => ({ kvs: (await listKvMounts()).map(toKvMount), groups: await listInternalGroups() }),
+    [],
+  );
   const add = async (): Promise<void> => {
     const grants: GrantsByPath = {};
     for (const draft of drafts) {
       const grant = await toGrant(draft, query.value?.kvs ?? []);
       if (grant) grants[grant.path] = grant.level;
     }
-    const user = await createUser({ name: name.trim(), password, grants, groups });
+    const user = await createUser({ name: name.trim(), password, grants, ...profile });
     setCredentials({ user, password });
     onAdded();
   };
@@ -51,7 +48,7 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
   return (
     <Dialog title="Add user" onClose={onClose}>
       <QueryResult query={query}>
-        {({ kvs, groups: allGroups }) => (
+        {({ kvs, groups }) => (
           <Form action={add} submitLabel="Add" onCancel={onClose}>
             <Field
               label="Username"
@@ -62,6 +59,7 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
               onValueChange={setName}
               hint="Use letters, digits, dots and hyphens."
             />
+            <ProfileFields value={profile} groups={groups} onChange={setProfile} />
             <InitialPasswordField value={password} onValueChange={setPassword} />
             {kvs.length ? (
               <fieldset>
@@ -84,21 +82,6 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
                     onClick={() => setDrafts([...drafts, ADDITIONAL_GRANT])}
                   />
                 ) : null}
-              </fieldset>
-            ) : null}
-            {allGroups.length ? (
-              <fieldset>
-                <legend>Groups</legend>
-                {allGroups.map(({ id, name }) => (
-                  <Checkbox
-                    key={id}
-                    label={name ?? id}
-                    checked={groups.includes(id)}
-                    onChange={(checked) =>
-                      setGroups(checked ? [...groups, id] : groups.filter((groupId) => groupId !== id))
-                    }
-                  />
-                ))}
               </fieldset>
             ) : null}
           </Form>

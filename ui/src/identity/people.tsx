@@ -14,8 +14,9 @@ import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
 import { PasskeySettingsCard } from "../passkeys/settings";
 import { routeHref } from "../router";
+import { AdministratorBadge, useAdministratorCheck } from "./administrators";
 import { MfaBadge, RequireMfaCard } from "./mfa";
-import { describeAlias, type Entity, entityDisplayName, type Group } from "./model";
+import { describeLogin, type Entity, entityDisplayName, type Group } from "./model";
 import { NewIdentityDialog } from "./new-identity";
 import { NewUserDialog } from "./new-user";
 import { CREATE_USER_PATH } from "./users-api";
@@ -45,6 +46,7 @@ export function PeoplePage(): JSX.Element {
     entities.keys.sort((a, b) => displayName(a).localeCompare(displayName(b)));
     return { entities, groups, may, twoFactor };
   }, []);
+  const isAdministrator = useAdministratorCheck();
   const close = (): void => setAdding("");
   const may = query.value?.may;
   const addButton = may && CREATE_USER_REQUIRED_PATHS.every((path) => may(path, "update")) && (
@@ -65,14 +67,15 @@ export function PeoplePage(): JSX.Element {
               <VirtualList label="Users and applications" items={entities.keys}>
                 {(id, attributes) => {
                   const entity = entities.key_info?.[id];
-                  const logins = entity?.aliases?.map(describeAlias).join(", ");
+                  const logins = entity?.aliases?.map(describeLogin).join(", ");
                   return (
                     <ListItem
                       {...attributes}
                       name={entity ? entityDisplayName(entity) : id}
-                      subtitle={logins ? `Logs in as ${logins}` : "No aliases"}
+                      subtitle={logins ? `Logs in as ${logins}` : "Cannot log in"}
                       href={routeHref("entity", id)}
                     >
+                      {entity && isAdministrator(entity) ? <AdministratorBadge /> : null}
                       {logins ? <MfaBadge status={twoFactor[id]} /> : null}
                       {entity?.disabled ? <Badge kind="bad">disabled</Badge> : null}
                     </ListItem>

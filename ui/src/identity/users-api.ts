@@ -9,6 +9,8 @@ import type { UserpassAccount } from "./userpass";
 
 export interface NewUser {
   name: string;
+  fullName: string;
+  email: string;
   /** If empty, the user gets an invitation to choose one. */
   password: string;
   grants: GrantsByPath;
@@ -33,7 +35,7 @@ export const CREATE_USER_PATH = "identity/user";
 export const entityOperationPath = (id: string, operation: string): string => `identity/entity/id/${id}/${operation}`;
 
 /** Create a user, enabling userpass first if necessary. Fails if the name is taken. */
-export async function createUser({ groups, ...user }: NewUser): Promise<User> {
+export async function createUser({ groups, fullName, email, ...user }: NewUser): Promise<User> {
   if (!(await listMounts("auth", "userpass")).length) {
     await post(sysMountPath("auth", "userpass"), {
       type: "userpass",
@@ -41,7 +43,12 @@ export async function createUser({ groups, ...user }: NewUser): Promise<User> {
       config: { listing_visibility: "unauth" },
     });
   }
-  return post<User>(CREATE_USER_PATH, { ...user, group_ids: groups });
+  return post<User>(CREATE_USER_PATH, {
+    ...user,
+    full_name: fullName || undefined,
+    email: email || undefined,
+    group_ids: groups,
+  });
 }
 
 /** Replace a user's password and revoke their sessions. An empty password creates an invitation. */

@@ -1,0 +1,43 @@
+import { LogIn } from "lucide-preact";
+import type { JSX } from "preact";
+import { fetchCapabilities } from "../capabilities";
+import { Card } from "../components/card";
+import { ListItem } from "../components/list-item";
+import { useQuery } from "../components/use-query";
+import { LostPhoneButton } from "./lost-phone";
+import { type Alias, describeLogin, type Entity } from "./model";
+import { ResetPasswordButton } from "./reset-password";
+import { userPath } from "./userpass";
+import { isUserpassAlias, toUserpassAccount } from "./users-api";
+
+interface Props {
+  entity: Entity;
+  onSessionsRevoked: () => void;
+}
+
+const accountPath = (alias: Alias): string => userPath(toUserpassAccount(alias));
+
+/** Lists the ways in which a user logs in, with actions for a forgotten password and a lost phone. */
+export function LoginsCard({ entity, onSessionsRevoked }: Props): JSX.Element {
+  const aliases = entity.aliases ?? [];
+  const paths = aliases.filter(isUserpassAlias).map(accountPath);
+  const may = useQuery(() => fetchCapabilities(...paths), [paths.join()]).value;
+  return (
+    <Card title="Login" actions={<LostPhoneButton entity={entity} onSessionsRevoked={onSessionsRevoked} />}>
+      <ul class="list">
+        {aliases.map((alias) => (
+          <ListItem
+            key={alias.id}
+            icon={LogIn}
+            name={describeLogin(alias)}
+            subtitle={isUserpassAlias(alias) ? "Account on this server" : `Logs in with ${alias.mount_type}`}
+          >
+            {isUserpassAlias(alias) && may?.(accountPath(alias), "update") ? (
+              <ResetPasswordButton entity={entity} alias={alias} onSessionsRevoked={onSessionsRevoked} />
+            ) : null}
+          </ListItem>
+        ))}
+      </ul>
+    </Card>
+  );
+}
