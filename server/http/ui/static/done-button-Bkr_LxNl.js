@@ -1,1 +1,0 @@
-import{a as r,r as n,G as e}from"./index-F6V20b0E.js";function t(){return r("p",{children:r("a",{class:"button main",href:n(e),children:"Done"})})}export{t as D};
