@@ -87,7 +87,7 @@ class Record:
     response_groups: list[WriteGroup] | None = None  # the write groups of the response entry
 
     @classmethod
-    def for_first_device(cls, broker: Recorder, req: CoreRequest) -> Record:
+    def for_first_device(cls, broker: Recorder, req: CoreRequest[Tenant]) -> Record:
         """Create the record for the request that enables the first audit device.
 
         No device existed when the request arrived, so only its response is audited.

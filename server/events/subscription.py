@@ -14,11 +14,12 @@ from ...framework.errors import CaveauError, InvalidRequest, NotFound, Permissio
 from ...framework.formats.filters import compile_filter
 from ...framework.formats.globs import matches
 from ..access.policy import ACL
-from ..access.requests.request import CoreRequest, LogicalRequest
+from ..access.requests.request import LogicalRequest
 from ..access.tokens.entry import TokenEntry
 from ..mounts.canonical import resolve_any
 from ..mounts.path_names import PathName
 from ..namespaces.events import Event
+from ..namespaces.request import TenantRequest
 
 if TYPE_CHECKING:
     from ..namespaces.tenant import Tenant
@@ -103,7 +104,7 @@ class Recipient:
 class Subscription:
     """A client's event stream. Call ``offer`` for each new event, and iterate over ``lines`` for the permitted ones."""
 
-    def __init__(self, req: CoreRequest, type_: str, namespaces: Sequence[str], filter: str) -> None:
+    def __init__(self, req: TenantRequest, type_: str, namespaces: Sequence[str], filter: str) -> None:
         """Create a subscription. Raises InvalidRequest if ``filter`` is invalid.
 
         ``type_`` and ``namespaces`` are glob patterns. The namespaces are relative to the request's namespace, which is

@@ -10,12 +10,12 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
-from ..access.requests.request import CoreRequest
 from .base import METADATA, AliasFormatter, check_metadata, list_response
 from .credentials import Event, revoke
 from .directory import Directory, T
 from .mfa.requirements import release_members, save_entity
 from .records import EXTERNAL, Alias, Entity, Group, new_id
+from .scope import AccountRequest
 
 
 class AliasId(Params):
@@ -45,7 +45,7 @@ class GroupAliasParams(Params):
 
 class AliasRoutes(Engine):
     @update("entity-alias", "entity-alias/id/{id}", "alias", "alias/id/{id}")
-    async def write_alias(self, req: CoreRequest, p: AliasParams) -> dict[str, Any] | None:
+    async def write_alias(self, req: AccountRequest, p: AliasParams) -> dict[str, Any] | None:
         """Create an entity alias, or update the one with the given ID, or with the given mount and name.
 
         Omitted parameters keep their values, except that custom metadata is replaced if no ID is given. An entity can
@@ -72,7 +72,7 @@ class AliasRoutes(Engine):
         return await self._update_alias(req, p, owner, alias, custom_metadata)
 
     async def _create_alias(
-        self, req: CoreRequest, p: AliasParams, custom_metadata: Mapping[str, str]
+        self, req: AccountRequest, p: AliasParams, custom_metadata: Mapping[str, str]
     ) -> dict[str, Any]:
         """Create an alias for the entity ``canonical_id``, or for a new entity if that parameter is empty."""
         entities, view, now = req.tenant.identity.entities, req.root, self.clock.time()
@@ -87,7 +87,7 @@ class AliasRoutes(Engine):
         return {"canonical_id": owner.id, "id": alias.id}
 
     async def _update_alias(
-        self, req: CoreRequest, p: AliasParams, owner: Entity, old: Alias, custom_metadata: Mapping[str, str] | None
+        self, req: AccountRequest, p: AliasParams, owner: Entity, old: Alias, custom_metadata: Mapping[str, str] | None
     ) -> dict[str, Any] | None:
         """Update an alias, and move it to another entity if ``canonical_id`` differs. Returns None if nothing
         changes.
@@ -123,7 +123,7 @@ class AliasRoutes(Engine):
         return {"canonical_id": target.id, "id": alias.id}
 
     @read("entity-alias/id/{id}", "alias/id/{id}", "persona/id/{id}")
-    async def read_alias(self, req: CoreRequest, p: AliasId) -> dict[str, Any]:
+    async def read_alias(self, req: AccountRequest, p: AliasId) -> dict[str, Any]:
         """Read an entity alias."""
         owner = existing(await req.tenant.identity.entities.by_alias_id(req.root, p.id))
         alias = existing(owner.alias(p.id))
@@ -131,7 +131,7 @@ class AliasRoutes(Engine):
 
     @delete("entity-alias/id/{id}", loses="details")
     @delete("alias/id/{id}", "persona/id/{id}")
-    async def delete_alias(self, req: CoreRequest, p: AliasId) -> None:
+    async def delete_alias(self, req: AccountRequest, p: AliasId) -> None:
         """Delete an alias. The next login with its name creates a new entity."""
         entities = req.tenant.identity.entities
         if (owner := await entities.by_alias_id(req.root, p.id)) is not None:
@@ -139,14 +139,14 @@ class AliasRoutes(Engine):
             await save_entity(req, owner.without_alias(p.id), owner)
 
     @list_("entity-alias/id", "alias/id", "persona/id")
-    async def list_aliases(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_aliases(self, req: AccountRequest, p: NoParams) -> Response:
         """List the IDs of all entity aliases, with details."""
         return await _list_aliases(req, req.tenant.identity.entities)
 
     # Group aliases
 
     @update("group-alias", "group-alias/id/{id}")
-    async def write_group_alias(self, req: CoreRequest, p: GroupAliasParams) -> dict[str, Any]:
+    async def write_group_alias(self, req: AccountRequest, p: GroupAliasParams) -> dict[str, Any]:
         """Set the alias of an external group, or update the alias with the given ID.
 
         Users who log in through this mount, and whom the auth method reports as members of a group with this name,
@@ -191,33 +191,33 @@ class AliasRoutes(Engine):
         return {"canonical_id": group.id, "id": alias.id}
 
     @read("group-alias/id/{id}")
-    async def read_group_alias(self, req: CoreRequest, p: AliasId) -> dict[str, Any]:
+    async def read_group_alias(self, req: AccountRequest, p: AliasId) -> dict[str, Any]:
         """Read a group alias."""
         group = existing(await req.tenant.identity.groups.by_alias_id(req.root, p.id))
         data = AliasFormatter(req).format_alias(existing(group.alias), group.id)
         return data | {"custom_metadata": None, "namespace_id": req.tenant.namespace.id}
 
     @delete("group-alias/id/{id}", loses="details")
-    async def delete_group_alias(self, req: CoreRequest, p: AliasId) -> None:
+    async def delete_group_alias(self, req: AccountRequest, p: AliasId) -> None:
         """Delete a group alias. Members are removed from the group at their next login."""
         group = await req.tenant.identity.groups.by_alias_id(req.root, p.id)
         if group is not None:
             await _set_group_alias(req, group, None, group)
 
     @list_("group-alias/id")
-    async def list_group_aliases(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_group_aliases(self, req: AccountRequest, p: NoParams) -> Response:
         """List the IDs of all group aliases, with details."""
         return await _list_aliases(req, req.tenant.identity.groups)
 
 
-async def _list_aliases(req: CoreRequest, owners: Directory[T]) -> Response:
+async def _list_aliases(req: AccountRequest, owners: Directory[T]) -> Response:
     """Return a list response with the aliases of all entities or groups in ``owners``, sorted by ID."""
     mounts, records = AliasFormatter(req), owners.items(req.root)
     info = {alias.id: mounts.format_list_entry(alias, id_) async for id_, owner in records for alias in owner.aliases}
     return list_response(dict(sorted(info.items())))
 
 
-async def _set_group_alias(req: CoreRequest, group: Group, alias: Alias | None, stored: Group | None) -> None:
+async def _set_group_alias(req: AccountRequest, group: Group, alias: Alias | None, stored: Group | None) -> None:
     """Store a group with a different alias, or without one. ``stored`` is None for a new group."""
     old = group.alias
     if old and (alias is None or (alias.mount_accessor, alias.name.lower()) != (old.mount_accessor, old.name.lower())):

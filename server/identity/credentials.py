@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import field
 from enum import Enum
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from ...framework.errors import NotFound, PermissionDenied, StorageDamaged, Unavailable, UnsupportedPath
 from ...framework.records import dataclass
@@ -19,16 +19,13 @@ from ...framework.storage import View
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store
 from ...storage.transaction import on_commit
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, transactional
 from ..access.tokens.tokens import TokenStore
 from .mfa.changes import remove_factors
 from .records import Entity
 from .refresh_grants import SESSIONS_FOLDER, RefreshGrant
+from .scope import AccountRequest, AccountScope
 from .sessions import caller_lineage, revoke_sessions, sessions_of
-
-if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
 
 _BATCH_SIZE: Final = 200  # tokens that one transaction revokes after a repair
 _NAMESPACE_UNREACHABLE: Final = (Unavailable, NotFound, UnsupportedPath)  # it is locked, or is being deleted
@@ -63,11 +60,11 @@ class Revocation:
     the tokens whose sessions stay valid. ``req`` is None only for events that need no permission.
     """
 
-    tenant: Tenant
+    tenant: AccountScope
     view: View
     entity: Entity
     mounts: Collection[str] | None
-    req: CoreRequest | None = None
+    req: AccountRequest | None = None
     is_own: bool = False
     spared: Collection[str] = ()
     sessions: int = 0
@@ -120,7 +117,7 @@ async def _revoke_all_batch_tokens(store: Store, tokens: TokenStore, prefixes: S
 
 
 async def _discard_pending_logins(r: Revocation) -> None:
-    on_commit(r.view, partial(r.tenant.namespaces.mfa.logins.discard, {r.entity.id, *r.entity.merged}))
+    on_commit(r.view, partial(r.tenant.mfa_logins.discard, {r.entity.id, *r.entity.merged}))
 
 
 async def _revoke_refresh_tokens(r: Revocation) -> None:
@@ -152,7 +149,7 @@ async def _remove_factors(r: Revocation) -> None:
 
 async def _disable_webhooks(r: Revocation) -> None:
     assert r.req is not None
-    for full_path in r.tenant.hooks.webhooks_owned_by(r.tenant.namespace, {r.entity.id, *r.entity.merged}):
+    for full_path in r.tenant.webhooks_owned_by({r.entity.id, *r.entity.merged}):
         path = full_path.removeprefix(r.tenant.namespace.path)
         r.webhooks[path] = False
         with suppress(PermissionDenied, *_NAMESPACE_UNREACHABLE):  # reported instead of preventing the event
@@ -269,7 +266,7 @@ KINDS: Final = (
 
 
 async def revoke(
-    req: CoreRequest, event: Event, entity: Entity, mounts: Collection[str] | None = None, *, is_own: bool = False
+    req: AccountRequest, event: Event, entity: Entity, mounts: Collection[str] | None = None, *, is_own: bool = False
 ) -> Revocation:
     """Revoke the credentials of an entity that ``event`` revokes, in the request's transaction.
 
@@ -282,7 +279,7 @@ async def revoke(
     return revocation
 
 
-async def revoke_for_alias(req: CoreRequest, event: Event, name: str) -> None:
+async def revoke_for_alias(req: AccountRequest, event: Event, name: str) -> None:
     """Report an event for a user of the request's auth mount. The auth method has authorized it."""
     accessor = req.mount.entry.accessor
     if (entity := await req.tenant.identity.entities.by_alias(req.root, accessor, name)) is not None:
@@ -290,7 +287,7 @@ async def revoke_for_alias(req: CoreRequest, event: Event, name: str) -> None:
         await revoke(req, event, entity, {accessor} if event is Event.PASSWORD_CHANGED else None, is_own=True)
 
 
-async def revoke_for_disabled_mount(tenant: Tenant, accessor: str, view: View | None = None) -> None:
+async def revoke_for_disabled_mount(tenant: AccountScope, accessor: str, view: View | None = None) -> None:
     """Revoke what was obtained through a disabled auth mount, so that restoring the mount does not revive it.
 
     Without the transaction ``view``, each entity gets its own transaction.

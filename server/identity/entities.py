@@ -9,7 +9,6 @@ from ...framework import Engine, Field, NoParams, Params, Response, delete, list
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import ANY_CASE
-from ..access.requests.request import CoreRequest
 from .base import (
     METADATA,
     AliasFormatter,
@@ -23,6 +22,7 @@ from .base import (
 from .credentials import Event, revoke
 from .mfa.requirements import release_entity, save_entity
 from .records import Entity, display_policies, new_id
+from .scope import AccountRequest
 
 _DISABLED_SELF_WARNING: Final = (
     "You have disabled your own entity, and can no longer log in. Another administrator can enable it again. If there "
@@ -51,7 +51,7 @@ class BatchParams(Params):
 
 class EntityRoutes(Engine):
     @update("entity", "entity/id/{id}", "entity/name/{name:some}")
-    async def write_entity(self, req: CoreRequest, p: EntityParams) -> dict[str, Any] | Response:
+    async def write_entity(self, req: AccountRequest, p: EntityParams) -> dict[str, Any] | Response:
         """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values."""
         entities, view, now = req.tenant.identity.entities, req.root, self.clock.time()
         old = await find_update_target(req, entities, p, "entity not found from id")
@@ -71,17 +71,17 @@ class EntityRoutes(Engine):
         return {"aliases": None, "id": entity.id, "name": entity.name}
 
     @update("persona", "persona/id/{id}")
-    async def write_persona(self, req: CoreRequest, p: PersonaParams) -> dict[str, Any] | Response:
+    async def write_persona(self, req: AccountRequest, p: PersonaParams) -> dict[str, Any] | Response:
         """Create or update an entity. This is the legacy name of the entity endpoint."""
         return await self.write_entity(req, p)
 
     @read("entity/id/{id}", "entity/name/{name:some}")
-    async def read_entity(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
+    async def read_entity(self, req: AccountRequest, p: IdOrName) -> dict[str, Any]:
         """Read an entity, including its aliases and groups."""
         return await format_entity(req, await req.tenant.identity.entities.find(req.root, p.id, p.name))
 
     @delete("entity/id/{id}", "entity/name/{name:some}", loses="details")
-    async def delete_entity(self, req: CoreRequest, p: IdOrName) -> None:
+    async def delete_entity(self, req: AccountRequest, p: IdOrName) -> None:
         """Delete an entity and its aliases. Its tokens become invalid."""
         identity = req.tenant.identity
         if (entity := await identity.entities.find(req.root, p.id, p.name)) is not None:
@@ -90,7 +90,7 @@ class EntityRoutes(Engine):
             await identity.delete(req.root, entity)
 
     @update("entity/batch-delete")
-    async def delete_entities(self, req: CoreRequest, p: BatchParams) -> None:
+    async def delete_entities(self, req: AccountRequest, p: BatchParams) -> None:
         """Delete several entities. Unknown IDs are ignored."""
         if not p.entity_ids:
             raise InvalidRequest("missing entity ids to delete")
@@ -101,7 +101,7 @@ class EntityRoutes(Engine):
                 await req.tenant.identity.delete(req.root, entity)
 
     @list_("entity/id")
-    async def list_entities(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_entities(self, req: AccountRequest, p: NoParams) -> Response:
         """List the IDs of all entities, with their names and aliases."""
         mounts = AliasFormatter(req)
         info: dict[str, Any] = {}
@@ -112,18 +112,18 @@ class EntityRoutes(Engine):
         return list_response(info)
 
     @list_("entity/name")
-    async def list_entity_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_entity_names(self, req: AccountRequest, p: NoParams) -> dict[str, Any]:
         """List the names of all entities."""
         return {"keys": existing([entity.name async for _, entity in req.tenant.identity.entities.items(req.root)])}
 
     @update("lookup/entity", writes=False)
-    async def lookup_entity(self, req: CoreRequest, p: LookupParams) -> dict[str, Any] | None:
+    async def lookup_entity(self, req: AccountRequest, p: LookupParams) -> dict[str, Any] | None:
         """Look up an entity by ID, name or alias."""
         entity = await look_up(req.tenant.identity.entities, req.root, p)
         return None if entity is None else await format_entity(req, entity)
 
 
-async def format_entity(req: CoreRequest, entity: Entity | None) -> dict[str, Any]:
+async def format_entity(req: AccountRequest, entity: Entity | None) -> dict[str, Any]:
     """Format an entity for a read response. Raises NotFound if ``entity`` is None."""
     entity = existing(entity)
     mounts = AliasFormatter(req)

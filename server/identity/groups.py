@@ -9,7 +9,6 @@ from ...framework import Engine, Field, NoParams, Params, Response, delete, list
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.wire import ANY_CASE
-from ..access.requests.request import CoreRequest
 from .base import (
     METADATA,
     AliasFormatter,
@@ -22,6 +21,7 @@ from .base import (
 )
 from .mfa.requirements import release_members, save_group
 from .records import EXTERNAL, INTERNAL, Group, display_policies, new_id
+from .scope import AccountRequest
 
 
 class GroupParams(Params):
@@ -46,7 +46,7 @@ class GroupParams(Params):
 
 class GroupRoutes(Engine):
     @update("group", "group/id/{id}", "group/name/{name:some}")
-    async def write_group(self, req: CoreRequest, p: GroupParams) -> dict[str, Any] | None:
+    async def write_group(self, req: AccountRequest, p: GroupParams) -> dict[str, Any] | None:
         """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
         groups, view, now = req.tenant.identity.groups, req.root, self.clock.time()
         old = await find_update_target(req, groups, p, "invalid group ID")
@@ -63,12 +63,12 @@ class GroupRoutes(Engine):
         return None if old is not None else {"id": group.id, "name": group.name}
 
     @read("group/id/{id}", "group/name/{name:some}")
-    async def read_group(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
+    async def read_group(self, req: AccountRequest, p: IdOrName) -> dict[str, Any]:
         """Read a group, including its members."""
         return await format_group(req, await req.tenant.identity.groups.find(req.root, p.id, p.name))
 
     @delete("group/id/{id}", "group/name/{name:some}", loses="details")
-    async def delete_group(self, req: CoreRequest, p: IdOrName) -> None:
+    async def delete_group(self, req: AccountRequest, p: IdOrName) -> None:
         """Delete a group. Its members lose its policies immediately."""
         groups = req.tenant.identity.groups
         if (group := await groups.find(req.root, p.id, p.name)) is not None:
@@ -76,7 +76,7 @@ class GroupRoutes(Engine):
             await groups.delete_group(req.root, group)
 
     @list_("group/id")
-    async def list_groups(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_groups(self, req: AccountRequest, p: NoParams) -> Response:
         """List the IDs of all groups, with their names, aliases and member counts."""
         groups, mounts = req.tenant.identity.groups, AliasFormatter(req)
         info: dict[str, Any] = {}
@@ -91,12 +91,12 @@ class GroupRoutes(Engine):
         return list_response(info)
 
     @list_("group/name")
-    async def list_group_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_group_names(self, req: AccountRequest, p: NoParams) -> dict[str, Any]:
         """List the names of all groups."""
         return {"keys": existing([group.name async for _, group in req.tenant.identity.groups.items(req.root)])}
 
     @update("lookup/group", writes=False)
-    async def lookup_group(self, req: CoreRequest, p: LookupParams) -> dict[str, Any] | None:
+    async def lookup_group(self, req: AccountRequest, p: LookupParams) -> dict[str, Any] | None:
         """Look up a group by ID, name or alias."""
         group = await look_up(req.tenant.identity.groups, req.root, p)
         return None if group is None else await format_group(req, group)
@@ -118,7 +118,7 @@ def _group_type(p: GroupParams, old: Group | None) -> str:
     return kind
 
 
-async def _set_member_entities(req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
+async def _set_member_entities(req: AccountRequest, group: Group, entity_ids: set[str]) -> None:
     """Replace the member entities of a group. Raises InvalidRequest if a new member does not exist."""
     identity, view = req.tenant.identity, req.root
     members = set(await identity.groups.members(view, group.id))
@@ -129,7 +129,7 @@ async def _set_member_entities(req: CoreRequest, group: Group, entity_ids: set[s
     await identity.groups.set_members(view, group.id, entity_ids)
 
 
-async def _set_member_groups(req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
+async def _set_member_groups(req: AccountRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
     """Replace the member groups of a group. Raises InvalidRequest if one does not exist or would create a cycle."""
     groups, view = req.tenant.identity.groups, req.root
     ancestors = await groups.with_parents(view, group.parents)
@@ -144,7 +144,7 @@ async def _set_member_groups(req: CoreRequest, group: Group, member_groups: tupl
     return await groups.set_member_groups(view, group, member_groups)
 
 
-async def format_group(req: CoreRequest, group: Group | None) -> dict[str, Any]:
+async def format_group(req: AccountRequest, group: Group | None) -> dict[str, Any]:
     """Format a group for a read response. Raises NotFound if ``group`` is None."""
     group = existing(group)
     alias: dict[str, Any] = {}

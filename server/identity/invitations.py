@@ -18,7 +18,6 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidCredentials, InvalidRequest, existing
 from ...framework.wire import MAP
 from ...storage.prefix import PrefixView
-from ..access.requests.request import CoreRequest
 from ..access.tokens.tokens import TokenEntry, random_id
 from ..mounts.mounts import Mount
 from .mfa.changes import Change, Enrollment, change_factors, close_enrollment
@@ -27,6 +26,7 @@ from .mfa.status import account_name, two_factor_status
 from .passkeys import ceremonies
 from .passkeys.accounts import account_on
 from .records import Invitation
+from .scope import AccountRequest
 from .sessions import EntityId, password_logins
 
 _LIFETIME_SECONDS: Final = 7 * 86_400
@@ -49,13 +49,13 @@ class AcceptParams(InvitationParams):
 
 class InvitationRoutes(Engine):
     @update("invitation/lookup", auth=False, writes=False)
-    async def lookup_invitation(self, req: CoreRequest, p: InvitationParams) -> dict[str, Any]:
+    async def lookup_invitation(self, req: AccountRequest, p: InvitationParams) -> dict[str, Any]:
         """Read the account to which an invitation belongs, without consuming the invitation."""
         _, invitation, mount = await _validate_invitation(req, p.token)
         return _format_account(req, invitation, mount)
 
     @update("invitation/passkey-options", auth=False, writes=False, node="active")
-    async def prepare_invited_passkey(self, req: CoreRequest, p: InvitationParams) -> dict[str, Any]:
+    async def prepare_invited_passkey(self, req: AccountRequest, p: InvitationParams) -> dict[str, Any]:
         """Return the options for navigator.credentials.create, with which an invited user creates a passkey."""
         entity_id, invitation, mount = await _validate_invitation(req, p.token)
         change = Change(entity_id, added=frozenset({PASSKEY_METHOD_ID}))
@@ -66,7 +66,7 @@ class InvitationRoutes(Engine):
         return await ceremonies.creation_options(req, _passkey_purpose(invitation), entity_id, name, (), strict=True)
 
     @update("invitation/accept", auth=False)
-    async def accept_invitation(self, req: CoreRequest, p: AcceptParams) -> dict[str, Any]:
+    async def accept_invitation(self, req: AccountRequest, p: AcceptParams) -> dict[str, Any]:
         """Set the password or passkey of an invited user. This issues no token: the user logs in afterwards."""
         entity_id, invitation, mount = await _validate_invitation(req, p.token)
         path, storage = f"users/{invitation.username}/change-password", PrefixView(req.root, mount.prefix)
@@ -86,13 +86,13 @@ class InvitationRoutes(Engine):
         return _format_account(req, invitation, mount)
 
     @delete("entity/id/{id}/invitation", loses="details")
-    async def withdraw_invitation(self, req: CoreRequest, p: EntityId) -> None:
+    async def withdraw_invitation(self, req: AccountRequest, p: EntityId) -> None:
         """Withdraw the pending invitation of an entity."""
         req.tenant.identity.invitations.delete(req.root, p.id)
 
 
 async def invite(
-    req: CoreRequest, entity_id: str, mount: Mount, username: str, password: str, *, assigns_passkey: bool
+    req: AccountRequest, entity_id: str, mount: Mount, username: str, password: str, *, assigns_passkey: bool
 ) -> dict[str, Any]:
     """Store an invitation, replacing any earlier one for the entity, and return its token and expiry time.
 
@@ -110,7 +110,7 @@ async def invite(
     return {"expire_time": rfc3339(expire_time), "token": token}
 
 
-async def _issuer(req: CoreRequest, namespace: str, entity_id: str) -> str:
+async def _issuer(req: AccountRequest, namespace: str, entity_id: str) -> str:
     """Return the current entry of ``Invitation.issuers`` for an entity, which differs from all earlier ones if the
     entity has been merged or its invitations revoked. Raises InvalidRequest if the entity is deleted or disabled.
     """
@@ -121,7 +121,7 @@ async def _issuer(req: CoreRequest, namespace: str, entity_id: str) -> str:
     return f"{namespace}:{await tenant.identity.issuer_generations.current(req.root, profile.id)}:{profile.id}"
 
 
-async def _validate_invitation(req: CoreRequest, token: str) -> tuple[str, Invitation, Mount]:
+async def _validate_invitation(req: AccountRequest, token: str) -> tuple[str, Invitation, Mount]:
     """Return the entity ID, the invitation and the auth mount for a token. Raises InvalidRequest if the token is
     invalid or has expired.
     """
@@ -142,7 +142,9 @@ async def _validate_invitation(req: CoreRequest, token: str) -> tuple[str, Invit
     raise InvalidRequest(_INVALID_MESSAGE)
 
 
-async def _add_passkey(req: CoreRequest, entity_id: str, invitation: Invitation, mount: Mount, p: AcceptParams) -> None:
+async def _add_passkey(
+    req: AccountRequest, entity_id: str, invitation: Invitation, mount: Mount, p: AcceptParams
+) -> None:
     """Store an invited user's passkey. Raises InvalidRequest if it is invalid or cannot replace the password."""
     profile = existing(await req.tenant.identity.profile(req.root, entity_id))
     binding = await existing(account_on(mount, profile)).bind(req.root)
@@ -166,7 +168,7 @@ def _passkey_purpose(invitation: Invitation) -> str:
     return f"invitation {invitation.token_hash}"
 
 
-def _format_account(req: CoreRequest, invitation: Invitation, mount: Mount) -> dict[str, Any]:
+def _format_account(req: AccountRequest, invitation: Invitation, mount: Mount) -> dict[str, Any]:
     """Return the response fields that describe an invitation: its user name, auth mount, namespace and expiration
     time.
     """

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Final
 
 from ...framework import Engine, update
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from .credentials import Event, revoke
 from .mfa.records import PASSKEY_METHOD_ID
 from .mfa.status import enrollable_at_login
 from .records import Entity
+from .scope import AccountRequest
 from .sessions import EntityId, entity_by_id
 
 _TOTP_PATH: Final = "identity/mfa/method/totp"
@@ -18,7 +18,7 @@ _TOTP_PATH: Final = "identity/mfa/method/totp"
 
 class LostPhoneRoutes(Engine):
     @update("entity/id/{id}/lost-phone")
-    async def reset_lost_phone(self, req: CoreRequest, p: EntityId) -> dict[str, Any]:
+    async def reset_lost_phone(self, req: AccountRequest, p: EntityId) -> dict[str, Any]:
         """Delete all TOTP keys and passkeys of an entity, and revoke its sessions except the caller's.
 
         If a login enforcement requires a code even from users without a key, the response contains a new key. The
@@ -27,7 +27,7 @@ class LostPhoneRoutes(Engine):
         entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
         methods = [
             method.id
-            for _, store in req.tenant.namespaces.mfa.ancestor_stores(req.tenant.namespace)
+            for _, store in req.tenant.mfa.ancestor_stores(req.tenant.namespace)
             async for _, method in store.methods.items(req.root)
             if method.kind == "totp"
         ]
@@ -43,16 +43,14 @@ class LostPhoneRoutes(Engine):
         return {"new_keys": new_keys, "revoked_sessions": revoked.sessions}
 
 
-async def _required_methods(req: CoreRequest, entity: Entity, totp_methods: set[str]) -> list[str]:
+async def _required_methods(req: AccountRequest, entity: Entity, totp_methods: set[str]) -> list[str]:
     """Return the IDs of the TOTP methods without which an entity, whose keys were deleted, could not log in."""
     tenant = req.tenant
     profile = await tenant.identity.profile(req.root, entity.id)
     required, can_enroll = list[str](), True
     for mount in [mount for mount in tenant.router if entity.alias_on(mount.entry.accessor)]:
         enrollable = await enrollable_at_login(tenant, req.root, mount, profile)
-        for enforcement in await tenant.namespaces.mfa.required_enforcements(
-            req.root, tenant.namespace, mount, profile
-        ):
+        for enforcement in await tenant.mfa.required_enforcements(req.root, tenant.namespace, mount, profile):
             methods = [id_ for id_ in enforcement.mfa_method_ids if id_ != PASSKEY_METHOD_ID]
             can_enroll = can_enroll and not enrollable.keys().isdisjoint(methods)
             if totp_methods.issuperset(methods) and set(required).isdisjoint(methods):

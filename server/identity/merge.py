@@ -9,11 +9,11 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, Params, Response, update
 from ...framework.errors import InvalidRequest, MultipleErrors
-from ..access.requests.request import CoreRequest
 from .base import AliasFormatter
 from .credentials import Event, revoke
 from .mfa.requirements import merge_factors, save_entity
 from .records import Alias, Entity
+from .scope import AccountRequest
 
 
 class MergeParams(Params):
@@ -29,7 +29,7 @@ class MergeParams(Params):
 
 class MergeRoutes(Engine):
     @update("entity/merge")
-    async def merge_entities(self, req: CoreRequest, p: MergeParams) -> Response | None:
+    async def merge_entities(self, req: AccountRequest, p: MergeParams) -> Response | None:
         """Merge entities into a target entity, which receives their aliases and groups and keeps its own policies and
         metadata.
 
@@ -110,7 +110,7 @@ def _alias_to_drop(target_alias: Alias, source_alias: Alias, keep_ids: frozenset
     return source_alias if target_alias.id in keep_ids else target_alias
 
 
-def _conflict_response(req: CoreRequest, target: Entity, conflicts: list[AliasConflict]) -> Response:
+def _conflict_response(req: AccountRequest, target: Entity, conflicts: list[AliasConflict]) -> Response:
     """Build the 400 response that lists the conflicting aliases."""
     mounts = AliasFormatter(req)
     lines = [

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, Protocol
 
 from ...framework import Response, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
@@ -25,14 +25,18 @@ from ...framework.errors import (
     existing,
 )
 from ...framework.toolkit.kv_backend import noop_handler
+from ..access.leases.leases import Leases
+from ..access.leases.revocations import Revocations
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..access.tokens.entry import TokenEntry
+from ..mounts.layout import Namespace
 from ..mounts.mounts import Mount
 from .credentials import Event, revoke
 from .mfa.requirements import release_entity
 from .oidc.assignments import AssignmentRoutes
 from .records import Entity
+from .scope import AccountScope
 from .sessions import EntityId, all_logins, caller_lineage, entity_by_id, tokens_of
 
 _MAX_SECRETS: Final = 1000
@@ -47,9 +51,23 @@ Remaining = list[dict[str, str]]
 ``reason``."""
 
 
+class OffboardingScope(AccountScope, Protocol):
+    """For also revoking a user's leases, which may be in other namespaces."""
+
+    leases: Leases
+    revocations: Revocations
+
+    def namespace_by_id(self, id_: str) -> Namespace | None: ...
+    async def revocations_in(self, namespace_id: str) -> Revocations | None: ...
+    def start_task(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]: ...
+
+
+OffboardingRequest = CoreRequest[OffboardingScope]
+
+
 class OffboardingRoutes(AssignmentRoutes):
     @update("entity/id/{id}/offboard")
-    async def offboard_entity(self, req: CoreRequest, p: EntityId) -> Response:
+    async def offboard_entity(self, req: OffboardingRequest, p: EntityId) -> Response:
         """Delete an entity and its userpass users, and revoke its credentials and leases.
 
         The response lists what could not be revoked, and the secrets that the entity could read. The caller must also
@@ -88,7 +106,7 @@ class OffboardingRoutes(AssignmentRoutes):
         req.after_commit.append(partial(_revoke_leases, req, pending, remaining, report))
         return Response(report, warnings=warnings)
 
-    async def _oidc_client_sessions(self, req: CoreRequest, entity: Entity) -> Remaining:
+    async def _oidc_client_sessions(self, req: OffboardingRequest, entity: Entity) -> Remaining:
         """Report the OIDC clients that may still hold their own session for the entity."""
         profile = existing(await req.tenant.identity.profile(req.root, entity.id))
         subrequests = Subrequests(req)
@@ -104,7 +122,7 @@ def _report_item(kind: str, name: str, reason: str) -> dict[str, str]:
     return {"kind": kind, "name": name, "reason": reason}
 
 
-async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str], list[str]]:
+async def _readable_secrets(req: OffboardingRequest, entity: Entity) -> tuple[list[str], list[str]]:
     """Return the secrets that the entity can read and the caller may see, and warnings if that list is incomplete."""
     # The search runs outside the transaction, which would otherwise conflict with every new secret.
     non_txn_req = replace(req, root=req.tenant.store, after_commit=None)  # type: ignore[arg-type]
@@ -117,7 +135,7 @@ async def _readable_secrets(req: CoreRequest, entity: Entity) -> tuple[list[str]
     return response.data["keys"], list(response.warnings)
 
 
-async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
+async def _delete_logins(req: OffboardingRequest, entity: Entity) -> Remaining:
     """Delete the entity's userpass users. Returns the logins that remain, and the mounts that issued batch tokens."""
     subrequests, remaining = Subrequests(req), Remaining()
     for entry, alias, mount in await all_logins(req, entity):
@@ -139,7 +157,7 @@ async def _delete_logins(req: CoreRequest, entity: Entity) -> Remaining:
     return remaining
 
 
-async def _delete_account(req: CoreRequest, mount: Mount, path: str) -> bool:
+async def _delete_account(req: OffboardingRequest, mount: Mount, path: str) -> bool:
     """Delete a userpass user, and return whether the caller was allowed to.
 
     Raises PermissionDenied instead if the mount is disabled. Nobody could delete that user afterwards without first
@@ -160,7 +178,7 @@ async def _delete_account(req: CoreRequest, mount: Mount, path: str) -> bool:
     return True
 
 
-async def _collect_leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tuple[list[tuple[str, str]], bool]:
+async def _collect_leases(req: OffboardingRequest, tokens: Sequence[TokenEntry]) -> tuple[list[tuple[str, str]], bool]:
     """Return the (namespace ID, lease ID) pairs of the leases of these tokens and their descendants, and whether the
     list is complete.
 
@@ -179,12 +197,12 @@ async def _collect_leases(req: CoreRequest, tokens: Sequence[TokenEntry]) -> tup
     return leases[:_MAX_LEASES], len(leases) <= _MAX_LEASES
 
 
-def _lease_name(req: CoreRequest, namespace_id: str, lease_id: str) -> str:
+def _lease_name(req: OffboardingRequest, namespace_id: str, lease_id: str) -> str:
     """Return a lease ID, prefixed with its relative namespace path, if the caller may list the lease, and ""
     otherwise.
     """
     current = req.tenant.namespace
-    namespace = current if namespace_id == current.id else req.tenant.namespaces.live.get(namespace_id)
+    namespace = current if namespace_id == current.id else req.tenant.namespace_by_id(namespace_id)
     if namespace is None:
         return ""
     relative_path, prefix = namespace.path.removeprefix(current.path), lease_id.rpartition("/")[0]
@@ -196,7 +214,10 @@ def _lease_name(req: CoreRequest, namespace_id: str, lease_id: str) -> str:
 
 
 async def _revoke_leases(
-    req: CoreRequest, leases: Mapping[tuple[str, str], dict[str, str]], remaining: Remaining, report: dict[str, Any]
+    req: OffboardingRequest,
+    leases: Mapping[tuple[str, str], dict[str, str]],
+    remaining: Remaining,
+    report: dict[str, Any],
 ) -> None:
     """Revoke leases for a limited time, and update ``report`` with the result."""
     tenant, queue, pending = req.tenant, deque(leases), dict(leases)
@@ -206,7 +227,7 @@ async def _revoke_leases(
             namespace_id, lease_id = lease = queue.popleft()
             try:
                 is_own = namespace_id == tenant.namespace.id
-                revocations = tenant.revocations if is_own else await tenant.namespaces.revocations(namespace_id)
+                revocations = tenant.revocations if is_own else await tenant.revocations_in(namespace_id)
                 if revocations is not None:
                     await revocations.revoke(lease_id)
                 del pending[lease]

@@ -12,11 +12,12 @@ from urllib.parse import urlsplit
 from ...framework import Engine, Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import MAP
-from ..access.requests.request import CoreRequest, LogicalRequest, Outcome, ParentRequest
+from ..access.requests.request import LogicalRequest, Outcome, ParentRequest
 from .passkeys import ceremonies
 from .passkeys.accounts import Account, bound_account
 from .passkeys.ceremonies import PasskeyRejected
 from .passkeys.records import CONFIG_NAME, RelyingParty
+from .scope import AccountRequest
 
 _log = logging.getLogger("caveau.server.identity")
 _LOGIN_PURPOSE: Final = "login"
@@ -43,13 +44,13 @@ class LoginParams(Params):
 
 class PasskeyLoginRoutes(Engine):
     @read("passkey/config")
-    async def read_passkey_config(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def read_passkey_config(self, req: AccountRequest, p: NoParams) -> dict[str, Any]:
         """Read the passkey configuration of this namespace."""
         party = existing(await req.tenant.identity.passkeys.config.get(req.root, CONFIG_NAME))
         return {"origins": party.origins, "rp_id": party.rp_id}
 
     @update("passkey/config")
-    async def write_passkey_config(self, req: CoreRequest, p: ConfigParams) -> Response | None:
+    async def write_passkey_config(self, req: AccountRequest, p: ConfigParams) -> Response | None:
         """Turn on passkeys in this namespace, and in its descendants that have no configuration of their own."""
         old = await ceremonies.find_relying_party(req.tenant, req.root)
         origins = old.origins if old is not None and "origins" not in p.given else p.origins
@@ -69,23 +70,23 @@ class PasskeyLoginRoutes(Engine):
         return None
 
     @delete("passkey/config", loses="nothing")
-    async def delete_passkey_config(self, req: CoreRequest, p: NoParams) -> None:
+    async def delete_passkey_config(self, req: AccountRequest, p: NoParams) -> None:
         """Delete the passkey configuration of this namespace. Users' passkeys are kept."""
         req.tenant.identity.passkeys.config.delete(req.root, CONFIG_NAME)
 
     @read("passkey/status", auth=False)
-    async def read_passkey_status(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def read_passkey_status(self, req: AccountRequest, p: NoParams) -> dict[str, Any]:
         """Read whether passkeys are turned on, and at which origins they work."""
         party = await ceremonies.find_relying_party(req.tenant, req.root)
         return {"enabled": party is not None, "origins": party.origins if party else ()}
 
     @update("passkey/challenge", auth=False, writes=False, node="active")
-    async def create_passkey_challenge(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def create_passkey_challenge(self, req: AccountRequest, p: NoParams) -> dict[str, Any]:
         """Start a passwordless login. Returns the options for navigator.credentials.get, and stores nothing."""
         return await ceremonies.request_options(req, _LOGIN_PURPOSE)
 
     @update("passkey/login", auth=False)
-    async def login_with_passkey(self, req: CoreRequest, p: LoginParams) -> Response:
+    async def login_with_passkey(self, req: AccountRequest, p: LoginParams) -> Response:
         """Log in to a userpass account with a passkey instead of the password.
 
         The token and all restrictions are those of a login with the password.
@@ -98,7 +99,7 @@ class PasskeyLoginRoutes(Engine):
         return await _log_in(req, account)
 
 
-async def _authenticate(req: CoreRequest, credential: Mapping[str, Any]) -> Account:
+async def _authenticate(req: AccountRequest, credential: Mapping[str, Any]) -> Account:
     """Return the account to which a signed login challenge gives access. Raises PasskeyRejected."""
     assertion = await ceremonies.parse_assertion(credential)
     profile = await req.tenant.identity.profile(req.root, assertion.entity_id) if assertion.entity_id else None
@@ -113,7 +114,7 @@ async def _authenticate(req: CoreRequest, credential: Mapping[str, Any]) -> Acco
     return account
 
 
-async def _log_in(req: CoreRequest, account: Account) -> Response:
+async def _log_in(req: AccountRequest, account: Account) -> Response:
     """Send the account's ordinary login request through the pipeline, with a handler that needs no password.
 
     The pipeline applies the mount's quotas, user lockout, the entity's state and login MFA, and audits the login under
@@ -135,7 +136,7 @@ async def _log_in(req: CoreRequest, account: Account) -> Response:
         parent=ParentRequest(req.root, req.after_commit, handler),
         outcome=Outcome(passkey_verified=True),
     )
-    return await req.tenant.hooks.handle_subrequest(login)
+    return await req.tenant.handle_subrequest(login)
 
 
 def _parse_origin(address: str) -> tuple[str, str]:

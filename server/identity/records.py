@@ -192,5 +192,15 @@ class Profile:
         return self.entity.metadata
 
     @property
+    def disabled(self) -> bool:
+        return self.entity.disabled
+
+    @property
     def groups(self) -> tuple[Group, ...]:
         return self.direct + self.inherited
+
+    @property
+    def grants_by_holder(self) -> list[tuple[str, tuple[KvGrant, ...]]]:
+        """The KV grants of the entity and of each group, with a label for the holder."""
+        of_groups = [(f"group {group.name}", group.grants) for group in self.groups]
+        return [(f"entity {self.name}", self.entity.grants), *of_groups]

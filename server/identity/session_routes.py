@@ -8,11 +8,11 @@ from typing import Annotated, Any, Final
 from ...framework import Engine, Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..access.tokens.entry import TokenEntry
 from .credentials import Event, revoke
 from .records import Entity
+from .scope import AccountRequest
 from .sessions import EntityId, caller_lineage, entity_by_id, password_logins, revoke_sessions, sessions_of
 
 _MAX_LISTED_SESSIONS: Final = 1000
@@ -29,19 +29,19 @@ class EntityRevokeParams(EntityId, RevokeParams):
 
 class SessionRoutes(Engine):
     @read("self/sessions", any_token=True, node="active")
-    async def list_own_sessions(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_own_sessions(self, req: AccountRequest, p: NoParams) -> Response:
         """List the sessions of the caller's entity, newest first."""
         entity, mounts = await _authorize_own_sessions(req, "list", "sys/leases/lookup/{login}/")
         return await _sessions_response(req, await sessions_of(req, entity, mounts))
 
     @update("self/sessions/revoke", any_token=True)
-    async def revoke_own_sessions(self, req: CoreRequest, p: RevokeParams) -> dict[str, Any]:
+    async def revoke_own_sessions(self, req: AccountRequest, p: RevokeParams) -> dict[str, Any]:
         """Revoke one session of the caller's entity, or all others, with their child tokens and leases."""
         entity, mounts = await _authorize_own_sessions(req, "update", "sys/leases/revoke/{login}/session")
         return {"revoked_sessions": await _revoke(req, p, entity, mounts, is_own=True)}
 
     @read("entity/id/{id}/sessions", node="active")
-    async def list_entity_sessions(self, req: CoreRequest, p: EntityId) -> Response:
+    async def list_entity_sessions(self, req: AccountRequest, p: EntityId) -> Response:
         """List the sessions of an entity, newest first.
 
         The caller must also be allowed to list auth/token/accessors and to use auth/token/lookup-accessor.
@@ -58,7 +58,7 @@ class SessionRoutes(Engine):
         return await _sessions_response(req, sessions)
 
     @update("entity/id/{id}/sessions/revoke")
-    async def revoke_entity_sessions(self, req: CoreRequest, p: EntityRevokeParams) -> dict[str, Any]:
+    async def revoke_entity_sessions(self, req: AccountRequest, p: EntityRevokeParams) -> dict[str, Any]:
         """Revoke one session of an entity, or all of them, with their child tokens and leases.
 
         The caller must also be allowed to use auth/token/revoke-accessor.
@@ -67,7 +67,7 @@ class SessionRoutes(Engine):
 
 
 async def _revoke(
-    req: CoreRequest, p: RevokeParams, entity: Entity, mounts: Collection[str] | None = None, *, is_own: bool = False
+    req: AccountRequest, p: RevokeParams, entity: Entity, mounts: Collection[str] | None = None, *, is_own: bool = False
 ) -> int:
     """Revoke the sessions that a request selects, and return their number. Raises InvalidRequest unless the request has
     either a valid accessor or ``all``.
@@ -83,7 +83,9 @@ async def _revoke(
     return len(sessions)
 
 
-async def _authorize_own_sessions(req: CoreRequest, lease_op: str, lease_path: str) -> tuple[Entity, set[str] | None]:
+async def _authorize_own_sessions(
+    req: AccountRequest, lease_op: str, lease_path: str
+) -> tuple[Entity, set[str] | None]:
     """Return the caller's entity, and the accessors of the auth mounts whose sessions it may manage (None for all).
 
     Many machines can share an entity, so having one is not enough. A policy rule for the request's path covers all
@@ -106,7 +108,7 @@ async def _authorize_own_sessions(req: CoreRequest, lease_op: str, lease_path: s
     return entity, mounts
 
 
-async def _sessions_response(req: CoreRequest, sessions: Sequence[TokenEntry]) -> Response:
+async def _sessions_response(req: AccountRequest, sessions: Sequence[TokenEntry]) -> Response:
     """Build the response that lists sessions, marking the caller's as current."""
     current = await caller_lineage(req)
     entries = [

@@ -14,12 +14,12 @@ from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import existing
 from ...framework.storage import View
 from ...storage.store import MAX_ATTEMPTS
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..access.tokens.entry import TokenEntry
 from ..mounts.mounts import Mount, MountEntry
 from .mfa.status import auth_mounts
 from .records import Alias, Entity
+from .scope import AccountRequest
 
 _BATCH_SIZE: Final = 100  # sessions that one transaction revokes
 
@@ -28,18 +28,18 @@ class EntityId(Params):
     id: Annotated[str, Field("ID of the entity.", path=True)]
 
 
-async def entity_by_id(req: CoreRequest, entity_id: str) -> Entity:
+async def entity_by_id(req: AccountRequest, entity_id: str) -> Entity:
     """Return the entity with this ID. Raises NotFound."""
     return existing(await req.tenant.identity.entities.get(req.root, entity_id))
 
 
-def password_logins(req: CoreRequest, entity: Entity) -> list[tuple[Mount, Alias]]:
+def password_logins(req: AccountRequest, entity: Entity) -> list[tuple[Mount, Alias]]:
     """Return the userpass mounts on which an entity has an alias, each with that alias."""
     mounts = [mount for mount in req.tenant.router if mount.entry.type == "userpass"]
     return [(mount, alias) for mount in mounts if (alias := entity.alias_on(mount.entry.accessor))]
 
 
-async def all_logins(req: CoreRequest, entity: Entity) -> list[tuple[MountEntry, Alias, Mount | None]]:
+async def all_logins(req: AccountRequest, entity: Entity) -> list[tuple[MountEntry, Alias, Mount | None]]:
     """Return the entity's aliases with the entries of their auth mounts, including disabled ones that can be restored.
 
     The third item is the mount if it is a userpass mount. Only the engine of a disabled one can be called, because no
@@ -56,7 +56,7 @@ async def all_logins(req: CoreRequest, entity: Entity) -> list[tuple[MountEntry,
     return sorted(logins, key=lambda login: login[0].point)
 
 
-async def tokens_of(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
+async def tokens_of(req: AccountRequest, entity: Entity) -> list[TokenEntry]:
     """Return all stored tokens of an entity and of those that were merged into it, even expired ones."""
     tenant, tokens, yielder = req.tenant, list[TokenEntry](), CooperativeYield()
     ids = (entity.id, *entity.merged)
@@ -67,7 +67,7 @@ async def tokens_of(req: CoreRequest, entity: Entity) -> list[TokenEntry]:
     return tokens
 
 
-async def sessions_of(req: CoreRequest, entity: Entity, mounts: Collection[str] | None = None) -> list[TokenEntry]:
+async def sessions_of(req: AccountRequest, entity: Entity, mounts: Collection[str] | None = None) -> list[TokenEntry]:
     """Return the unexpired sessions of an entity, newest first. ``mounts`` selects auth mounts by their accessors."""
     tokens, now = await tokens_of(req, entity), req.tenant.clock.time()
     keys = {token.key for token in tokens}
@@ -78,7 +78,7 @@ async def sessions_of(req: CoreRequest, entity: Entity, mounts: Collection[str] 
     return sorted(sessions, key=lambda token: token.creation_time, reverse=True)
 
 
-async def revoke_sessions(req: CoreRequest, sessions: Sequence[TokenEntry], *, is_own: bool) -> None:
+async def revoke_sessions(req: AccountRequest, sessions: Sequence[TokenEntry], *, is_own: bool) -> None:
     """Revoke sessions. Those that do not fit into the request's transaction are revoked before the response is sent.
 
     Unless they are the caller's own, this raises PermissionDenied if the caller may not revoke each by its accessor.
@@ -103,7 +103,7 @@ async def revoke_sessions(req: CoreRequest, sessions: Sequence[TokenEntry], *, i
     req.after_commit.append(finish)
 
 
-async def caller_lineage(req: CoreRequest) -> set[str]:
+async def caller_lineage(req: AccountRequest) -> set[str]:
     """Return the keys of the caller's token and its ancestors. Revoking any of them would revoke the caller."""
     keys, token, yielder = {req.caller.key}, req.token, CooperativeYield()
     while token is not None and token.parent:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import re
 from dataclasses import field
 from functools import partial
-from typing import Annotated, Any, Final
+from typing import Annotated, Any, Final, Protocol
 
 from ...framework import Engine, Field, Params, Response, update
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
 from ...framework.toolkit.kv_backend import noop_handler
+from ..access.logins.scope import LoginScope
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, transactional
 from ..access.tokens.tokens import random_id
@@ -21,12 +22,20 @@ from .mfa.changes import ADMINISTRATOR, Change, change_factors
 from .mfa.records import PASSKEY_METHOD_ID
 from .passkeys.accounts import account_on
 from .records import display_policies
+from .scope import AccountScope
 from .sessions import EntityId, all_logins, entity_by_id, password_logins
 
 _USERNAME_PATTERN: Final = re.compile(r"\w(?:[\w.@-]{0,126}\w)?", re.ASCII)
 _LITERAL_MOUNT_PATH: Final = re.compile(r"[\w./@ -]+")  # none of these characters has a meaning in a policy
 _MAX_GROUPS: Final = 100
 _MAX_POLICY_NAME_ATTEMPTS: Final = 100
+
+
+class UserScope(AccountScope, LoginScope, Protocol):
+    """For resetting a password, which also lifts a lockout."""
+
+
+UserRequest = CoreRequest[UserScope]
 
 
 class LoginParams(Params):
@@ -58,7 +67,7 @@ class ResetParams(EntityId, LoginParams):
 
 class UserRoutes(Engine):
     @update("user")
-    async def create_user(self, req: CoreRequest, p: NewUserParams) -> dict[str, Any]:
+    async def create_user(self, req: UserRequest, p: NewUserParams) -> dict[str, Any]:
         """Create a userpass user with an entity, an alias, permissions for their own account, and an invitation.
 
         The caller must also be allowed to create each of these objects, and to update the groups.
@@ -101,7 +110,7 @@ class UserRoutes(Engine):
         return await _set_password(req, entity_id, mount, username, p.password, assigns_passkey=True)
 
     @update("entity/id/{id}/reset-password")
-    async def reset_password(self, req: CoreRequest, p: ResetParams) -> Response:
+    async def reset_password(self, req: UserRequest, p: ResetParams) -> Response:
         """Replace the password of an entity's userpass user, unlock the user, and revoke the entity's sessions.
 
         The entity's passkeys no longer replace the password, but remain a second factor. The response lists them.
@@ -143,9 +152,7 @@ class UserRoutes(Engine):
                 "the lockout to expire."
             ]
         else:
-            req.after_commit.append(
-                partial(req.tenant.current.lockout.unlock, req.tenant, mount.entry.accessor, username)
-            )
+            req.after_commit.append(partial(req.tenant.lockout.unlock, req.tenant, mount.entry.accessor, username))
         return response
 
 
@@ -161,7 +168,7 @@ def _choose_mount(mounts: list[Mount], path: str) -> Mount:
 
 
 async def _set_password(
-    req: CoreRequest, entity_id: str, mount: Mount, username: str, chosen: str, *, assigns_passkey: bool
+    req: UserRequest, entity_id: str, mount: Mount, username: str, chosen: str, *, assigns_passkey: bool
 ) -> dict[str, Any]:
     """Write the userpass user with the ``chosen`` password, or with a random one and an invitation. Returns the
     response data.

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import field, fields, replace
 from functools import lru_cache
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any, Protocol, TypeAlias
 
 import orjson
 
@@ -225,6 +225,14 @@ class Mount:
     def with_entry(self, entry: MountEntry) -> Mount:
         """Return a copy of the mount with another entry and the same engine."""
         return Mount(entry, self.engine, self.prefix, version=self.version, sha256=self.sha256)
+
+
+class StoredMounts(Protocol):
+    """Read access to the stored mount table of a namespace, which also has the mounts that are not in service."""
+
+    async def stored_entry(self, view: View, mount: Mount) -> MountEntry: ...
+    async def disabled(self, view: ReadView) -> list[MountEntry]: ...
+    async def build(self, entry: MountEntry, view: ReadView) -> Mount: ...
 
 
 class Router:

@@ -14,17 +14,18 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Mapping, Sequence
+from collections.abc import Coroutine, Mapping, Sequence
 from dataclasses import field, replace
 from functools import partial
 from itertools import chain
 from time import perf_counter
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from ...framework import Intent, Request, View
 from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoreError
+from ...framework.metrics import Metrics
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder
@@ -33,12 +34,11 @@ from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ..access.expiry.expiry_index import DueEntry
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, MAX_ERROR_LENGTH, failure_message, retry_delay
+from ..access.leases.revocations import Revocations
 from ..access.tokens.tokens import random_id
 from ..mounts.mounts import Mount, MountEntry
+from .scheduled_work import JobScope
 from .server import IntentHolder
-
-if TYPE_CHECKING:
-    from .tenant import Tenant
 
 _log = logging.getLogger("caveau.server.intents")
 _INTENT_KIND = "intent"  # the kind of these entries in the expiry index
@@ -46,6 +46,13 @@ _CHECK_INTERVAL_SECONDS = 60.0  # interval of the check for requests that finish
 # after this time, requests of another node are no longer in flight
 _FAILOVER_GRACE_SECONDS = 1.5 * EXTERNAL_TIMEOUT_SECONDS
 _MAX_BACKOFF_FAILURES = 9  # after this number of failures, the interval stays at about 43 minutes
+
+
+class IntentScope(JobScope, Protocol):
+    metrics: Metrics
+    revocations: Revocations
+
+    def start_task(self, work: Coroutine[Any, Any, None], name: str) -> asyncio.Task[None]: ...
 
 
 class RecoveryFailed(InvalidRequest):
@@ -88,7 +95,7 @@ class IntentEntry(StoredRecord):
 class Intents(Folder[IntentEntry]):
     """The intents of a namespace."""
 
-    def __init__(self, tenant: Tenant, holder: IntentHolder) -> None:
+    def __init__(self, tenant: IntentScope, holder: IntentHolder) -> None:
         super().__init__(f"{tenant.namespace.prefix}sys/intent/", IntentEntry)
         self._tenant = tenant
         self._holder = holder

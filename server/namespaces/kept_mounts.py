@@ -9,7 +9,7 @@ import json
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 from uuid import uuid4
 
 from ...framework import View
@@ -21,15 +21,18 @@ from ...plugins import Kind
 from ...storage.prefix import PrefixView
 from ...storage.store import MAX_ATTEMPTS, Transaction
 from ..access.expiry.lease_index import unescape
+from ..access.requests.request import Scope
 from ..mounts import catalog, plugins
 from ..mounts.old_entry import OldEntry
-
-if TYPE_CHECKING:
-    from .tenant import Tenant
+from .mount_table import MountTable
 
 T = TypeVar("T")
 
 _log = logging.getLogger("caveau.server.node")
+
+
+class _MountScope(Scope, Protocol):
+    mounts: MountTable
 
 
 @dataclass(slots=True)
@@ -76,7 +79,7 @@ class NewData:
         """Do nothing, because no migration report is produced here."""
 
 
-async def enable(tenant: Tenant) -> None:
+async def enable(tenant: _MountScope) -> None:
     """Enable the retained mounts of a namespace that now have an engine.
 
     Failures are logged, and retried after the next unseal and when a plugin is registered.
@@ -99,7 +102,7 @@ async def enable(tenant: Tenant) -> None:
                 _log.info("enabled the migrated mount %s, because this version has an engine for it", point)
 
 
-async def _enable(txn: Transaction, tenant: Tenant, folder: str) -> str:
+async def _enable(txn: Transaction, tenant: _MountScope, folder: str) -> str:
     """Enable the mount retained under ``folder``. Return its path, or an empty string if it has no engine."""
     raw = await txn.get(f"{folder}mount")
     if raw is None:

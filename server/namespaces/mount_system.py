@@ -8,7 +8,7 @@ import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
 from functools import partial
 from itertools import chain
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from ...framework import Engine, Intent, Lease, Request, Response, View
 from ...framework.errors import InvalidRequest, NotFound
@@ -20,22 +20,37 @@ from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
+from ..access.leases.leases import Leases
+from ..access.policy.passwords import PasswordPolicies
 from ..access.policy.templating import render
 from ..access.requests.request import CoreRequest
 from ..access.requests.wrapping import wrap
+from ..identity.scope import IdentityScope
+from ..mounts.external_keys.external_keys import ExternalKeys
 from . import scheduled_work
-
-if TYPE_CHECKING:
-    from .tenant import Tenant
+from .intents import Intents
+from .scheduled_work import JobScope
+from .server import CurrentValues, ServerHooks
 
 T = TypeVar("T")
+
+
+class SystemScope(IdentityScope, JobScope, Protocol):
+    """The components of a namespace that engines can use through ``System``."""
+
+    current: CurrentValues
+    hooks: ServerHooks
+    leases: Leases
+    intents: Intents
+    passwords: PasswordPolicies
+    external_keys: ExternalKeys
 
 
 @dataclass(frozen=True, slots=True)
 class MountSystem:
     """The server's services for the engine of one mount. Implements the framework's ``System`` protocol."""
 
-    tenant: Tenant
+    tenant: SystemScope
     point: str
     prefix: str  # of the storage keys
     uuid: str

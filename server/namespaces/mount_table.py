@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import Any, Protocol, TypeVar
 
 from ...framework import Context, Engine, View
 from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, StoreUnreachable
@@ -20,25 +20,36 @@ from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
+from ..access.leases.revocations import Revocations
 from ..identity.credentials import revoke_for_disabled_mount
+from ..identity.scope import AccountScope
 from ..mounts import plugins
 from ..mounts.layout import ROOT
-from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, stored_mounts
+from ..mounts.mounts import SINGLETONS, InFlightCounter, Mount, MountConfig, MountEntry, stored_mounts
 from .deletions import KIND, Deletion
 from .lost_mounts import complete_objects
-from .mount_system import MountSystem
+from .mount_system import MountSystem, SystemScope
 
-if TYPE_CHECKING:
-    from .tenant import Tenant
+_T = TypeVar("_T")
 
 _log = logging.getLogger("caveau.server.node")
 _KEEP_RECOVERED_SECONDS = 86400.0  # at least, so that an operator can disable a mount to correct its type
 
 
+class _TableScope(SystemScope, AccountScope, Protocol):
+    """For creating engines, and for revoking what a disabled mount has issued."""
+
+    revocations: Revocations
+    in_progress: InFlightCounter
+
+    def start_task(self, work: Coroutine[Any, Any, _T], name: str) -> asyncio.Task[_T]: ...
+    def running_tasks(self, start: str = "") -> list[asyncio.Task[Any]]: ...
+
+
 class MountTable:
     """The stored entries of a namespace's mounts. The tenant's ``router`` has the mounts that are in use."""
 
-    def __init__(self, tenant: Tenant) -> None:
+    def __init__(self, tenant: _TableScope) -> None:
         self._tenant = tenant
         self._prefix = tenant.namespace.prefix
         self._store = tenant.store
@@ -237,6 +248,10 @@ class MountTable:
             await mount.engine.setup(PrefixView(view, mount.prefix))
         on_commit(view, lambda: self._router.add(mount))
         return mount
+
+    async def disabled(self, view: ReadView) -> list[MountEntry]:
+        """Return the entries of the disabled mounts that can still be restored, in all namespaces."""
+        return [deletion.mount for deletion in await self._tenant.namespaces.deletions.all(view) if deletion.entry]
 
     async def stored_entry(self, view: View, mount: Mount) -> MountEntry:
         """Read the entry of a mount in the caller's transaction, to change it."""

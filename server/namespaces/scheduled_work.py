@@ -7,22 +7,29 @@ namespace.
 from __future__ import annotations
 
 from math import ceil
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from ...framework.errors import CaveauError
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
+from ..access.expiry.expiry import Expiry
 from ..access.expiry.expiry_index import DueEntry
 from ..access.expiry.lease_index import escape, unescape
+from ..access.requests.request import Scope
 from ..mounts.mounts import stored_mounts
-
-if TYPE_CHECKING:
-    from .tenant import Tenant
+from .tree import NamespaceTree
 
 _RETRY_SECONDS = 3600.0  # for jobs of a disabled mount that can still be restored
 
 KIND = "engine"
 """The kind of these entries in the expiry index."""
+
+
+class JobScope(Scope, Protocol):
+    expiry: Expiry
+
+    @property
+    def namespaces(self) -> NamespaceTree: ...
 
 
 def entry_id(uuid: str, id_: str) -> str:
@@ -38,7 +45,7 @@ def not_before(when: float) -> float:
     return (ceil(when * 1000) + 0.5) / 1000
 
 
-async def run_due_job(tenant: Tenant, due: DueEntry) -> None:
+async def run_due_job(tenant: JobScope, due: DueEntry) -> None:
     """Call the engine of a due entry. Its writes are committed together with the deletion of the entry."""
     uuid, _, name = due.id.partition(".")
 

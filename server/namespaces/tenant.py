@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Coroutine
 from contextlib import suppress
 from functools import partial
@@ -33,10 +34,17 @@ from . import deletions, kept_mounts, scheduled_work
 from .intents import Intents
 from .mount_table import MountTable
 from .server import CurrentValues, ServerHooks
+from .tree import NamespaceTree
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable
+
+    from ...framework import Response
+    from ..access.logins.lockout import Lockout
+    from ..access.requests.quotas import LeaseCount, Quotas
+    from ..access.requests.request import LogicalRequest
+    from ..identity.mfa.login import LoginMfa
     from ..identity.records import Profile
-    from .namespaces import Namespaces
 
 T = TypeVar("T")
 
@@ -45,17 +53,37 @@ _LEASE_COUNT_DELAY_SECONDS = 1.0  # because there is more urgent work right afte
 _LEASE_COUNT_RETRY_SECONDS = 60.0  # after a failure
 
 
-class Tenant:
-    """The mounts and policies of a namespace, and the store and tokens that all namespaces share."""
+class Tenants(NamespaceTree, ABC):
+    """The operations on namespaces that involve their tenants. ``Namespaces`` implements them."""
 
-    def __init__(self, namespaces: Namespaces, namespace: Namespace) -> None:
+    @abstractmethod
+    async def tenant(self, namespace: Namespace) -> Tenant: ...
+    @abstractmethod
+    def tenants(self) -> list[Tenant]: ...
+    @abstractmethod
+    async def revocations(self, id_: str) -> Revocations | None: ...
+    @abstractmethod
+    async def create(
+        self, view: View, parent: Tenant, name: str, metadata: dict[str, str], uuid: str, id_: str = ""
+    ) -> Namespace: ...
+    @abstractmethod
+    async def delete(self, view: View, namespace: Namespace) -> None: ...
+
+
+class Tenant:
+    """The mounts and policies of a namespace, and the store and tokens that all namespaces share.
+
+    Its components, and the packages below this one, do not know this class. Each declares the members that it uses
+    as a ``Scope``.
+    """
+
+    def __init__(self, namespaces: Tenants, namespace: Namespace) -> None:
         self.clock: Clock = namespaces.clock
         self.metrics: Metrics = namespaces.metrics
         self.current: CurrentValues = namespaces.current
         self.hooks: ServerHooks = namespaces.hooks
         self.namespaces = namespaces
         self.namespace = namespace
-        self._active = namespaces.active
         self.store = namespaces.store
         self.barrier = namespaces.barrier
         self.tokens = namespaces.tokens
@@ -109,20 +137,20 @@ class Tenant:
             prefix, Host(self.current.config.kms_libraries, server_credentials=allows_credentials)
         )
         self.identity = IdentityStore(prefix, self.clock, self._entity_created)
-        self.mfa_enforcements = namespaces.mfa.enforcements  # the MFA enforcements of all namespaces
+        self.mfa = namespaces.mfa  # shared by all namespaces
         self._tasks = tasks.Group()
 
     async def open(self) -> None:
         """Load the stored mounts. The active node first adds defaults that are missing in a new or older store."""
-        if self._active:
+        if self.active:
             await self.store.run(self.ensure_defaults)
         await self.mounts.open()
-        if not self._active:
+        if not self.active:
             return
-        await self.namespaces.mfa.load(self.namespace)
+        await self.mfa.load(self.namespace)
         await kept_mounts.enable(self)
         await self.intents.resume()
-        await self.current.lockout.load(self)
+        await self.lockout.load(self)
         self.start_task(self._count_leases(), "count leases")
 
     async def close(self) -> None:
@@ -206,11 +234,73 @@ class Tenant:
         ``mount``.
         """
         self.metrics.count(
-            "identity.entity.creation", 1, auth_method=mount.type, cluster=self.current.cluster["cluster_name"],
+            "identity.entity.creation", 1, auth_method=mount.type, cluster=self.cluster_name,
             mount_point=mount.point, namespace=self.namespace.path or "root",
         )  # fmt: skip
 
+    # The server. Read these at each use: see ``CurrentValues`` and ``ServerHooks``.
+
+    @property
+    def active(self) -> bool:
+        return self.namespaces.active
+
+    @property
+    def api_addr(self) -> str:
+        return self.current.config.api_addr
+
+    @property
+    def cluster_name(self) -> str:
+        return self.current.cluster["cluster_name"]
+
+    @property
+    def quotas(self) -> Quotas:
+        return self.current.quotas
+
+    @property
+    def lockout(self) -> Lockout:
+        return self.current.lockout
+
+    @property
+    def mfa_logins(self) -> LoginMfa:
+        return self.namespaces.mfa_logins
+
+    def handle(self, request: LogicalRequest) -> Awaitable[Response]:
+        return self.hooks.handle(request)
+
+    def handle_subrequest(self, request: LogicalRequest) -> Awaitable[Response]:
+        return self.hooks.handle_subrequest(request)
+
+    def webhooks_owned_by(self, entity_ids: set[str]) -> list[str]:
+        return self.hooks.webhooks_owned_by(self.namespace, entity_ids)
+
+    # Other namespaces
+
+    def ancestors(self) -> list[Namespace]:
+        """Return this namespace, followed by its ancestors."""
+        return self.namespaces.ancestors(self.namespace)
+
+    def descendants(self) -> list[Namespace]:
+        return self.namespaces.children(self.namespace, deep=True)
+
+    def namespace_by_id(self, id_: str) -> Namespace | None:
+        """Return a namespace other than the root, or None if it was deleted."""
+        return self.namespaces.live.get(id_)
+
+    async def revocations_in(self, namespace_id: str) -> Revocations | None:
+        return await self.namespaces.revocations(namespace_id)
+
+    def lease_count(self, quota: LeaseCount) -> int:
+        return self.namespaces.lease_count(quota)
+
     # Tokens
+
+    def token_namespace(self, token: TokenEntry) -> Namespace:
+        """Return the token's namespace. Raises PermissionDenied if it no longer exists."""
+        return self.namespaces.of_token(token)
+
+    def check_token_lock(self, token: TokenEntry) -> None:
+        """Raise Unavailable if the token's namespace is locked."""
+        self.namespaces.check_lock(self.token_namespace(token))
 
     async def token_tenant(self, token: TokenEntry) -> Tenant:
         """Return the tenant of the token's namespace. Raises PermissionDenied or NotFound if it no longer exists."""

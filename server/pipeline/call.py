@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from enum import Enum, auto
-from typing import Final
+from functools import partial
+from typing import Any, Final
 
 from ...framework import Lease, View
 from ...framework.messages import Caller
@@ -16,6 +17,7 @@ from ..access.requests.subrequests import Subrequests
 from ..access.tokens.tokens import TokenEntry
 from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName
+from ..namespaces.request import TenantRequest
 from ..namespaces.tenant import Tenant
 from .passthrough import passthrough_headers
 
@@ -29,14 +31,31 @@ class Restart(Enum):
     COUNT_TOKEN_USE = auto()
 
 
-class _RoutedRequest(CoreRequest):
-    """A request that came through the pipeline, so that its handler can make subrequests."""
+class _RoutedRequest(CoreRequest[Tenant]):
+    """A request that came through the pipeline, so that its handler can use subrequests, intents and events."""
 
     __slots__ = ()
 
     def subrequests(self) -> Caller:
         """Return a ``Caller`` that makes subrequests within this request's mount."""
         return Subrequests(self, self.mount.point)
+
+    async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
+        """Record an intent for work in an external system, which is deleted when this request commits."""
+        if self.intents is None:
+            raise TypeError(
+                f"the route of {self.op} {self.path!r} cannot record an intent: it must be declared as an external "
+                "route that writes to storage"
+            )
+        intents = self.tenant.intents
+        intent = await intents.record(self.mount, self.mount.point + self.path, kind, details, self.intents)
+        intents.settle(self.root, intent)
+
+    def notify(self, event_type: str, describe: Callable[[], Mapping[str, str]] = dict) -> None:
+        """Publish an event for this request's path after the commit."""
+        tenant = self.tenant
+        publish = partial(tenant.namespaces.events.publish, tenant.namespace.path, self.mount, self.path, event_type)
+        self.on_commit(partial(publish, describe))
 
 
 @dataclass(slots=True)
@@ -66,7 +85,7 @@ class Call:
         """Whether the response can be wrapped. A sealed server cannot wrap, so its unauthenticated routes never do."""
         return self.needs_token or not self.route.sealed
 
-    def engine_request(self, view: View, after_commit: list[AfterCommit] | None = None) -> CoreRequest:
+    def engine_request(self, view: View, after_commit: list[AfterCommit] | None = None) -> TenantRequest:
         """Build the request that the engine receives. ``view`` is the whole store, or the transaction."""
         request, mount = self.request, self.mount
         storage = PrefixView(view, mount.prefix)

@@ -10,8 +10,9 @@ from ...framework import Response, View
 from ...framework.errors import DamagedEntry, PermissionDenied
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.store import Transaction
-from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
+from ..access.requests.request import AfterCommit, LogicalRequest
 from ..access.tokens.entry import TokenEntry
+from ..namespaces.request import TenantRequest
 from .authorization import authenticate, load_policies
 from .call import Call, Restart
 
@@ -84,7 +85,7 @@ def may_replace(call: Call, error: DamagedEntry) -> bool:
     )
 
 
-def _may_overwrite(req: CoreRequest, call: Call) -> bool:
+def _may_overwrite(req: TenantRequest, call: Call) -> bool:
     """Return whether the caller may overwrite an entry without knowing its contents.
 
     This resets all settings that the request omits, including restrictions that the caller may not change. It is

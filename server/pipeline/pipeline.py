@@ -39,12 +39,12 @@ from ...framework.errors import (
 from ...framework.metrics import Timing
 from ...framework.toolkit.limits import min_limit
 from ...storage.store import Transaction
-from ..access.logins.logins import attempt_login, log_in
+from ..access.logins.logins import attempt_login
 from ..access.policy import Decision
 from ..access.requests import control_group
 from ..access.requests.control_group import NeedsApproval
 from ..access.requests.quota_enforcement import enforce_lease_quota, enforce_rate_limit
-from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
+from ..access.requests.request import AfterCommit, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
 from ..access.requests.wrapping import (
     WRAPPING_POLICY,
@@ -56,9 +56,11 @@ from ..access.requests.wrapping import (
 )
 from ..audit import Broker
 from ..audit.client_counts.counter import ClientCounter
+from ..identity.login import log_in
 from ..mounts.canonical import ResolvedPath, path_problem, resolve
 from ..mounts.mounts import Mount
 from ..namespaces.namespaces import Namespaces
+from ..namespaces.request import TenantRequest
 from ..namespaces.tenant import Tenant
 from .authorization import (
     DENIED,
@@ -254,7 +256,7 @@ class Pipeline:
         return await self._complete_response(req, call, decision, result, warnings)
 
     async def _check_policies(
-        self, req: CoreRequest, call: Call, started_at: float
+        self, req: TenantRequest, call: Call, started_at: float
     ) -> tuple[Decision, tuple[Params, list[str]] | None]:
         """Authorize a request that needs a token, and count its client. Raises PermissionDenied or NeedsApproval.
 
@@ -277,7 +279,7 @@ class Pipeline:
         self._fetch_acl_timing.observe(policies_loaded_at - started_at)
         return decision, parsed
 
-    async def _call_engine(self, req: CoreRequest, call: Call, params: Params, started_at: float) -> Any:
+    async def _call_engine(self, req: TenantRequest, call: Call, params: Params, started_at: float) -> Any:
         """Call the route's handler and return its result. Its metric and trace span begin at ``started_at``."""
         request, mount, route = call.request, call.mount, call.route
         timing = mount.timings.get(req.op) or self._create_route_timing(mount, req.op)
@@ -302,7 +304,7 @@ class Pipeline:
         return mount.timings.setdefault(op, self._namespaces.metrics.timing(name))
 
     async def _complete_response(
-        self, req: CoreRequest, call: Call, decision: Decision | None, result: Any, warnings: list[str]
+        self, req: TenantRequest, call: Call, decision: Decision | None, result: Any, warnings: list[str]
     ) -> Response:
         """Turn a handler's result into the client's response. ``warnings`` are those about the parameters."""
         response = result if isinstance(result, Response) else Response(data=result)
@@ -320,7 +322,7 @@ class Pipeline:
             return await self._wrap(req, call, response)
         return response
 
-    async def _issue_lease(self, req: CoreRequest, call: Call, lease: Lease, response: Response) -> None:
+    async def _issue_lease(self, req: TenantRequest, call: Call, lease: Lease, response: Response) -> None:
         """Store the lease that an engine returned, and add its ID and TTL to the response."""
         leases, mount = call.tenant.leases, call.tenant.router.current(call.mount)
         leases.assign_id(mount, call.path, lease)
@@ -333,7 +335,7 @@ class Pipeline:
         response.lease_id, response.renewable, response.lease_duration = lease.id, lease.renewable, lifetime.ttl
         response.warnings = [*response.warnings, *lifetime.warnings]
 
-    async def _wrap(self, req: CoreRequest, call: Call, response: Response) -> Response:
+    async def _wrap(self, req: TenantRequest, call: Call, response: Response) -> Response:
         """Store ``response`` and return one with a wrapping token for it. Raises NeedsLeader on a standby."""
         if not self._namespaces.active:
             raise NeedsLeader
@@ -443,7 +445,7 @@ def _new_call(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -
     return Call(request, tenant, mount, resolved.relative, route, resolved.captures, needs_token, resolved.names)
 
 
-async def _look_up_token(view: View, req: CoreRequest, call: Call) -> Restart | None:
+async def _look_up_token(view: View, req: TenantRequest, call: Call) -> Restart | None:
     """Set the token of ``req``, if the client sent a valid one. Returns Restart if its use must be counted first."""
     if call.token is not None:  # a use has been counted, but the token may have been revoked since
         if await call.tenant.tokens.by_key(view, call.token.key) is None:
@@ -465,7 +467,7 @@ async def _authorize_path(call: Call) -> None:
     authorize_without_body(req, call.route)
 
 
-async def _check_existence(req: CoreRequest, call: Call) -> tuple[Params, list[str]]:
+async def _check_existence(req: TenantRequest, call: Call) -> tuple[Params, list[str]]:
     """Run the route's existence check, and set ``req.op`` to ``create`` or ``update`` accordingly.
 
     The check needs the parsed parameters, so this returns them with their warnings.

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 from ...framework import Field, NoParams, Params, read
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import is_allowed_in_namespace
 from ..audit.anomalies.access import Access
 from ..audit.anomalies.log import last_requests
 from ..audit.file import FileDevice
 from ..mounts.layout import ROOT
+from ..namespaces.request import TenantRequest
 from ..namespaces.tenant import Tenant
 from .base import CommonDependencies, SystemRoutes
 
@@ -98,7 +98,7 @@ class AuditLogRoutes(SystemRoutes):
     server: Dependencies
 
     @read("internal/audit/readers", sudo=True, in_namespaces=True)
-    async def readers(self, req: CoreRequest, p: SecretPath) -> dict[str, Any]:
+    async def readers(self, req: TenantRequest, p: SecretPath) -> dict[str, Any]:
         """List the most recent readers of a secret, newest first, from this node's audit log."""
         path = p.path.strip("/")
         if not path:
@@ -107,7 +107,7 @@ class AuditLogRoutes(SystemRoutes):
         return {"readers": [_format_access(access) for access in reads]}
 
     @read("internal/audit/requests", sudo=True, in_namespaces=True)
-    async def requests(self, req: CoreRequest, p: RequestFilter) -> dict[str, Any]:
+    async def requests(self, req: TenantRequest, p: RequestFilter) -> dict[str, Any]:
         """List the most recent requests, newest first, from this node's audit log."""
         is_kind = _KIND_FILTERS.get(p.kind)
         if is_kind is None:
@@ -130,13 +130,13 @@ class AuditLogRoutes(SystemRoutes):
         }
 
     @read("anomalies", sudo=True, node="this")
-    async def list_anomalies(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_anomalies(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
         """List the last 1,000 anomalies detected since this node started, newest first."""
         if self.server.anomalies is None:
             raise InvalidRequest("anomaly_detection is disabled in the configuration of this server")
         return {"anomalies": [anomaly.to_dict() for anomaly in reversed(self.server.anomalies.recent)]}
 
-    def _audited_requests(self, req: CoreRequest, path: str) -> Iterator[Access]:
+    def _audited_requests(self, req: TenantRequest, path: str) -> Iterator[Access]:
         """Return an iterator over the audited requests for a path in the request's namespace, newest first.
 
         Requests to descendant namespaces are omitted unless the caller's policies allow the same query there. The

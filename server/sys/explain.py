@@ -13,9 +13,9 @@ from ..access.logins.logins import identity_policies
 from ..access.logins.token_auth import token_by_accessor
 from ..access.policy import Decision
 from ..access.policy.merged_rule import OPERATIONS
-from ..access.requests.request import CoreRequest
 from ..access.tokens.tokens import TokenEntry
 from ..mounts.canonical import resolve
+from ..namespaces.request import TenantRequest
 from ..namespaces.tenant import Tenant
 from .base import SystemRoutes
 
@@ -41,7 +41,7 @@ class ExplainRoutes(SystemRoutes):
     """Explains policy decisions to operators. A client whose request is denied never gets such an explanation."""
 
     @update("internal/acl/explain", writes=False, sudo=True, in_namespaces=True, node="any")
-    async def explain(self, req: CoreRequest, p: ExplainParams) -> Response:
+    async def explain(self, req: TenantRequest, p: ExplainParams) -> Response:
         """Check whether a token may perform an operation, and which policy rule decides.
 
         The response contains the path of the rule, and what each policy contributes to it.
@@ -58,7 +58,7 @@ class ExplainRoutes(SystemRoutes):
 
 
 async def explain_decision(
-    req: CoreRequest,
+    req: TenantRequest,
     token: TokenEntry,
     path: str,
     operation: str,
@@ -109,7 +109,7 @@ def _allow_reason(decision: Decision, operation: str, *, sudo: bool) -> str:
     return f"the rule grants {operation}" + (f", after approval by: {names}" if names else "")
 
 
-async def _requested_token(req: CoreRequest, p: ExplainParams) -> TokenEntry:
+async def _requested_token(req: TenantRequest, p: ExplainParams) -> TokenEntry:
     """Return the token that the request names by value or by accessor. Raises InvalidRequest if it is invalid."""
     if bool(p.token) == bool(p.accessor):
         raise InvalidRequest("provide either a token or an accessor")
@@ -121,14 +121,14 @@ async def _requested_token(req: CoreRequest, p: ExplainParams) -> TokenEntry:
     return token
 
 
-async def _missing_policies(req: CoreRequest, token: TokenEntry) -> list[str]:
+async def _missing_policies(req: TenantRequest, token: TokenEntry) -> list[str]:
     """Return the names of the token's and its entity's policies that do not exist."""
     token_tenant = await req.tenant.token_tenant(token)
     names = dict.fromkeys(token.policies + await identity_policies(req, token))
     return [name for name in names if await token_tenant.policies.get(req.root, name) is None]
 
 
-async def split_namespace(req: CoreRequest, path: str) -> tuple[Tenant, str]:
+async def split_namespace(req: TenantRequest, path: str) -> tuple[Tenant, str]:
     """Split a path that may begin with a child namespace, and return that namespace's tenant and the remaining path."""
     namespaces = req.tenant.namespaces
     namespace, relative_path = namespaces.find(req.tenant.namespace.path, path)

@@ -11,13 +11,13 @@ from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, exis
 from ...framework.toolkit.kv_backend import noop_handler
 from ...framework.wire import ANY_CASE
 from ..access.policy.kv_grants import EDITOR, MountGrants, endpoints_of, is_folder
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..identity.base import policy_fields
 from ..identity.grants import holders
 from ..identity.grants.conversion import conversion_problems
 from ..identity.grants.generated_policies import GeneratedPolicy, recognize
 from ..identity.grants.holders import Holder
+from ..identity.grants.scope import GrantRequest
 from ..identity.records import display_policies
 from .base import SystemRoutes
 
@@ -50,7 +50,7 @@ class GrantSearchParams(Params):
 
 class GrantRoutes(SystemRoutes):
     @read("grants", node="any", **_ROUTE_OPTIONS)
-    async def search_grants(self, req: CoreRequest, p: GrantSearchParams) -> Response:
+    async def search_grants(self, req: GrantRequest, p: GrantSearchParams) -> Response:
         """Show the grants of all entities and groups that the caller may read."""
         match = req.tenant.router.match(p.path)
         scopes = [(mount, "") for mount in req.tenant.router] if not p.path else [match] if match else []
@@ -80,7 +80,7 @@ class GrantRoutes(SystemRoutes):
         return Response({"grants": grants})
 
     @list_(*(f"grants/{kind}/name" for kind in _KINDS), node="any", **_ROUTE_OPTIONS)
-    async def list_grant_holders(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_grant_holders(self, req: GrantRequest, p: NoParams) -> dict[str, Any]:
         """List the names of the entities or groups that have grants which the caller may read."""
         kind = _holder_kind(req)
         caller = Subrequests(req)
@@ -96,7 +96,7 @@ class GrantRoutes(SystemRoutes):
         return {"keys": existing(response.data["keys"])}
 
     @read(*_GRANT_PATHS, node="any", **_ROUTE_OPTIONS)
-    async def read_grants(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
+    async def read_grants(self, req: GrantRequest, p: HolderParams) -> dict[str, Any]:
         """Show the grants of an entity or group.
 
         This requires the read capability on the entity or group, and on sys/policies/acl/grant-ID.
@@ -106,7 +106,7 @@ class GrantRoutes(SystemRoutes):
         return {"grants": holders.levels_by_path(req, holder.record.grants)}
 
     @update(*_GRANT_PATHS, **_ROUTE_OPTIONS)
-    async def write_grants(self, req: CoreRequest, p: GrantsParams) -> Response:
+    async def write_grants(self, req: GrantRequest, p: GrantsParams) -> Response:
         """Replace all grants of an entity or group. The response has a warning if a grant reduces its access.
 
         This requires the read and update capabilities on the entity or group, and update on sys/policies/acl/grant-ID.
@@ -114,7 +114,7 @@ class GrantRoutes(SystemRoutes):
         return await _update_grants(req, p, keep_others=False)
 
     @patch(*_GRANT_PATHS, **_ROUTE_OPTIONS)
-    async def patch_grants(self, req: CoreRequest, p: GrantsParams) -> Response:
+    async def patch_grants(self, req: GrantRequest, p: GrantsParams) -> Response:
         """Add or change some grants of an entity or group, and keep the others. A level of null removes a grant.
 
         This requires the same capabilities as replacing all grants.
@@ -122,7 +122,7 @@ class GrantRoutes(SystemRoutes):
         return await _update_grants(req, p, keep_others=True)
 
     @delete(*_GRANT_PATHS, loses="nothing", **_ROUTE_OPTIONS)
-    async def delete_grants(self, req: CoreRequest, p: HolderParams) -> None:
+    async def delete_grants(self, req: GrantRequest, p: HolderParams) -> None:
         """Remove all grants of an entity or group.
 
         This requires the same capabilities as replacing all grants.
@@ -133,7 +133,7 @@ class GrantRoutes(SystemRoutes):
             await holders.set_grants(req, holder, ())
 
     @read(*(f"grants/generated-policies/{holder}" for holder in _HOLDER_PATHS), node="any", **_ROUTE_OPTIONS)
-    async def read_generated_policies(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
+    async def read_generated_policies(self, req: GrantRequest, p: HolderParams) -> dict[str, Any]:
         """Show the policies of an entity or group that the UI of earlier releases generated to share secrets.
 
         A policy with flags (wildcard, extra_rules, expires or invalid_path) does not have the effect of the grant that
@@ -143,7 +143,7 @@ class GrantRoutes(SystemRoutes):
         return {"policies": {name: _describe(policy) for name, policy in generated.items()}}
 
     @update(*(f"grants/convert/{holder}" for holder in _HOLDER_PATHS), **_ROUTE_OPTIONS)
-    async def convert_generated_policies(self, req: CoreRequest, p: ConvertParams) -> Response:
+    async def convert_generated_policies(self, req: GrantRequest, p: ConvertParams) -> Response:
         """Replace the generated policies of an entity or group with grants. The policies are detached, not deleted.
 
         This requires the same capabilities as replacing all grants, and read on the policies.
@@ -168,17 +168,17 @@ class GrantRoutes(SystemRoutes):
         return Response(data, warnings=warnings)
 
 
-def _holder_kind(req: CoreRequest) -> str:
+def _holder_kind(req: GrantRequest) -> str:
     """Return whether the request path refers to an ``entity`` or a ``group``, as that word."""
     return next(segment for segment in req.path.split("/") if segment in _KINDS)
 
 
-async def _requested_holder(req: CoreRequest, p: HolderParams) -> Holder:
+async def _requested_holder(req: GrantRequest, p: HolderParams) -> Holder:
     """Return the entity or group that the request names. Raises NotFound if it does not exist."""
     return await holders.find_holder(req, _holder_kind(req), p.id, p.name)
 
 
-async def _update_grants(req: CoreRequest, p: GrantsParams, *, keep_others: bool) -> Response:
+async def _update_grants(req: GrantRequest, p: GrantsParams, *, keep_others: bool) -> Response:
     """Authorize and apply a change to an entity's or group's grants. With ``keep_others``, grants that are not named
     are kept.
     """
@@ -191,7 +191,7 @@ async def _update_grants(req: CoreRequest, p: GrantsParams, *, keep_others: bool
     return Response({"grants": holders.levels_by_path(req, grants)}, warnings=warnings)
 
 
-async def _generated_policies(req: CoreRequest, holder: Holder) -> dict[str, GeneratedPolicy]:
+async def _generated_policies(req: GrantRequest, holder: Holder) -> dict[str, GeneratedPolicy]:
     """Return the holder's policies that the UI of earlier releases generated and that the caller may read, by name."""
     generated = {}
     for name in holder.record.policies:

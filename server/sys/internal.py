@@ -17,11 +17,11 @@ from ...framework.formats.jsontext import dumps
 from ...framework.help import openapi
 from ...framework.messages import Response
 from ...framework.toolkit.hosted import HostedEngine
-from ..access.requests.request import CoreRequest
 from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.tokens import TokenEntry
 from ..mounts.mounts import Mount
 from ..mounts.operation_names import operation_names
+from ..namespaces.request import TenantRequest
 from ..namespaces.tenant import Tenant
 from .base import SystemRoutes
 from .explain import explain_decision
@@ -44,7 +44,7 @@ class ResultantParams(Params):
 
 class InternalRoutes(SystemRoutes):
     @read("internal/ui/mounts", auth=False, in_namespaces=True, node="any")
-    async def ui_mounts(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def ui_mounts(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
         """List the mounts that the caller may see. Without a token, these are the public ones."""
         token = _optional_token(req)
         data: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
@@ -59,7 +59,7 @@ class InternalRoutes(SystemRoutes):
         return data
 
     @read("internal/ui/mounts/{path:some}", auth=False, in_namespaces=True, node="any")
-    async def ui_mount(self, req: CoreRequest, p: MountPath) -> dict[str, Any]:
+    async def ui_mount(self, req: TenantRequest, p: MountPath) -> dict[str, Any]:
         """Show which mount serves a path, and for how many seconds it can be restored after it was disabled."""
         token = req.token
         if token is None:
@@ -81,7 +81,7 @@ class InternalRoutes(SystemRoutes):
         return data | {"keep_deleted_for": seconds} if seconds else data
 
     @read("internal/ui/resultant-acl", in_namespaces=True, node="any")
-    async def resultant_acl(self, req: CoreRequest, p: ResultantParams) -> dict[str, Any]:
+    async def resultant_acl(self, req: TenantRequest, p: ResultantParams) -> dict[str, Any]:
         """Read the combined ACL of the caller's token. With a path, return only the rule that decides access to it."""
         if p.path:
             explanation = await explain_decision(req, req.caller, p.path, p.operation)
@@ -90,7 +90,7 @@ class InternalRoutes(SystemRoutes):
         return {"chroot_namespace": "", **await asyncio.to_thread(req.permissions.resultant)}
 
     @read("internal/ui/namespaces", auth=False, in_namespaces=True, node="any")
-    async def ui_namespaces(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def ui_namespaces(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
         """List the namespaces that the token may use."""
         if req.token is None:
             raise invalid_token_error(req.logical_request)
@@ -102,19 +102,19 @@ class InternalRoutes(SystemRoutes):
         return {"keys": keys} if keys else {}
 
     @read("internal/ui/feature-flags", auth=False, node="any")
-    async def ui_feature_flags(self, req: CoreRequest, p: NoParams) -> Response:
+    async def ui_feature_flags(self, req: TenantRequest, p: NoParams) -> Response:
         """List the feature flags that Vault's UI queries. There are none."""
         return Response(data={"feature_flags": None}, bare=True)
 
     @read("internal/ui/authenticated-messages", in_namespaces=True, node="any")
     @read("internal/ui/unauthenticated-messages", auth=False, in_namespaces=True, node="any")
-    async def ui_messages(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def ui_messages(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
         """List the custom messages that the UI displays to users. Only Vault Enterprise has any."""
         return {}
 
     @read("internal/specs/openapi", auth=False, in_namespaces=True, node="any")
     @update("internal/specs/openapi", auth=False, writes=False, in_namespaces=True, node="any")
-    async def openapi(self, req: CoreRequest, p: OpenApiParams) -> Response:
+    async def openapi(self, req: TenantRequest, p: OpenApiParams) -> Response:
         """Generate an OpenAPI 3 document for the paths that the caller may use."""
         token = _optional_token(req)
         mounts = [
@@ -143,7 +143,7 @@ def _describe_with_ttls(tenant: Tenant, mount: Mount) -> dict[str, Any]:
     return data | {"config": data["config"] | {"default_lease_ttl": default, "max_lease_ttl": maximum}}
 
 
-def _optional_token(req: CoreRequest) -> TokenEntry | None:
+def _optional_token(req: TenantRequest) -> TokenEntry | None:
     """Return the token of a request that does not require one, or None. Raises PermissionDenied if an invalid token was
     sent.
     """

@@ -9,8 +9,8 @@ from ...framework import Field, Params, read, update
 from ...framework.errors import NotFound, PermissionDenied
 from ...framework.wire import name_wire
 from ..access.logins.lockout import lockout_name, namespaces_with_lockouts
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import is_allowed_in_namespace
+from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
 
 
@@ -25,7 +25,7 @@ class LockedUser(Params):
 
 class LockedUserRoutes(SystemRoutes):
     @read("locked-users", in_namespaces=True)
-    async def list_locked_users(self, req: CoreRequest, p: LockedParams) -> dict[str, Any]:
+    async def list_locked_users(self, req: TenantRequest, p: LockedParams) -> dict[str, Any]:
         """Show locked users, by namespace and auth mount."""
         current, namespaces = req.tenant.namespace, req.tenant.namespaces
         for namespace in await namespaces_with_lockouts(req.root, namespaces.children(current, deep=True)):
@@ -33,7 +33,7 @@ class LockedUserRoutes(SystemRoutes):
                 await namespaces.tenant(namespace)  # loads its lockouts
         locked = [
             entry
-            for entry in req.tenant.current.lockout.list_locked(current, p.mount_accessor)
+            for entry in req.tenant.lockout.list_locked(current, p.mount_accessor)
             if is_allowed_in_namespace(req, entry[0].path)
         ]
         by_namespace: list[dict[str, Any]] = []
@@ -52,9 +52,9 @@ class LockedUserRoutes(SystemRoutes):
         return {"by_namespace": by_namespace, "total": sum(entry["counts"] for entry in by_namespace)}
 
     @update("locked-users/{mount_accessor:segment}/unlock/{alias_identifier:some}", writes=False, in_namespaces=True)
-    async def unlock_user(self, req: CoreRequest, p: LockedUser) -> None:
+    async def unlock_user(self, req: TenantRequest, p: LockedUser) -> None:
         """Unlock a user."""
-        for namespace in req.tenant.current.lockout.namespaces_of(p.mount_accessor, p.alias_identifier):
+        for namespace in req.tenant.lockout.namespaces_of(p.mount_accessor, p.alias_identifier):
             if namespace.startswith(req.tenant.namespace.path) and not is_allowed_in_namespace(req, namespace):
                 raise PermissionDenied(hint=f"the user belongs to {namespace}, where your policies do not allow this")
-        await req.tenant.current.lockout.unlock(req.tenant, p.mount_accessor, p.alias_identifier)
+        await req.tenant.lockout.unlock(req.tenant, p.mount_accessor, p.alias_identifier)

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.wire import MAP
-from ..access.requests.request import CoreRequest
+from ..identity.mfa.proof import ProofRequest
 from .base import SystemRoutes
 
 
@@ -27,7 +27,7 @@ class ValidateParams(Params):
 
 class MfaRoutes(SystemRoutes):
     @update("mfa/validate", auth=False, in_namespaces=True)
-    async def validate_mfa(self, req: CoreRequest, p: ValidateParams) -> Response:
+    async def validate_mfa(self, req: ProofRequest, p: ValidateParams) -> Response:
         """Validate the MFA credentials of a pending login, and return its token.
 
         After a failure, you can retry with the same request ID for five minutes.
@@ -36,4 +36,4 @@ class MfaRoutes(SystemRoutes):
             raise InvalidRequest("missing request ID")
         if not all(isinstance(values, list) for values in p.mfa_payload.values()):
             raise InvalidRequest("invalid mfa payload")
-        return req.tenant.namespaces.mfa.logins.validate(req, p.mfa_request_id, p.mfa_payload)
+        return req.tenant.mfa_logins.validate(req, p.mfa_request_id, p.mfa_payload)

@@ -15,10 +15,10 @@ from ...framework.formats.jsonpieces import MAX_PIECE_BYTES
 from ...framework.storage import View
 from ...framework.toolkit.kv_backend import KvBackend
 from ...storage.prefix import PrefixView
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..http.body_budget import BodyBudget, BodyReservation
 from ..identity.grants.moving import GrantMove, Location
+from ..identity.grants.scope import GrantRequest
 from ..mounts.canonical import path_problem
 from ..mounts.mounts import Mount
 from .base import CommonDependencies, SystemRoutes
@@ -72,7 +72,7 @@ class MoveRoutes(SystemRoutes):
     server: Dependencies
 
     @update("move", in_namespaces=True, any_token=True)
-    async def move_secrets(self, req: CoreRequest, p: MoveParams) -> Response:
+    async def move_secrets(self, req: GrantRequest, p: MoveParams) -> Response:
         """Move a secret, or a folder of secrets, with all versions and metadata.
 
         This requires the read capability on the data of each secret, create on its new path, delete on its metadata,
@@ -81,7 +81,7 @@ class MoveRoutes(SystemRoutes):
         return await self._transfer(req, p, remove=True, dry_run=p.dry_run)
 
     @update("copy", in_namespaces=True, any_token=True)
-    async def copy_secrets(self, req: CoreRequest, p: CopyParams) -> Response:
+    async def copy_secrets(self, req: GrantRequest, p: CopyParams) -> Response:
         """Copy a secret, or a folder of secrets, with all versions and metadata that the caller can read.
 
         This requires the read capability on the data of each secret, create on the path of its copy, and list on the
@@ -89,7 +89,7 @@ class MoveRoutes(SystemRoutes):
         """
         return await self._transfer(req, p, remove=False)
 
-    async def _transfer(self, req: CoreRequest, p: CopyParams, *, remove: bool, dry_run: bool = False) -> Response:
+    async def _transfer(self, req: GrantRequest, p: CopyParams, *, remove: bool, dry_run: bool = False) -> Response:
         """Copy the requested secret or folder. With ``remove``, also delete the source and move its grants."""
         source, target = self._resolve_location(req, "from", p.from_), self._resolve_location(req, "to", p.to)
         if source.engine.family != target.engine.family:
@@ -142,7 +142,7 @@ class MoveRoutes(SystemRoutes):
             await transfer.transfer_secret(source.appended(name), target.appended(name))
         return source, target
 
-    def _resolve_location(self, req: CoreRequest, parameter: str, path: str) -> _KvLocation:
+    def _resolve_location(self, req: GrantRequest, parameter: str, path: str) -> _KvLocation:
         """Resolve the ``from`` or ``to`` parameter to a location in a KV mount.
 
         Raises InvalidRequest for an unsuitable path, and PermissionDenied for a caller who must not learn whether the

@@ -12,9 +12,9 @@ from ...framework import Field, NoParams, Params, Response, delete, list_, patch
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import MAP, PATH_NAME
 from ..access.requests.handler_checks import uses_sudo
-from ..access.requests.request import CoreRequest
 from ..access.tokens.tokens import random_id
 from ..mounts.layout import REPAIR_LOCK, Namespace, hash_unlock_key
+from ..namespaces.request import TenantRequest
 from .base import SystemRoutes, measured
 
 _RESERVED_NAMES = frozenset({"root", "sys", "audit", "auth", "cubbyhole", "identity"})
@@ -53,7 +53,7 @@ class NamespaceRoutes(SystemRoutes):
     @scan("namespaces", in_namespaces=True, node="any")
     @list_("namespaces", in_namespaces=True, node="any")
     @measured("namespace.list_namespaces")
-    async def list_namespaces(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_namespaces(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
         """List the direct children of this namespace. A scan lists all its descendants."""
         current = req.tenant.namespace
         children = req.tenant.namespaces.children(current, deep=req.op == "scan")
@@ -62,13 +62,13 @@ class NamespaceRoutes(SystemRoutes):
 
     @read("namespaces/{path:some}", in_namespaces=True, node="any")
     @measured("namespace.get_namespace_by_path")
-    async def read_namespace(self, req: CoreRequest, p: NamespacePath) -> dict[str, Any]:
+    async def read_namespace(self, req: TenantRequest, p: NamespacePath) -> dict[str, Any]:
         """Show a namespace."""
         return _format_namespace(existing(_find_child(req, p.path)))
 
     @update("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.modify_namespace")
-    async def write_namespace(self, req: CoreRequest, p: NamespaceParams) -> dict[str, Any]:
+    async def write_namespace(self, req: TenantRequest, p: NamespaceParams) -> dict[str, Any]:
         """Create a namespace, or set the custom metadata of an existing one."""
         if p.seal or p.pgp_keys:
             raise InvalidRequest("separate seals for namespaces are not supported")
@@ -81,7 +81,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @patch("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.modify_namespace")
-    async def patch_namespace(self, req: CoreRequest, p: NamespaceParams) -> dict[str, Any]:
+    async def patch_namespace(self, req: TenantRequest, p: NamespaceParams) -> dict[str, Any]:
         """Change the custom metadata of a namespace with a JSON merge patch (RFC 7396)."""
         namespaces, child = req.tenant.namespaces, _find_child(req, p.path)
         if p.seal or p.pgp_keys:
@@ -97,7 +97,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @delete("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.delete_namespace")
-    async def delete_namespace(self, req: CoreRequest, p: NamespacePath) -> Response:
+    async def delete_namespace(self, req: TenantRequest, p: NamespacePath) -> Response:
         """Delete a namespace and everything in it, in the background."""
         child = _find_child(req, p.path)
         if child is None:
@@ -109,7 +109,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @update("namespaces/api-lock/lock[/{path:some}]", in_namespaces=True)
     @measured("namespace.lock_namespace")
-    async def lock(self, req: CoreRequest, p: LockParams) -> dict[str, Any]:
+    async def lock(self, req: TenantRequest, p: LockParams) -> dict[str, Any]:
         """Lock a namespace and its descendants. They reject requests until the namespace is unlocked."""
         namespaces, target = req.tenant.namespaces, _lock_target(req, p.path)
         if target.unlock_key:
@@ -120,7 +120,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @update("namespaces/api-lock/unlock[/{path:some}]", in_namespaces=True)
     @measured("namespace.unlock_namespace")
-    async def unlock(self, req: CoreRequest, p: UnlockParams) -> Response | None:
+    async def unlock(self, req: TenantRequest, p: UnlockParams) -> Response | None:
         """Unlock a namespace, with the key that was returned when it was locked, or with the sudo capability."""
         namespaces, target = req.tenant.namespaces, _lock_target(req, p.path)
         if not target.unlock_key:
@@ -139,7 +139,7 @@ class NamespaceRoutes(SystemRoutes):
         return None if p.unlock_key else Response(warnings=["Namespace unlocked using sudo capabilities"])
 
 
-def _find_child(req: CoreRequest, name: str) -> Namespace | None:
+def _find_child(req: TenantRequest, name: str) -> Namespace | None:
     """Return the child namespace with this name, or None. Raises InvalidRequest if the name is reserved or contains a
     slash.
     """
@@ -150,7 +150,7 @@ def _find_child(req: CoreRequest, name: str) -> Namespace | None:
     return req.tenant.namespaces.by_path(f"{req.tenant.namespace.path}{name}/")
 
 
-def _validate_name(req: CoreRequest, name: str) -> str:
+def _validate_name(req: TenantRequest, name: str) -> str:
     """Return ``name`` if it is valid for a new child namespace, or raise InvalidRequest."""
     truncated = name[:_MAX_NAME_LENGTH]
     if any(character.isspace() for character in name):
@@ -184,7 +184,7 @@ def _validate_metadata(raw: Mapping[str, Any]) -> dict[str, str]:
     return dict(raw)
 
 
-def _lock_target(req: CoreRequest, path: str) -> Namespace:
+def _lock_target(req: TenantRequest, path: str) -> Namespace:
     """Return the namespace to lock or unlock: the request's, or the descendant at ``path``. Raises InvalidRequest if it
     is the root or does not exist.
     """

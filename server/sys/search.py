@@ -22,9 +22,9 @@ from ...framework.toolkit.kv_backend import KvBackend, expiry, noop_handler
 from ...framework.wire import SECONDS
 from ...storage.prefix import PrefixView
 from ..access.policy import Decision
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..mounts.canonical import path_problem
+from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
 from .who_can import EntityAccess
 
@@ -68,7 +68,7 @@ class _SearchResult:
 
 class SearchRoutes(SystemRoutes):
     @read("search", in_namespaces=True, any_token=True, node="any")
-    async def search(self, req: CoreRequest, p: SearchParams) -> Response:
+    async def search(self, req: TenantRequest, p: SearchParams) -> Response:
         """Find secrets by name and custom metadata, in all mounts. Secrets that the caller may not see are left out."""
         if not 1 <= p.limit <= _MAX_RESULTS:
             raise InvalidRequest(f"limit must be between 1 and {_MAX_RESULTS}")
@@ -108,7 +108,7 @@ class SearchRoutes(SystemRoutes):
         return Response({"keys": list(info), "key_info": info}, warnings=warnings)
 
 
-async def _visible_secrets(req: CoreRequest, folder: str) -> AsyncIterator[_SearchResult]:
+async def _visible_secrets(req: TenantRequest, folder: str) -> AsyncIterator[_SearchResult]:
     """Yield all secrets under a folder that the caller may see, with their custom metadata if the caller may read
     it.
     """
@@ -138,7 +138,7 @@ async def _visible_secrets(req: CoreRequest, folder: str) -> AsyncIterator[_Sear
 class _MountAccess:
     """Decides what the caller may see in one KV mount, and caches the decisions per folder."""
 
-    def __init__(self, req: CoreRequest, point: str, engine: KvBackend, storage: PrefixView) -> None:
+    def __init__(self, req: TenantRequest, point: str, engine: KvBackend, storage: PrefixView) -> None:
         self._req = req
         self._acl = req.permissions
         self.point = point

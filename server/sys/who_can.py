@@ -24,11 +24,11 @@ from ...framework.toolkit.kv_backend import KvBackend, noop_handler
 from ..access.policy import ACL
 from ..access.policy.merged_rule import OPERATIONS
 from ..access.policy.policies import normalize_policy_names
-from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..identity.sessions import tokens_of
 from ..mounts.canonical import ResolvedPath, resolve, resolve_by_route
 from ..mounts.mounts import Mount
+from ..namespaces.request import TenantRequest
 from ..namespaces.tenant import Tenant
 from .base import SystemRoutes
 from .explain import split_namespace
@@ -52,7 +52,7 @@ class WhoCanParams(Params):
 
 class WhoCanRoutes(SystemRoutes):
     @read("internal/acl/who-can", sudo=True, in_namespaces=True, node="any")
-    async def who_can(self, req: CoreRequest, p: WhoCanParams) -> Response:
+    async def who_can(self, req: TenantRequest, p: WhoCanParams) -> Response:
         """List who may perform an operation on a path, and through which policies.
 
         The response contains entities, auth method roles, and tokens that were not issued by a login. When querying by
@@ -83,7 +83,7 @@ class WhoCanRoutes(SystemRoutes):
         return await _holders_response(req, data, granted, "can do this")
 
 
-async def _policy_holders_response(req: CoreRequest, p: WhoCanParams) -> Response:
+async def _policy_holders_response(req: TenantRequest, p: WhoCanParams) -> Response:
     """Build the response that lists the holders of a policy."""
     if p.path:
         raise InvalidRequest("supply either path or policy")
@@ -97,7 +97,7 @@ async def _policy_holders_response(req: CoreRequest, p: WhoCanParams) -> Respons
 
 
 async def _holders_response(
-    req: CoreRequest, data: Mapping[str, Any], holders: AsyncIterator[dict[str, Any]], phrase: str
+    req: TenantRequest, data: Mapping[str, Any], holders: AsyncIterator[dict[str, Any]], phrase: str
 ) -> Response:
     """Build a response from ``data`` and those ``holders`` that the caller may list.
 
@@ -132,11 +132,11 @@ class EntityAccess:
     acls: tuple[ACL, ...]
 
     @classmethod
-    async def of(cls, req: CoreRequest, entity_id: str) -> EntityAccess:
+    async def of(cls, req: TenantRequest, entity_id: str) -> EntityAccess:
         """Collect the ACLs of an entity, even if it is disabled. Raises PermissionDenied unless the caller may use
         who-can and read the entity."""
         tenant, subrequests = req.tenant, Subrequests(req)
-        if not tenant.namespaces.active:  # only the active node can find an entity's tokens
+        if not tenant.active:  # only the active node can find an entity's tokens
             raise NeedsLeader
         await subrequests.send("read", "sys/internal/acl/who-can", handler=noop_handler)
         if not entity_id.replace("-", "").isalnum():
@@ -291,7 +291,7 @@ async def _holders_with_access(
                 yield _format_holder(tenant, holder) | {"policies": [], "why": barred.explain()}
 
 
-async def _filter_listable(req: CoreRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
+async def _filter_listable(req: TenantRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the entries that the caller could also find by listing their folders."""
     subrequests, current_path = Subrequests(req), req.tenant.namespace.path
     folders: dict[str, list[dict[str, Any]]] = {}

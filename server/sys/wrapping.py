@@ -8,7 +8,7 @@ from ...framework import Field, Params, Response, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ..access.requests import control_group, wrapping
-from ..access.requests.request import CoreRequest
+from ..access.requests.control_group import ApprovalRequest
 from .base import SystemRoutes
 
 
@@ -22,7 +22,7 @@ class WrappedToken(Params):
 
 class WrappingRoutes(SystemRoutes):
     @update("wrapping/wrap", in_namespaces=True)
-    async def wrap(self, req: CoreRequest, p: WrapParams) -> dict[str, Any]:
+    async def wrap(self, req: ApprovalRequest, p: WrapParams) -> dict[str, Any]:
         """Wrap the request's data: return a token that can fetch it once."""
         if not req.logical_request.wrap_ttl:
             raise InvalidRequest("endpoint requires response wrapping to be used")
@@ -30,7 +30,7 @@ class WrappingRoutes(SystemRoutes):
 
     @read("wrapping/lookup", auth=False, in_namespaces=True, node="any")
     @update("wrapping/lookup", auth=False, writes=False, in_namespaces=True, node="any")
-    async def lookup(self, req: CoreRequest, p: WrappedToken) -> dict[str, Any]:
+    async def lookup(self, req: ApprovalRequest, p: WrappedToken) -> dict[str, Any]:
         """Read when and through which path a wrapping token was created, without consuming it."""
         token = wrapping.wrapping_token_of(req.logical_request)
         entry = await req.tenant.tokens.lookup(req.root, token)
@@ -42,7 +42,7 @@ class WrappingRoutes(SystemRoutes):
         return {"creation_path": path, "creation_time": rfc3339(created), "creation_ttl": ttl}
 
     @update("wrapping/unwrap", in_namespaces=True)
-    async def unwrap(self, req: CoreRequest, p: WrappedToken) -> Response:
+    async def unwrap(self, req: ApprovalRequest, p: WrappedToken) -> Response:
         """Return the wrapped response, and consume the wrapping token."""
         token = wrapping.wrapping_token_of(req.logical_request)
         is_caller = token == req.logical_request.token
@@ -58,6 +58,6 @@ class WrappingRoutes(SystemRoutes):
         return await wrapping.unwrap_response(req, wrapped)
 
     @update("wrapping/rewrap", in_namespaces=True)
-    async def rewrap(self, req: CoreRequest, p: WrappedToken) -> Response:
+    async def rewrap(self, req: ApprovalRequest, p: WrappedToken) -> Response:
         """Exchange a wrapping token for a new one with the same lifetime."""
         return await wrapping.rewrap(req.tenant, req.root, wrapping.wrapping_token_of(req.logical_request))

@@ -8,59 +8,29 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from ....framework import Auth, Params, Response
-from ....framework.errors import CaveauError, InvalidCredentials, InvalidRequest, MultipleErrors
+from ....framework import Auth, Params, Request, Response
+from ....framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors
 from ....framework.messages import NOTHING
 from ....framework.metrics import Counter
 from ....framework.toolkit.limits import min_limit
 from ....storage.prefix import PrefixView
 from ..expiry.ttl import Lifetime, calculate_ttl
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
-from ..requests.quota_enforcement import enforce_lease_quota
 from ..requests.request import CoreRequest
 from ..tokens.entry import BROWSER, TokenEntry
 from .browser import describe_browser
+from .scope import LoginRequest, TokenRequest
 
 if TYPE_CHECKING:
-    from ...identity.records import Profile
+    from ..policy.subject import Subject
 
 _TTL_BUCKETS = {60: "1m", 600: "10m", 1200: "20m", 3600: "1h", 7200: "2h", 86400: "1d", 172800: "2d", 604800: "7d",
             2592000: "30d", math.inf: "+Inf"}  # fmt: skip
 _TTL_BUCKET_LIMITS, _TTL_BUCKET_NAMES = tuple(_TTL_BUCKETS), tuple(_TTL_BUCKETS.values())
 
 
-async def log_in(req: CoreRequest, response: Response) -> None:
-    """Create the token for a login, or start MFA if it is required.
-
-    Raises InvalidRequest, or CaveauError if the engine returned ``auth`` outside a login path.
-    """
-    if not req.logical_request.outcome.login:
-        raise CaveauError(
-            f"the engine at {req.mount.point} returned an auth block in its response, which is allowed only on the "
-            "login path of an auth method"
-        )
-    if response.status >= 400:  # the engine reports a failure in a response of its own
-        response.auth = None
-        return
-    req.tenant.store.require_intact_file()  # the damage may hide an MFA enforcement
-    auth: Auth = response.auth
-    role = await enforce_lease_quota(req, login=True) if req.tenant.current.quotas.limits_leases else ""
-    profile = None
-    if auth.alias_name:
-        profile = await req.tenant.identity.login(
-            req.root, req.mount.entry, auth.alias_name, auth.alias_meta, auth.group_aliases, auth.new_alias_custom
-        )
-    mfa, namespace = req.tenant.namespaces.mfa, req.tenant.namespace
-    if req.tenant.mfa_enforcements and (
-        needed := await mfa.required_enforcements(req.root, namespace, req.mount, profile)
-    ):
-        await mfa.logins.begin(req, response, auth, profile, role, needed)
-    else:
-        await issue_login_token(req, response, auth, profile, role, req.logical_request.path)
-
-
 async def issue_login_token(
-    req: CoreRequest, response: Response, auth: Auth, profile: Profile | None, role: str, path: str
+    req: LoginRequest, response: Response, auth: Auth, profile: Subject | None, role: str, path: str
 ) -> None:
     """Create the token for a login through ``path``, and add it to the response. Raises InvalidRequest.
 
@@ -106,10 +76,10 @@ async def issue_login_token(
 
 
 async def attempt_login(
-    req: CoreRequest, name: str, handler: Callable[[CoreRequest, Params], Awaitable[Any]], params: Params
+    req: LoginRequest, name: str, handler: Callable[[LoginRequest, Params], Awaitable[Any]], params: Params
 ) -> Any:
     """Run the login handler for ``name``, and count failures for its lockout. Raises PermissionDenied."""
-    lockout, mount = req.tenant.current.lockout, req.mount
+    lockout, mount = req.tenant.lockout, req.mount
     lockout.check(mount, name)
     try:
         result = await handler(req, params)
@@ -136,7 +106,7 @@ def token_type(required: str | None, chosen: str) -> str:
 
 
 async def renew_with_auth_method(
-    req: CoreRequest, entry: TokenEntry, increment: int, now: float
+    req: TokenRequest, entry: TokenEntry, increment: int, now: float
 ) -> tuple[TokenEntry, Lifetime]:
     """Call a token's auth method to renew it, and return the updated entry with its new TTL.
 
@@ -158,9 +128,10 @@ async def renew_with_auth_method(
         token_type=entry.type,
         internal=entry.internal,
     )
-    renew_request = CoreRequest("update", path, PrefixView(req.root, mount.prefix), id=req.id, mount_point=mount.point,
-                       remote_address=req.remote_address, peer_certificates=req.peer_certificates,
-                       logical_request=req.logical_request)  # fmt: skip
+    renew_request: Request = CoreRequest(
+        "update", path, PrefixView(req.root, mount.prefix), id=req.id, mount_point=mount.point,
+        remote_address=req.remote_address, peer_certificates=req.peer_certificates, logical_request=req.logical_request,
+    )  # fmt: skip
     try:
         auth = await mount.engine.renew_login(renew_request, auth)
     except InvalidRequest as error:
@@ -177,7 +148,7 @@ async def renew_with_auth_method(
 
 
 def build_auth_response(
-    req: CoreRequest, entry: TokenEntry, text: str, extra_policies: tuple[str, ...], ttl: int | None = None
+    req: LoginRequest, entry: TokenEntry, text: str, extra_policies: tuple[str, ...], ttl: int | None = None
 ) -> dict[str, Any]:
     """Build the ``auth`` object of a response with a new or renewed token.
 
@@ -204,7 +175,7 @@ def build_auth_response(
     return auth
 
 
-async def identity_policies(req: CoreRequest, entry: TokenEntry) -> tuple[str, ...]:
+async def identity_policies(req: TokenRequest, entry: TokenEntry) -> tuple[str, ...]:
     """Return the policies that a token gets from its entity and groups, which belong to the token's namespace."""
     if not entry.entity_id:
         return ()
@@ -218,7 +189,7 @@ def ttl_bucket(entry: TokenEntry) -> str:
     return _TTL_BUCKET_NAMES[bisect_left(_TTL_BUCKET_LIMITS, entry.creation_ttl or math.inf)]
 
 
-def count_token_creation(req: CoreRequest, entry: TokenEntry) -> None:
+def count_token_creation(req: LoginRequest, entry: TokenEntry) -> None:
     """Count a new token once the request that creates it is committed."""
     bucket = ttl_bucket(entry)
     counters = req.mount.tokens
@@ -227,7 +198,7 @@ def count_token_creation(req: CoreRequest, entry: TokenEntry) -> None:
         counter = counters[entry.type, bucket] = req.tenant.metrics.counter(
             "token.creation",
             auth_method=req.mount.entry.type,
-            cluster=req.tenant.current.cluster["cluster_name"],
+            cluster=req.tenant.cluster_name,
             creation_ttl=bucket,
             mount_point=req.mount.point,
             namespace=req.tenant.namespace.path or "root",

@@ -15,11 +15,11 @@ from ....framework.toolkit.limits import min_limit
 from ....framework.wire import SECONDS, Wire
 from ..expiry.ttl import calculate_ttl
 from ..requests.handler_checks import uses_sudo
-from ..requests.request import CoreRequest
 from ..requests.subrequests import is_allowed_in_namespace
 from ..tokens import adopted
 from ..tokens.tokens import BATCH_PREFIX, ROOT_PATH, TokenEntry
 from .logins import build_auth_response, identity_policies, renew_with_auth_method
+from .scope import TokenRequest
 from .token_creation import TokenCreation
 from .token_roles import ROLES
 
@@ -71,7 +71,7 @@ class TokenAuth(TokenCreation):
 
     @read("lookup")
     @update("lookup", writes=False)
-    async def lookup(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
+    async def lookup(self, req: TokenRequest, p: TokenParams) -> dict[str, Any]:
         """Look up a token and its properties."""
         text = p.token or req.logical_request.token
         entry = req.token if text == req.logical_request.token else await _lookup_token(req, text)
@@ -81,21 +81,21 @@ class TokenAuth(TokenCreation):
 
     @read("lookup-self")
     @update("lookup-self", writes=False)
-    async def lookup_self(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
+    async def lookup_self(self, req: TokenRequest, p: TokenParams) -> dict[str, Any]:
         """Look up the calling token."""
         return await self._describe(req, req.caller, req.logical_request.token)
 
     @update("lookup-accessor", writes=False)
-    async def lookup_accessor(self, req: CoreRequest, p: AccessorParams) -> dict[str, Any]:
+    async def lookup_accessor(self, req: TokenRequest, p: AccessorParams) -> dict[str, Any]:
         """Look up a token by its accessor. The response does not contain the token itself."""
         return await self._describe(req, await token_by_accessor(req, p.accessor), "")
 
     @list_("accessors", sudo=True)
-    async def list_accessors(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_accessors(self, req: TokenRequest, p: NoParams) -> dict[str, Any]:
         """List the accessors of all tokens. They can be used to look up and revoke the tokens."""
         return {"keys": existing(await req.tenant.tokens.accessors(req.root, req.tenant.namespace))}
 
-    async def _describe(self, req: CoreRequest, entry: TokenEntry, text: str) -> dict[str, Any]:
+    async def _describe(self, req: TokenRequest, entry: TokenEntry, text: str) -> dict[str, Any]:
         """Build the lookup response for a token. ``text`` is the client token, or empty if it must not be disclosed."""
         now = self.clock.time()
         data: dict[str, Any] = {name: getattr(entry, name) for name in _LOOKUP_FIELDS} | {
@@ -116,7 +116,7 @@ class TokenAuth(TokenCreation):
         if entry.role:
             data["role"] = entry.role
         if entry.namespace:
-            data["namespace_path"] = req.tenant.namespaces.of_token(entry).path
+            data["namespace_path"] = req.tenant.token_namespace(entry).path
         if entry.bound_cidrs:
             data["bound_cidrs"] = format_cidrs(entry.bound_cidrs)
         if extra_policies := await identity_policies(req, entry):
@@ -126,14 +126,14 @@ class TokenAuth(TokenCreation):
     # Renewal
 
     @update("renew")
-    async def renew_token(self, req: CoreRequest, p: RenewParams) -> Response:
+    async def renew_token(self, req: TokenRequest, p: RenewParams) -> Response:
         """Renew a token, which extends its lifetime."""
         if not p.token:
             raise InvalidRequest("missing token ID")
         return await self._renew(req, await _lookup_token(req, p.token), p.token, p.increment)
 
     @update("renew-self")
-    async def renew_self(self, req: CoreRequest, p: RenewParams) -> Response:
+    async def renew_self(self, req: TokenRequest, p: RenewParams) -> Response:
         """Renew the calling token."""
         # A token with limited uses was read before this transaction. Read it again to keep changes made since then.
         entry = req.caller if req.caller.type == "batch" else await req.tenant.tokens.by_key(req.root, req.caller.key)
@@ -141,11 +141,11 @@ class TokenAuth(TokenCreation):
         return await self._renew(req, entry, req.logical_request.token, p.increment)
 
     @update("renew-accessor")
-    async def renew_accessor(self, req: CoreRequest, p: RenewAccessorParams) -> Response:
+    async def renew_accessor(self, req: TokenRequest, p: RenewAccessorParams) -> Response:
         """Renew a token by its accessor."""
         return await self._renew(req, await token_by_accessor(req, p.accessor), "", p.increment)
 
-    async def _renew(self, req: CoreRequest, entry: TokenEntry | None, text: str, increment: int) -> Response:
+    async def _renew(self, req: TokenRequest, entry: TokenEntry | None, text: str, increment: int) -> Response:
         """Renew a token within the limits of its role, mount and auth method. Raises InvalidRequest."""
         if entry is None:
             raise InvalidRequest("token not found")
@@ -178,7 +178,7 @@ class TokenAuth(TokenCreation):
     # Revocation
 
     @update("revoke")
-    async def revoke_token(self, req: CoreRequest, p: TokenParams) -> None:
+    async def revoke_token(self, req: TokenRequest, p: TokenParams) -> None:
         """Revoke a token and all its children."""
         if not p.token:
             raise InvalidRequest("missing token ID")
@@ -187,13 +187,13 @@ class TokenAuth(TokenCreation):
             await _revoke(req, entry)
 
     @update("revoke-self")
-    async def revoke_self(self, req: CoreRequest, p: NoParams) -> None:
+    async def revoke_self(self, req: TokenRequest, p: NoParams) -> None:
         """Revoke the calling token and all its children."""
         _reject_batch_token(req.logical_request.token)
         await _revoke(req, req.caller)
 
     @update("revoke-accessor")
-    async def revoke_accessor(self, req: CoreRequest, p: AccessorParams) -> Response | None:
+    async def revoke_accessor(self, req: TokenRequest, p: AccessorParams) -> Response | None:
         """Revoke a token and all its children, by its accessor."""
         if not p.accessor:
             raise InvalidRequest(MultipleErrors("missing accessor").args[0])
@@ -204,7 +204,7 @@ class TokenAuth(TokenCreation):
         return None
 
     @update("revoke-orphan")
-    async def revoke_orphan(self, req: CoreRequest, p: TokenParams) -> None:
+    async def revoke_orphan(self, req: TokenRequest, p: TokenParams) -> None:
         """Revoke a token, and turn its children into orphans. Requires sudo."""
         if not uses_sudo(req):
             raise PermissionDenied
@@ -216,12 +216,12 @@ class TokenAuth(TokenCreation):
             raise InvalidRequest("token to revoke not found")
 
     @update("tidy", writes=False, node="active")
-    async def tidy(self, req: CoreRequest, p: NoParams) -> Response:
+    async def tidy(self, req: TokenRequest, p: NoParams) -> Response:
         """Delete the remaining data of deleted tokens, in the background."""
         return tidying(req.tenant.tidy("tokens"))
 
 
-async def token_by_accessor(req: CoreRequest, accessor: str) -> TokenEntry:
+async def token_by_accessor(req: TokenRequest, accessor: str) -> TokenEntry:
     """Return the valid token with this accessor, if the caller may access it.
 
     Raises InvalidRequest or PermissionDenied.
@@ -234,7 +234,7 @@ async def token_by_accessor(req: CoreRequest, accessor: str) -> TokenEntry:
     return entry
 
 
-async def _lookup_token(req: CoreRequest, text: str, *, live: bool = True) -> TokenEntry | None:
+async def _lookup_token(req: TokenRequest, text: str, *, live: bool = True) -> TokenEntry | None:
     """Look up a token by its value, if the caller may access it. With ``live``, return only valid tokens.
 
     Raises PermissionDenied.
@@ -245,20 +245,20 @@ async def _lookup_token(req: CoreRequest, text: str, *, live: bool = True) -> To
     )
 
 
-def _accessible_token(req: CoreRequest, entry: TokenEntry | None) -> TokenEntry | None:
+def _accessible_token(req: TokenRequest, entry: TokenEntry | None) -> TokenEntry | None:
     """Return ``entry`` if it belongs to the request's namespace or a descendant, otherwise None.
 
     Raises PermissionDenied if the caller's policies do not allow the same request in the token's namespace.
     """
     if entry is None or not req.tenant.contains_token(entry):
         return None
-    namespace = req.tenant.namespaces.of_token(entry).path
+    namespace = req.tenant.token_namespace(entry).path
     if not is_allowed_in_namespace(req, namespace):
         raise PermissionDenied(hint=f"the token belongs to {namespace}, where your policies do not allow this")
     return entry
 
 
-async def _revoke(req: CoreRequest, entry: TokenEntry, *, spare_children: bool = False) -> bool:
+async def _revoke(req: TokenRequest, entry: TokenEntry, *, spare_children: bool = False) -> bool:
     """Revoke a token, and return whether it existed.
 
     If its descendants do not all fit in the request's transaction, the response waits for the rest to be revoked.

@@ -18,10 +18,10 @@ from ..expiry.ttl import Lifetime, calculate_ttl
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..requests.handler_checks import uses_sudo
 from ..requests.quota_enforcement import enforce_lease_quota
-from ..requests.request import CoreRequest
 from ..tokens.entry import CREATOR
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry
 from .logins import build_auth_response, count_token_creation, identity_policies, token_type
+from .scope import TokenRequest
 from .token_roles import ROLES, Role, TokenRoles, matches
 
 Sudo: TypeAlias = Callable[[], bool]
@@ -61,24 +61,24 @@ class RoleCreateParams(CreateParams):
 
 class TokenCreation(TokenRoles):
     @update("create")
-    async def create(self, req: CoreRequest, p: CreateParams) -> Response:
+    async def create(self, req: TokenRequest, p: CreateParams) -> Response:
         """Create a token as a child of the calling token."""
         return await self._create(req, p, None, orphan=False)
 
     @update("create-orphan")
-    async def create_orphan(self, req: CoreRequest, p: CreateParams) -> Response:
+    async def create_orphan(self, req: TokenRequest, p: CreateParams) -> Response:
         """Create a token without a parent."""
         return await self._create(req, p, None, orphan=True)
 
     @update("create/{role_name}")
-    async def create_with_role(self, req: CoreRequest, p: RoleCreateParams) -> Response:
+    async def create_with_role(self, req: TokenRequest, p: RoleCreateParams) -> Response:
         """Create a token with the rules of a token role."""
         role = await ROLES.get(req.storage, p.role_name)
         if role is None:
             raise InvalidRequest(f"unknown role {p.role_name}")
         return await self._create(req, p, role, orphan=role.orphan)
 
-    async def _create(self, req: CoreRequest, p: CreateParams, role: Role | None, *, orphan: bool) -> Response:
+    async def _create(self, req: TokenRequest, p: CreateParams, role: Role | None, *, orphan: bool) -> Response:
         """Create a token. ``orphan`` is true if the route or the role requires a token without a parent."""
         parent, now = req.caller, self.clock.time()
         namespace = req.tenant.namespace
@@ -137,7 +137,7 @@ class TokenCreation(TokenRoles):
             entity_id=entity_id,
             extensions={CREATOR: creators} if creators else NOTHING,
         )
-        if req.tenant.current.quotas.limits_leases and "root" not in policies:
+        if req.tenant.quotas.limits_leases and "root" not in policies:
             await enforce_lease_quota(req)
         entry, text = await req.tenant.tokens.create(req.root, entry, p.id)
         count_token_creation(req, entry)
@@ -185,7 +185,7 @@ def _apply_role_limits(requested: Limits, role: Role) -> tuple[Limits, list[str]
     return Limits(requested.ttl, explicit_max, period, min_limit(requested.num_uses, role.token_num_uses)), warnings
 
 
-def _lifetime(req: CoreRequest, limits: Limits, policies: Sequence[str], now: float) -> Lifetime:
+def _lifetime(req: TokenRequest, limits: Limits, policies: Sequence[str], now: float) -> Lifetime:
     """Calculate the TTL of a new token. Only root tokens can be created without an expiry."""
     if "root" in policies and not (limits.ttl or limits.period or limits.explicit_max):
         if req.caller.expire_time:
@@ -251,7 +251,7 @@ def _check_custom_id(text: str, sudo: Sudo, *, in_root_namespace: bool) -> None:
         raise InvalidRequest("token IDs can only be manually specified in the root namespace")
 
 
-async def _entity_of(req: CoreRequest, alias: str, role: Role | None) -> str:
+async def _entity_of(req: TokenRequest, alias: str, role: Role | None) -> str:
     """Return the ID of the entity with this alias on this mount, creating the entity if necessary."""
     if role is None:
         raise InvalidRequest("'entity_alias' is only allowed in combination with token role")

@@ -18,7 +18,7 @@ from .respelled import RespelledRules
 from .templating import fill_filter_path, render_rule
 
 if TYPE_CHECKING:
-    from ...identity.records import Profile
+    from .subject import Subject
 
 _ROOT: Final = Decision(allowed=True, root=True, sudo=True, policies=("root",))
 _NO_RULE: Final = Decision(allowed=False, reason="no rule for this path")
@@ -57,7 +57,7 @@ class ACL:
     denied, because otherwise a restriction could be lost. A ``deny`` rule is never blocked.
     """
 
-    def __init__(self, policies: Iterable[Policy], identity: Profile | None = None, *, now: float) -> None:
+    def __init__(self, policies: Iterable[Policy], identity: Subject | None = None, *, now: float) -> None:
         self.is_root = False
         self.expires_at: float | None = None
         self.blocked: list[BlockedRule] = []

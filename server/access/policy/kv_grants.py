@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import cached_property
 from itertools import islice, takewhile
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 from ....framework.records import dataclass
 from ....framework.toolkit.kv_backend import KvBackend
@@ -22,9 +22,10 @@ from .acl import ACL
 from .merged_rule import Decision, MergedRule
 from .parse import Rule
 from .paths import PathRules
+from .subject import Subject
 
 if TYPE_CHECKING:
-    from ...identity.records import Profile
+    from collections.abc import Sequence
 
 READER, EDITOR, WRITER = LEVELS = ("reader", "editor", "writer")
 MAX_PATH_LENGTH: Final = 1024
@@ -145,14 +146,19 @@ class _Contribution(NamedTuple):
     capabilities: frozenset[str]
 
 
-def with_grants(acl: ACL, profile: Profile | None, router: Router) -> ACL:
+class Grantee(Subject, Protocol):
+    """An entity that may have grants."""
+
+    @property
+    def grants_by_holder(self) -> Sequence[tuple[str, tuple[KvGrant, ...]]]: ...
+
+
+def with_grants(acl: ACL, profile: Grantee | None, router: Router) -> ACL:
     """Add the grants of an entity and its groups to an ACL. Without any, this returns the same ACL."""
     if profile is None or acl.is_root:
         return acl
-    holders = [(f"entity {profile.name}", profile.entity.grants)]
-    holders += [(f"group {group.name}", group.grants) for group in profile.groups]
     by_mount: dict[str, list[MountGrants]] = {}
-    for holder, grants in holders:
+    for holder, grants in profile.grants_by_holder:
         for mount in dict.fromkeys(grant.mount for grant in grants):
             by_mount.setdefault(mount, []).append(MountGrants(grants, mount, holder))
     return GrantsACL(acl, by_mount, router) if by_mount else acl

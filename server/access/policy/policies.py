@@ -26,7 +26,7 @@ from . import ACL, Policy, builtin, parse_policy
 from .kv_grants import with_grants
 
 if TYPE_CHECKING:
-    from ...identity.records import Profile
+    from .kv_grants import Grantee
 
 _log = logging.getLogger("caveau.server.policy.policies")
 
@@ -216,7 +216,7 @@ class PolicyStore:
         cached = self._compiled.get(token_policies)
         return cached[0] if cached is not None and self._is_current(cached) else None
 
-    async def acl(self, store: Store, token_policies: tuple[str, ...], profile: Profile | None = None) -> ACL:
+    async def acl(self, store: Store, token_policies: tuple[str, ...], profile: Grantee | None = None) -> ACL:
         """Return the ACL for ``token_policies``, plus the policies and KV grants of the entity's ``profile``.
 
         It is cached until one of its policies changes. An ACL that depends on a profile is discarded with that profile.

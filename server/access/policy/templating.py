@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 from ....framework.errors import PermissionDenied
 
 if TYPE_CHECKING:
-    from ...identity.records import Alias, Group, Profile
+    from .subject import Named, Subject
 
 
 def check_template(path: str) -> None:
@@ -25,7 +25,7 @@ def check_template(path: str) -> None:
         raise ValueError("unbalanced templating characters")
 
 
-def render(text: str, identity: Profile | None, *, slashes: bool = False, wildcards: bool = False) -> str | None:
+def render(text: str, identity: Subject | None, *, slashes: bool = False, wildcards: bool = False) -> str | None:
     """Replace the templates in ``text``. Returns None if one has no value for this identity. Raises PermissionDenied if
     a value contains ``/`` without ``slashes``, or ``+`` or ``*`` without ``wildcards``."""
     parts = _render_parts(text, identity)
@@ -38,7 +38,7 @@ def render(text: str, identity: Profile | None, *, slashes: bool = False, wildca
 
 
 def render_rule(
-    rule: str, identity: Profile | None, *, slashes: bool = True, wildcards: bool = False
+    rule: str, identity: Subject | None, *, slashes: bool = True, wildcards: bool = False
 ) -> tuple[str, str] | None:
     """Render the templates in a rule path. Return None if one has no value for this identity.
 
@@ -65,7 +65,7 @@ def _count_plus_segments(path: str) -> int:
     return path.removesuffix("*").split("/").count("+")
 
 
-def _render_parts(text: str, identity: Profile | None) -> list[str] | None:
+def _render_parts(text: str, identity: Subject | None) -> list[str] | None:
     """Split ``text`` into alternating literal parts and template values. Return None if a template has no value."""
     first, *rest = text.split("{{")
     parts = [first]
@@ -78,7 +78,7 @@ def _render_parts(text: str, identity: Profile | None) -> list[str] | None:
     return parts
 
 
-def _resolve_template(name: str, identity: Profile) -> str | None:
+def _resolve_template(name: str, identity: Subject) -> str | None:
     """Resolve a template name such as ``identity.entity.name``, or return None if it has no value."""
     match name.split("."):
         case ["identity", "entity", "aliases", accessor, *field]:
@@ -93,7 +93,7 @@ def _resolve_template(name: str, identity: Profile) -> str | None:
     return None
 
 
-def _field(owner: Profile | Alias | Group, field: list[str]) -> str | None:
+def _field(owner: Named, field: list[str]) -> str | None:
     """Return the ID, name or metadata value that the template path ``field`` selects, or None if there is none."""
     match field:
         case ["id"]:

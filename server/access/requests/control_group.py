@@ -10,7 +10,7 @@ from __future__ import annotations
 import uuid
 from collections.abc import Mapping
 from dataclasses import field, fields, replace
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Protocol, Self
 
 from ....framework import Response, View
 from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
@@ -20,16 +20,29 @@ from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, from_stored, tuples
 from ...mounts.layout import token_cubbyhole_prefix
 from ..policy import Factor
+from ..policy.subject import Subject, Subjects
 from ..tokens.tokens import TokenEntry
-from .request import CoreRequest, LogicalRequest
+from .request import CoreRequest, LogicalRequest, Scope
 from .wrapping import CONTROL_POLICY, issue_wrapping_token
 
 if TYPE_CHECKING:
-    from ...identity.records import Profile
-    from ...namespaces.tenant import Tenant
+    from collections.abc import Awaitable
+
 
 DEFAULT_TTL = 24 * 3600
 """Seconds that a request is held if its policy has no ttl."""
+
+
+class ApprovalScope(Scope, Protocol):
+    """What control groups need from a namespace: to look up the approvers, and to run an approved request."""
+
+    @property
+    def identity(self) -> Subjects: ...
+    async def token_tenant(self, token: TokenEntry) -> ApprovalScope: ...
+    def handle(self, request: LogicalRequest) -> Awaitable[Response]: ...
+
+
+ApprovalRequest = CoreRequest[ApprovalScope]
 
 
 class NeedsApproval(Exception):
@@ -91,7 +104,9 @@ class PendingRequest(StoredRecord):
         return from_stored(cls, values)
 
 
-async def hold(tenant: Tenant, view: View, request: LogicalRequest, required_approval: NeedsApproval) -> Response:
+async def hold(
+    tenant: ApprovalScope, view: View, request: LogicalRequest, required_approval: NeedsApproval
+) -> Response:
     """Store a request for approval, and return a response with its wrapping token.
 
     Raises PermissionDenied if the requester has no entity, since the approver could be the same person, or if the token
@@ -135,7 +150,7 @@ async def load_pending_request(view: ReadView, entry: TokenEntry | None) -> Pend
     return PendingRequest.load(raw)
 
 
-async def check(tenant: Tenant, view: ReadView, entry: TokenEntry) -> PendingRequest:
+async def check(tenant: ApprovalScope, view: ReadView, entry: TokenEntry) -> PendingRequest:
     """Return the pending request of a control group token. Raises PermissionDenied unless it is approved."""
     pending = await with_valid_approvals(tenant, await load_pending_request(view, entry))
     if not pending.is_approved(tenant.clock.time()):
@@ -143,25 +158,25 @@ async def check(tenant: Tenant, view: ReadView, entry: TokenEntry) -> PendingReq
     return pending
 
 
-async def with_valid_approvals(tenant: Tenant, pending: PendingRequest) -> PendingRequest:
+async def with_valid_approvals(tenant: ApprovalScope, pending: PendingRequest) -> PendingRequest:
     """Return the request with only the approvals that the approvers could still give. Merged entities count once."""
     requester = await entity_profile(tenant, pending, pending.entity_id)
     valid = dict[str, Approval]()
     for approval in pending.approvals:
         approver = await entity_profile(tenant, pending, approval.entity_id)
-        if approver is not None and not approver.entity.disabled:
+        if approver is not None and not approver.disabled:
             factors = _satisfied_by(approver, pending, requester)
             valid[approver.id] = replace(approval, entity_id=approver.id, entity_name=approver.name, factors=factors)
     return replace(pending, approvals=tuple(approval for approval in valid.values() if approval.factors))
 
 
-async def entity_profile(tenant: Tenant, pending: PendingRequest, entity_id: str) -> Profile | None:
+async def entity_profile(tenant: ApprovalScope, pending: PendingRequest, entity_id: str) -> Subject | None:
     """Return an entity's profile from the requester's namespace, which is also that of the approvers."""
     requester_tenant = await tenant.token_tenant(TokenEntry(namespace=pending.home))
     return await requester_tenant.identity.profile(requester_tenant.store, entity_id) if entity_id else None
 
 
-async def is_participant(req: CoreRequest, entry: TokenEntry, pending: PendingRequest) -> bool:
+async def is_participant(req: ApprovalRequest, entry: TokenEntry, pending: PendingRequest) -> bool:
     """Return whether the caller made the request of ``entry`` or can approve it. Others must not see its data."""
     caller = req.caller
     if caller.is_root or caller.key == entry.key or req.logical_request.token == pending.token:
@@ -172,7 +187,7 @@ async def is_participant(req: CoreRequest, entry: TokenEntry, pending: PendingRe
     return profile is not None and (profile.id == pending.entity_id or bool(_factors_for(profile, pending)))
 
 
-def _factors_for(profile: Profile, pending: PendingRequest) -> list[Factor]:
+def _factors_for(profile: Subject, pending: PendingRequest) -> list[Factor]:
     """Return the factors whose groups include this entity."""
     ids, names = {group.id for group in profile.groups}, {group.name.lower() for group in profile.groups}
     return [
@@ -182,7 +197,7 @@ def _factors_for(profile: Profile, pending: PendingRequest) -> list[Factor]:
     ]
 
 
-def _satisfied_by(approver: Profile, pending: PendingRequest, requester: Profile | None) -> tuple[str, ...]:
+def _satisfied_by(approver: Subject, pending: PendingRequest, requester: Subject | None) -> tuple[str, ...]:
     """Return the names of the factors to which an approval applies.
 
     Without ``requester``, the approver is assumed to be the requester.
@@ -191,7 +206,7 @@ def _satisfied_by(approver: Profile, pending: PendingRequest, requester: Profile
     return tuple(factor.name for factor in _factors_for(approver, pending) if factor.self_authorization or is_other)
 
 
-async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[PendingRequest, str]:
+async def approve(req: ApprovalRequest, entry: TokenEntry | None) -> tuple[PendingRequest, str]:
     """Record the caller's approval. Return the request, and why the approval does not count (empty if it does).
 
     Raises InvalidRequest if the caller cannot be an approver.
@@ -225,7 +240,7 @@ async def approve(req: CoreRequest, entry: TokenEntry | None) -> tuple[PendingRe
     return await with_valid_approvals(tenant, pending), problem
 
 
-async def release(req: CoreRequest, entry: TokenEntry) -> Response:
+async def release(req: ApprovalRequest, entry: TokenEntry) -> Response:
     """Execute the approved request of a control group token. This works once, because the token is revoked first."""
     pending = await check(req.tenant, req.root, entry)
     if entry.key != req.caller.key:  # otherwise its only use is counted, and it is revoked after this request
@@ -245,7 +260,7 @@ async def release(req: CoreRequest, entry: TokenEntry) -> Response:
     response = Response()
 
     async def execute() -> None:
-        result = await req.tenant.hooks.handle(request)
+        result = await req.tenant.handle(request)
         for response_field in fields(result):
             setattr(response, response_field.name, getattr(result, response_field.name))
 

@@ -2,23 +2,33 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from ....framework import Request
 from ....framework.errors import CaveauError, MultipleErrors, RateLimited
 from ....storage.prefix import PrefixView
 from ...mounts.canonical import ResolvedPath
 from ...mounts.mounts import Mount
-from .quotas import Quotas, RateLimit
-from .request import CoreRequest, LogicalRequest
+from .quotas import LeaseCount, Quotas, RateLimit
+from .request import CoreRequest, LogicalRequest, Scope
 
 if TYPE_CHECKING:
     from ....storage.store import Store
-    from ...namespaces.tenant import Tenant
+    from ..leases.leases import Leases
+
+
+class QuotaScope(Scope, Protocol):
+    """What lease count quotas need from a namespace."""
+
+    leases: Leases
+
+    @property
+    def quotas(self) -> Quotas: ...
+    def lease_count(self, quota: LeaseCount) -> int: ...
 
 
 async def enforce_rate_limit(
-    quotas: Quotas, tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
+    quotas: Quotas, tenant: Scope, request: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
 ) -> None:
     """Count a request against its rate limit quota. Raises RateLimited if it exceeds the quota.
 
@@ -54,9 +64,9 @@ async def enforce_rate_limit(
         raise error
 
 
-async def enforce_lease_quota(req: CoreRequest, *, login: bool = False) -> str:
+async def enforce_lease_quota(req: CoreRequest[QuotaScope], *, login: bool = False) -> str:
     """Raise RateLimited if the lease count quota is exhausted. Return the role of a ``login``, if a quota needed it."""
-    tenant, quotas = req.tenant, req.tenant.current.quotas
+    tenant, quotas = req.tenant, req.tenant.quotas
     namespace, point, role = tenant.namespace.path, req.mount.point, ""
     if login and quotas.leases.has_role_quotas(namespace, point):
         role = await login_role(tenant.store, req.mount, req.path, req.logical_request)
@@ -67,7 +77,7 @@ async def enforce_lease_quota(req: CoreRequest, *, login: bool = False) -> str:
         suffix = quota.canonical_suffix(req.path, req.path_names)
         count = await tenant.leases.index.watch(quota, quota.mount, suffix, quota.role)
     else:
-        count = tenant.namespaces.lease_count(quota)
+        count = tenant.lease_count(quota)
     if count < quota.max_leases:
         return role
     quotas.rejected_leases[quota.name] += 1
@@ -98,7 +108,7 @@ async def login_role(store: Store, mount: Mount, path: str, logical_request: Log
         return ""
 
 
-async def _client_key(quota: RateLimit, tenant: Tenant, request: LogicalRequest) -> tuple[str, bool]:
+async def _client_key(quota: RateLimit, tenant: Scope, request: LogicalRequest) -> tuple[str, bool]:
     """Return the key under which a request is counted, and whether the secondary rate applies because it has no
     entity.
     """

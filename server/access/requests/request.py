@@ -5,8 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import field
-from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from ....framework import Request, Response, View
 from ....framework.messages import Handler
@@ -17,9 +16,13 @@ from ...mounts.path_names import PathName
 from ..tokens.tokens import TokenEntry
 
 if TYPE_CHECKING:
-    from ...namespaces.tenant import Tenant
+    from ....framework.clock import Clock
+    from ....storage.store import Store
+    from ...mounts.layout import Namespace
+    from ...mounts.mounts import Router
     from ...telemetry.tracing import RequestSpan
     from ..policy import ACL, Decision, Factor
+    from ..tokens.tokens import TokenStore
 
 T = TypeVar("T")
 AfterCommit = Callable[[], Awaitable[object]]
@@ -127,8 +130,34 @@ class InFlightRequest(NamedTuple):
     method: str
 
 
+class Scope(Protocol):
+    """What every handler may use of the namespace of its request.
+
+    Code that needs more extends this protocol, and names the result in its annotations: ``CoreRequest[LoginScope]``.
+    ``Tenant`` implements all scopes, and documents their members.
+    """
+
+    namespace: Namespace
+    store: Store
+    router: Router
+    tokens: TokenStore
+    clock: Clock
+
+    def ttls(self, point: str) -> tuple[int, int]: ...
+    def acl_path(self, token: TokenEntry, path: str) -> str: ...
+    def handle_subrequest(self, request: LogicalRequest) -> Awaitable[Response]: ...
+
+
+if TYPE_CHECKING:
+    import typing_extensions  # ``typing`` supports defaults only from Python 3.13
+
+    _Scope_co = typing_extensions.TypeVar("_Scope_co", bound=Scope, covariant=True, default=Scope)
+else:
+    _Scope_co = TypeVar("_Scope_co", covariant=True)
+
+
 @dataclass(slots=True)
-class CoreRequest(Request):
+class CoreRequest(Request, Generic[_Scope_co]):
     """The request that the server's core engines receive.
 
     ``root`` is the whole store, in the same transaction as ``storage``. ``acl_path`` is the request path relative to
@@ -136,7 +165,7 @@ class CoreRequest(Request):
     """
 
     logical_request: LogicalRequest = None  # type: ignore[assignment]
-    tenant: Tenant = None  # type: ignore[assignment]  # set by the pipeline wherever there is one
+    tenant: _Scope_co = None  # type: ignore[assignment]  # set by the pipeline wherever there is one
     mount: Mount = None  # type: ignore[assignment]
     root: View = None  # type: ignore[assignment]
     token: TokenEntry | None = None
@@ -160,23 +189,6 @@ class CoreRequest(Request):
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` when the request is committed, if it writes."""
         on_commit(self.root, callback)
-
-    async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
-        """Record an intent for work in an external system, which is deleted when this request commits."""
-        if self.intents is None:
-            raise TypeError(
-                f"the route of {self.op} {self.path!r} cannot record an intent: it must be declared as an external "
-                "route that writes to storage"
-            )
-        intents = self.tenant.intents
-        intent = await intents.record(self.mount, self.mount.point + self.path, kind, details, self.intents)
-        intents.settle(self.root, intent)
-
-    def notify(self, event_type: str, describe: Callable[[], Mapping[str, str]] = dict) -> None:
-        """Publish an event for this request's path after the commit."""
-        tenant = self.tenant
-        publish = partial(tenant.namespaces.events.publish, tenant.namespace.path, self.mount, self.path, event_type)
-        self.on_commit(partial(publish, describe))
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run ``work`` only once for this request, and reuse its result if the transaction is retried."""

@@ -64,7 +64,7 @@ class Subrequests(Caller):
             parent=ParentRequest(req.root, req.after_commit, handler, self._stored_names),
         )
         try:
-            return await req.tenant.hooks.handle_subrequest(request)
+            return await req.tenant.handle_subrequest(request)
         except PermissionDenied as error:
             route = resolve_by_route(req.tenant.router, op, request.path).route
             needed = "create" if op == "update" and route is not None and route.exists else op

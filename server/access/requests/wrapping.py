@@ -10,7 +10,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 import orjson
 
@@ -24,10 +24,7 @@ from ....framework.stored_record import from_stored, later_field, stored_fields
 from ...mounts.layout import token_cubbyhole_prefix
 from ..tokens.tokens import TokenEntry
 from .envelope import envelope, is_empty
-from .request import CoreRequest, LogicalRequest
-
-if TYPE_CHECKING:
-    from ...namespaces.tenant import Tenant
+from .request import CoreRequest, LogicalRequest, Scope
 
 UNWRAP, _REWRAP = "sys/wrapping/unwrap", "sys/wrapping/rewrap"
 CONSUMING_PATHS = frozenset({UNWRAP, _REWRAP})
@@ -42,6 +39,10 @@ _RESPONSE, _WRAP_INFO = "response", "wrapinfo"
 _INVALID = "wrapping token is not valid or does not exist"
 _INVALID_TOKEN = MultipleErrors("permission denied", "invalid token").args[0]
 """Vault's agent and proxy look for these words, and then log in again."""
+
+
+class _LockScope(Scope, Protocol):
+    def check_token_lock(self, token: TokenEntry) -> None: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,7 +76,7 @@ def has_content(response: Response) -> bool:
 
 
 async def wrap(
-    tenant: Tenant, view: View, response: Response, path: str, ttl: float, request_id: str, *, public: bool = False
+    tenant: Scope, view: View, response: Response, path: str, ttl: float, request_id: str, *, public: bool = False
 ) -> Response:
     """Store ``response``, and return a response with its wrapping token.
 
@@ -115,7 +116,7 @@ def _from_data(data: Mapping[str, Any]) -> Response:
     )
 
 
-async def _store_wrapped(tenant: Tenant, view: View, wrapped: WrappedResponse, namespace: str) -> Response:
+async def _store_wrapped(tenant: Scope, view: View, wrapped: WrappedResponse, namespace: str) -> Response:
     """Create a wrapping token, store ``wrapped`` in its cubbyhole, and return the response with its wrap info."""
     entry, info = await issue_wrapping_token(
         tenant, view, WRAPPING_POLICY, wrapped.creation_path, wrapped.creation_ttl, wrapped.creation_time, namespace
@@ -128,7 +129,7 @@ async def _store_wrapped(tenant: Tenant, view: View, wrapped: WrappedResponse, n
 
 
 async def issue_wrapping_token(
-    tenant: Tenant, view: View, policy: str, path: str, ttl: int, now: float, namespace: str
+    tenant: Scope, view: View, policy: str, path: str, ttl: int, now: float, namespace: str
 ) -> tuple[TokenEntry, WrapInfo]:
     """Create a single-use token for the response of ``path``. Returns it with the information for the client."""
     ttl = min(ttl, tenant.ttls("auth/token/")[1])
@@ -139,7 +140,7 @@ async def issue_wrapping_token(
     return entry, WrapInfo(token, entry.accessor, ttl, now, path)
 
 
-async def look_up(tenant: Tenant, view: ReadView, token: str) -> tuple[TokenEntry, WrappedResponse]:
+async def look_up(tenant: Scope, view: ReadView, token: str) -> tuple[TokenEntry, WrappedResponse]:
     """Return a wrapping token's entry and its stored response. Raises InvalidRequest if it is not valid."""
     entry = await tenant.tokens.lookup(view, token)
     if entry is None or entry.policies != (WRAPPING_POLICY,):
@@ -147,7 +148,7 @@ async def look_up(tenant: Tenant, view: ReadView, token: str) -> tuple[TokenEntr
     return entry, await load_wrapped(view, entry)
 
 
-async def check_wrapping_token(tenant: Tenant, request: LogicalRequest) -> TokenEntry | None:
+async def check_wrapping_token(tenant: _LockScope, request: LogicalRequest) -> TokenEntry | None:
     """Validate the wrapping token of a request to one of `WRAPPING_TOKEN_PATHS`.
 
     This runs before the caller's token is checked, so that a used token gets a different error than missing
@@ -159,7 +160,7 @@ async def check_wrapping_token(tenant: Tenant, request: LogicalRequest) -> Token
     token = wrapping_token_of(request)
     entry = await tenant.tokens.lookup(tenant.store, token)
     if entry is not None:
-        tenant.namespaces.check_lock(tenant.namespaces.of_token(entry))
+        tenant.check_token_lock(entry)
     if entry is None or entry.policies != (CONTROL_POLICY,) or request.path == _REWRAP:
         await look_up(tenant, tenant.store, token)
         return None
@@ -200,7 +201,7 @@ async def load_wrapped(view: ReadView, entry: TokenEntry) -> WrappedResponse:
     return from_stored(WrappedResponse, orjson.loads(response) | orjson.loads(metadata))
 
 
-async def rewrap(tenant: Tenant, view: View, token: str) -> Response:
+async def rewrap(tenant: Scope, view: View, token: str) -> Response:
     """Move the response of ``token`` to a new wrapping token, and restart its TTL."""
     entry, wrapped = await look_up(tenant, view, token)
     await tenant.tokens.trees.revoke(view, entry.key)

@@ -18,17 +18,17 @@ from ...access.policy import ACL, Policy
 from ...access.policy.parse import Rule
 from ...access.policy.policies import normalize_policy_names
 from ...access.policy.restrictions import EVERYTHING, matched_part, matches_listing, restricts
-from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount
 from ..records import Entity, Group
 from ..sessions import all_logins, tokens_of
 from .following import all_policies, describe_policy
 from .generated_policies import GeneratedPolicy
 from .holders import Holder
+from .scope import GrantRequest
 
 
 async def conversion_problems(
-    req: CoreRequest, holder: Holder, generated: Mapping[str, GeneratedPolicy]
+    req: GrantRequest, holder: Holder, generated: Mapping[str, GeneratedPolicy]
 ) -> dict[str, str]:
     """Return why some of the holder's ``generated`` policies cannot be converted, by policy name."""
     problems = dict[str, str]()
@@ -96,7 +96,7 @@ def _overridden_effect(wider: Rule, own: Rule) -> str:
     return "which would then allow more" if wider.capabilities - own.capabilities else ""
 
 
-async def _policies_from_elsewhere(req: CoreRequest, holder: Holder, policies: Mapping[str, Policy]) -> set[str]:
+async def _policies_from_elsewhere(req: GrantRequest, holder: Holder, policies: Mapping[str, Policy]) -> set[str]:
     """Return the policies that a token of the holder or its members can have, apart from those of the holder itself."""
     identity, record = req.tenant.identity, holder.record
     ids = [record.id] if isinstance(record, Entity) else [id_ async for id_, _ in identity.entities.items(req.root)]
@@ -123,7 +123,7 @@ async def _policies_from_elsewhere(req: CoreRequest, holder: Holder, policies: M
     return names
 
 
-async def _login_policies(req: CoreRequest, userpass: Mount | None, username: str) -> tuple[str, ...] | None:
+async def _login_policies(req: GrantRequest, userpass: Mount | None, username: str) -> tuple[str, ...] | None:
     """Return the policies that a login adds to its tokens, or None if they could be any.
 
     Without ``userpass``, a role, a directory, a plugin or a parent token chooses them. A batch token keeps the policies
@@ -137,7 +137,7 @@ async def _login_policies(req: CoreRequest, userpass: Mount | None, username: st
     return None
 
 
-async def _has_external_members(req: CoreRequest, group: Group) -> bool:
+async def _has_external_members(req: GrantRequest, group: Group) -> bool:
     """Return whether users can join a group by logging in, because it or one of its subgroups has an alias."""
     groups = req.tenant.identity.groups
     external = [id_ async for id_, other in groups.items(req.root) if other.alias is not None]

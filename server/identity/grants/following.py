@@ -16,10 +16,10 @@ from ...access.policy import Policy
 from ...access.policy.kv_grants import MountGrants, endpoints_of
 from ...access.policy.parse import Rule
 from ...access.policy.restrictions import EVERYTHING, UNKNOWN, matched_part, restricts
-from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Mount, MountEntry
 from .holders import Holder, holders_in, may_grant
+from .scope import GrantRequest
 
 
 class Obstacle(NamedTuple):
@@ -31,7 +31,7 @@ class Obstacle(NamedTuple):
 class Relocation:
     """A change that takes secrets from the API paths of the mount ``old`` to those of ``new``."""
 
-    def __init__(self, req: CoreRequest, old: Mount, new: Mount) -> None:
+    def __init__(self, req: GrantRequest, old: Mount, new: Mount) -> None:
         self._req = req
         self._old, self._new = old, new
         self._policies: list[Policy] | None = None
@@ -81,7 +81,7 @@ def _loses_restriction(rules: tuple[Rule, ...], old_path: str, new_path: str) ->
     )
 
 
-async def check_mount_change(req: CoreRequest, mount: Mount, entry: MountEntry) -> None:
+async def check_mount_change(req: GrantRequest, mount: Mount, entry: MountEntry) -> None:
     """Raise PermissionDenied or InvalidRequest unless all grants in a mount may follow it to the settings ``entry``.
 
     A grant refers to the mount's UUID and cannot stay behind. Deleting it would lose data, so the change is rejected.
@@ -107,7 +107,7 @@ async def check_mount_change(req: CoreRequest, mount: Mount, entry: MountEntry) 
         )
 
 
-async def all_policies(req: CoreRequest) -> AsyncIterator[Policy]:
+async def all_policies(req: GrantRequest) -> AsyncIterator[Policy]:
     """Yield the policies of the request's namespace, regardless of the caller's permissions."""
     yielder = CooperativeYield()
     for name in await req.tenant.policies.names(req.root):
@@ -116,6 +116,6 @@ async def all_policies(req: CoreRequest) -> AsyncIterator[Policy]:
             yield stored.policy
 
 
-def describe_policy(req: CoreRequest, name: str) -> str:
+def describe_policy(req: GrantRequest, name: str) -> str:
     """Name a policy for a message, if the caller may read it."""
     return f"the policy {name}" if Subrequests(req).may("read", f"sys/policies/acl/{name}") else "a policy"

@@ -28,12 +28,12 @@ from ...access.policy.kv_grants import (
     is_folder,
     reduces_access,
 )
-from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.canonical import path_problem
 from ...mounts.mounts import Mount
 from ..directory import Directory
 from ..records import Entity, Group
+from .scope import GrantRequest
 
 MAX_GRANTS: Final = 1000  # of one entity or group
 _MAX_WARNINGS: Final = 20
@@ -67,18 +67,18 @@ class Holder:
     def policy_name(self) -> str:
         return f"grant-{self.record.id}"
 
-    async def save(self, req: CoreRequest, **changes: Any) -> Holder:
+    async def save(self, req: GrantRequest, **changes: Any) -> Holder:
         """Store the entity or group with ``changes`` applied, and return the updated holder."""
         record = replace(self.record, **changes, last_update_time=req.tenant.clock.time())
         await self.directory.save(req.root, record, self.record)
         return replace(self, record=record)
 
 
-def directory_of(req: CoreRequest, kind: str) -> Directory[Any]:
+def directory_of(req: GrantRequest, kind: str) -> Directory[Any]:
     return req.tenant.identity.entities if kind == "entity" else req.tenant.identity.groups
 
 
-async def find_holder(req: CoreRequest, kind: str, id_: str, name: str) -> Holder:
+async def find_holder(req: GrantRequest, kind: str, id_: str, name: str) -> Holder:
     """Read an entity or group with a subrequest. Raises PermissionDenied and NotFound."""
     directory = directory_of(req, kind)
     path = f"identity/{kind}/name/{name}" if name else f"identity/{kind}/id/{id_}"
@@ -89,7 +89,7 @@ async def find_holder(req: CoreRequest, kind: str, id_: str, name: str) -> Holde
     return Holder(directory, record, path)
 
 
-async def holders_in(req: CoreRequest, mount: Mount) -> AsyncIterator[Holder]:
+async def holders_in(req: GrantRequest, mount: Mount) -> AsyncIterator[Holder]:
     """Yield the entities and groups that have grants in a mount, regardless of the caller's permissions."""
     yielder = CooperativeYield()
     for directory in (directory_of(req, "entity"), directory_of(req, "group")):
@@ -98,18 +98,18 @@ async def holders_in(req: CoreRequest, mount: Mount) -> AsyncIterator[Holder]:
             yield Holder.by_id(directory, record)
 
 
-def may_see(req: CoreRequest, holder: Holder) -> bool:
+def may_see(req: GrantRequest, holder: Holder) -> bool:
     """Return whether the caller may read the holder and its grants."""
     caller = Subrequests(req)
     return caller.may("read", holder.path) and caller.may("read", holder.policy_path)
 
 
-async def authorize_reading(req: CoreRequest, holder: Holder) -> None:
+async def authorize_reading(req: GrantRequest, holder: Holder) -> None:
     """Raise PermissionDenied unless the caller may read the holder's grants."""
     await Subrequests(req).send("read", holder.policy_path, handler=noop_handler)
 
 
-def may_grant(req: CoreRequest, holder: Holder) -> bool:
+def may_grant(req: GrantRequest, holder: Holder) -> bool:
     """Return whether the caller may change the holder's grants: it could write any policy and attach it."""
     caller = Subrequests(req)
     decision = caller.decision("update", holder.policy_path)
@@ -118,7 +118,7 @@ def may_grant(req: CoreRequest, holder: Holder) -> bool:
     return caller.may("read", holder.path) and caller.may("update", holder.path, _attach_policy_body(holder))
 
 
-async def authorize_granting(req: CoreRequest, holder: Holder) -> None:
+async def authorize_granting(req: GrantRequest, holder: Holder) -> None:
     """Raise PermissionDenied unless ``may_grant``. The checks appear in the audit log as subrequests."""
 
     async def check(subrequest: Request, params: Any) -> None:
@@ -135,11 +135,11 @@ def _attach_policy_body(holder: Holder) -> dict[str, Any]:
     return {"policies": [*holder.record.policies, holder.policy_name]}
 
 
-def mounts_by_uuid(req: CoreRequest) -> dict[str, Mount]:
+def mounts_by_uuid(req: GrantRequest) -> dict[str, Mount]:
     return {mount.entry.uuid: mount for mount in req.tenant.router}
 
 
-def levels_by_path(req: CoreRequest, grants: Iterable[KvGrant]) -> dict[str, str]:
+def levels_by_path(req: GrantRequest, grants: Iterable[KvGrant]) -> dict[str, str]:
     """Return grant levels by full path, including the current mount path, as the API shows them."""
     mounts = mounts_by_uuid(req)
     return dict(
@@ -147,7 +147,7 @@ def levels_by_path(req: CoreRequest, grants: Iterable[KvGrant]) -> dict[str, str
     )
 
 
-def split_kv_path(req: CoreRequest, path: str) -> tuple[Mount, str]:
+def split_kv_path(req: GrantRequest, path: str) -> tuple[Mount, str]:
     """Split a path into a KV mount and a literal path in it. Raises InvalidRequest."""
     match = req.tenant.router.match(path)
     if match is None or not endpoints_of(match[0]):
@@ -157,7 +157,7 @@ def split_kv_path(req: CoreRequest, path: str) -> tuple[Mount, str]:
     return match
 
 
-def apply_grant_changes(req: CoreRequest, grants: Iterable[KvGrant], changes: Mapping[str, Any]) -> list[KvGrant]:
+def apply_grant_changes(req: GrantRequest, grants: Iterable[KvGrant], changes: Mapping[str, Any]) -> list[KvGrant]:
     """Return ``grants`` with ``changes`` (levels by path) applied. A level of None removes a grant. Raises
     InvalidRequest.
     """
@@ -185,7 +185,7 @@ def grant_path_problem(path: str) -> str:
 
 
 async def set_grants(
-    req: CoreRequest, holder: Holder, grants: Iterable[KvGrant], *, dry_run: bool = False, **other_fields: Any
+    req: GrantRequest, holder: Holder, grants: Iterable[KvGrant], *, dry_run: bool = False, **other_fields: Any
 ) -> list[str]:
     """Replace the grants of a holder, and return warnings about the effect. Raises InvalidRequest.
 
@@ -210,7 +210,7 @@ async def set_grants(
 
 
 async def _change_warnings(
-    req: CoreRequest,
+    req: GrantRequest,
     holder: Holder,
     mount: Mount,
     path: str,
@@ -235,7 +235,7 @@ async def _change_warnings(
     return warnings
 
 
-async def _other_access_warnings(req: CoreRequest, holder: Holder, mount: Mount, path: str, level: str) -> list[str]:
+async def _other_access_warnings(req: GrantRequest, holder: Holder, mount: Mount, path: str, level: str) -> list[str]:
     """Warn if the holder's policies deny the path, or if they or the grants of groups allow more than ``level``."""
     tenant, record, engine = req.tenant, holder.record, mount.engine
     assert isinstance(engine, KvBackend)

@@ -12,10 +12,10 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.toolkit.kv_backend import KvBackend
 from ....storage.prefix import PrefixView
 from ...access.policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces_access
-from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount
 from .following import Relocation
 from .holders import MAX_GRANTS, Holder, authorize_granting, grant_path_problem, holders_in, may_see
+from .scope import GrantRequest
 
 _MAX_NAMED_HOLDERS: Final = 20
 
@@ -34,7 +34,7 @@ class GrantMove:
     The result is the same before and after the secrets are moved, so that a dry run can predict it.
     """
 
-    def __init__(self, req: CoreRequest, source: Location, target: Location, moved: Mapping[str, str]) -> None:
+    def __init__(self, req: GrantRequest, source: Location, target: Location, moved: Mapping[str, str]) -> None:
         self._req = req
         self._source = source
         self._target = target

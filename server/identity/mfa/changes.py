@@ -11,21 +11,18 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import Final, Protocol, TypeVar
 
 from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.messages import NOTHING
 from ....framework.records import dataclass
 from ....framework.storage import View
-from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ..passkeys.records import Passkey
 from ..records import Profile
 from .records import PASSKEY_METHOD_ID, Enforcement, Secret, TotpSettings
+from .scope import FactorRequest, FactorScope
 from .status import two_factor_status
-
-if TYPE_CHECKING:
-    from ...namespaces.tenant import Tenant
 
 ADD_PATH: Final = "identity/mfa/method/totp/admin-generate"
 REMOVE_PATH: Final = "identity/mfa/method/totp/admin-destroy"
@@ -40,15 +37,19 @@ class Change:
     removed: frozenset[str] = frozenset()
 
 
-class Authority(Protocol):
-    async def authorize(self, req: CoreRequest, change: Change) -> None:
+_Request = TypeVar("_Request", bound=FactorRequest)
+_Request_contra = TypeVar("_Request_contra", contravariant=True)
+
+
+class Authority(Protocol[_Request_contra]):
+    async def authorize(self, req: _Request_contra, change: Change) -> None:
         """Raise PermissionDenied or InvalidRequest unless the request may make this change."""
 
 
 async def change_factors(
-    req: CoreRequest,
+    req: _Request,
     entity_id: str,
-    authority: Authority,
+    authority: Authority[_Request],
     *,
     keys: Mapping[str, Secret | None] = NOTHING,
     add_passkeys: Sequence[Passkey] = (),
@@ -74,7 +75,7 @@ async def change_factors(
         identity.passkeys.replace_passkeys(view, entity_id, (*kept, *add_passkeys))
 
 
-async def remove_factors(req: CoreRequest, entity_id: str) -> None:
+async def remove_factors(req: FactorRequest, entity_id: str) -> None:
     """Remove all factors of an entity, as an administrator."""
     identity = req.tenant.identity
     keys = dict.fromkeys(await identity.mfa.keys_of(req.root, entity_id))
@@ -86,13 +87,13 @@ class Administrator:
     """The caller's policies allow ``admin-generate`` for the factors that are added, and ``admin-destroy`` for those
     that are removed."""
 
-    async def authorize(self, req: CoreRequest, change: Change) -> None:
+    async def authorize(self, req: FactorRequest, change: Change) -> None:
         if path := self.missing_permission(req, change):
             raise PermissionDenied(
                 f"permission denied: this request affects a user's MFA, so it requires the capability update for {path}"
             )
 
-    def missing_permission(self, req: CoreRequest, change: Change) -> str:
+    def missing_permission(self, req: FactorRequest, change: Change) -> str:
         """Return a path that the caller would need for the change and may not update, or ""."""
         for path, method_ids in ((REMOVE_PATH, change.removed), (ADD_PATH, change.added)):
             # The pipeline has authorized a request to the path itself, possibly with an approval.
@@ -118,7 +119,7 @@ class Enrollment:
 
     assigned: bool = False
 
-    async def authorize(self, req: CoreRequest, change: Change) -> None:
+    async def authorize(self, req: FactorRequest, change: Change) -> None:
         profile = existing(await req.tenant.identity.profile(req.root, change.entity_id))
         status = await two_factor_status(req.tenant, req.root, profile)
         if status.enabled:
@@ -127,7 +128,9 @@ class Enrollment:
             raise InvalidRequest("an administrator who manages MFA must set up the second factor for your logins")
 
 
-async def close_enrollment(tenant: Tenant, txn: View, profile: Profile, enforcements: Iterable[Enforcement]) -> None:
+async def close_enrollment(
+    tenant: FactorScope, txn: View, profile: Profile, enforcements: Iterable[Enforcement]
+) -> None:
     """Store a ``passkey_only`` secret for a user whose passkey satisfies an enforcement that has self-enrollment.
 
     A release without passkeys would otherwise consider the user to have no second factor, and would let anyone who has
@@ -137,6 +140,6 @@ async def close_enrollment(tenant: Tenant, txn: View, profile: Profile, enforcem
     for enforcement in enforcements:
         if enforcement.self_enrollment and enforcement.accepts_passkeys:
             for id_ in enforcement.mfa_method_ids:
-                match = await tenant.namespaces.mfa.find_method(txn, tenant.namespace, id_)
+                match = await tenant.mfa.find_method(txn, tenant.namespace, id_)
                 if match and isinstance(match[1].settings, TotpSettings) and not await store.key(txn, id_, profile.id):
                     store.secrets(id_).put(txn, profile.id, Secret(match[1].settings.new_key(), passkey_only=True))

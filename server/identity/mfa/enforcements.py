@@ -7,11 +7,11 @@ from typing import Annotated, Any
 
 from ....framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, existing
-from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace
 from ..base import list_response
 from ..records import new_id
 from .records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement
+from .scope import FactorRequest
 
 
 class EnforcementName(Params):
@@ -23,19 +23,19 @@ class EnforcementParams(EnforcementName, fields_of=Enforcement): ...
 
 class EnforcementRoutes(Engine):
     @read("mfa/login-enforcement/{name}")
-    async def read_login_enforcement(self, req: CoreRequest, p: EnforcementName) -> dict[str, Any]:
+    async def read_login_enforcement(self, req: FactorRequest, p: EnforcementName) -> dict[str, Any]:
         """Read a login enforcement."""
         return _format_enforcement(
             req.tenant.namespace, existing(await req.tenant.identity.mfa.enforcements.get(req.root, p.name))
         )
 
     @update("mfa/login-enforcement/{name}")
-    async def write_login_enforcement(self, req: CoreRequest, p: EnforcementParams) -> None:
+    async def write_login_enforcement(self, req: FactorRequest, p: EnforcementParams) -> None:
         """Create or update a login enforcement. Omitted lists keep their values.
 
         The enforcement applies to logins in this namespace and its descendants.
         """
-        tenant, mfa = req.tenant, req.tenant.namespaces.mfa
+        tenant, mfa = req.tenant, req.tenant.mfa
         old = await tenant.identity.mfa.enforcements.get(req.root, p.name) or Enforcement(new_id(), p.name)
         lists = p.given & {"mfa_method_ids", *TARGET_FIELDS}
         updates: dict[str, Any] = {name: tuple(dict.fromkeys(getattr(p, name))) for name in lists}
@@ -57,14 +57,14 @@ class EnforcementRoutes(Engine):
         req.on_commit(lambda: mfa.enforce(tenant.namespace, new))
 
     @delete("mfa/login-enforcement/{name}", loses="details")
-    async def delete_login_enforcement(self, req: CoreRequest, p: EnforcementName) -> None:
+    async def delete_login_enforcement(self, req: FactorRequest, p: EnforcementName) -> None:
         """Delete a login enforcement. The logins that it covered no longer have to satisfy it."""
         tenant = req.tenant
         tenant.identity.mfa.enforcements.delete(req.root, p.name)
-        req.on_commit(lambda: tenant.mfa_enforcements.pop((tenant.namespace.id, p.name), None))
+        req.on_commit(lambda: tenant.mfa.enforcements.pop((tenant.namespace.id, p.name), None))
 
     @list_("mfa/login-enforcement")
-    async def list_login_enforcements(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_login_enforcements(self, req: FactorRequest, p: NoParams) -> Response:
         """List login enforcements."""
         items = req.tenant.identity.mfa.enforcements.items(req.root)
         return list_response(
@@ -73,7 +73,7 @@ class EnforcementRoutes(Engine):
 
 
 async def _check_targets(
-    req: CoreRequest, updates: dict[str, tuple[str, ...]], enforcement: Enforcement, old: Enforcement
+    req: FactorRequest, updates: dict[str, tuple[str, ...]], enforcement: Enforcement, old: Enforcement
 ) -> None:
     """Raise InvalidRequest if ``updates`` names an auth mount, auth method type, group or entity that does not exist.
 

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from functools import cached_property
-from typing import TYPE_CHECKING
 
-from ....framework.clock import Clock
 from ....framework.errors import DamagedEntry
 from ....framework.storage import ReadView
 from ....framework.toolkit.intact_reads import IntactView
@@ -18,9 +15,6 @@ from ..records import Profile
 from .records import Enforcement, Method
 from .store import MfaStore
 
-if TYPE_CHECKING:
-    from .login import LoginMfa
-
 _DAMAGED_ID = "damaged"  # the ID of the placeholder for an enforcement that cannot be read
 
 
@@ -30,18 +24,11 @@ class MfaEnforcer:
     ``ancestors`` returns a namespace followed by its ancestors.
     """
 
-    def __init__(self, ancestors: Callable[[Namespace], list[Namespace]], view: ReadView, clock: Clock) -> None:
-        self._ancestors, self._view, self._clock = ancestors, view, clock
+    def __init__(self, ancestors: Callable[[Namespace], list[Namespace]], view: ReadView) -> None:
+        self._ancestors, self._view = ancestors, view
         self.enforcements: dict[tuple[str, str], tuple[Namespace, Enforcement]] = {}  # keyed by namespace ID and name
         self._loaded: set[str] = set()
         self._load_lock = asyncio.Lock()
-
-    @cached_property
-    def logins(self) -> LoginMfa:
-        """The manager of logins that await MFA validation, imported on first use."""
-        from .login import LoginMfa
-
-        return LoginMfa(self, self._clock)
 
     async def load(self, namespace: Namespace) -> None:
         """Load the enforcements of a namespace and its ancestors, unless they are already cached."""

@@ -20,7 +20,6 @@ from ....framework.storage import ReadView
 from ....storage.store import Transaction
 from ...access.logins.logins import issue_login_token
 from ...access.requests.quota_enforcement import enforce_lease_quota
-from ...access.requests.request import CoreRequest
 from ...access.requests.wrapping import has_content, wrap
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
@@ -31,6 +30,7 @@ from .changes import Enrollment, change_factors, close_enrollment
 from .factors import Credentials, CredentialVerifier, FactorState, Proof
 from .records import PASSKEY_METHOD_ID, Enforcement, Method, Secret
 from .remote import MfaFailed
+from .scope import MfaLoginRequest
 from .status import enrollable_at_login
 
 MFA_HEADER = "X-Vault-MFA"
@@ -92,7 +92,7 @@ class LoginMfa:
 
     async def begin(
         self,
-        req: CoreRequest,
+        req: MfaLoginRequest,
         response: Response,
         auth: Auth,
         profile: Profile | None,
@@ -144,7 +144,7 @@ class LoginMfa:
         req.on_commit(lambda: self._add_pending(pending))
 
     async def _describe_requirement(
-        self, req: CoreRequest, request_id: str, profile: Profile | None, required: Sequence[Enforcement]
+        self, req: MfaLoginRequest, request_id: str, profile: Profile | None, required: Sequence[Enforcement]
     ) -> dict[str, Any]:
         """Build the ``mfa_requirement`` of a login response.
 
@@ -176,7 +176,7 @@ class LoginMfa:
             requirement["passkey"] = {"constraints": passkey_constraints, "options": options}
         return requirement
 
-    async def _describe_method(self, req: CoreRequest, id_: str) -> dict[str, Any]:
+    async def _describe_method(self, req: MfaLoginRequest, id_: str) -> dict[str, Any]:
         """Describe an MFA method for the ``mfa_constraints`` of a login response."""
         match = await self._enforcer.find_method(req.root, req.tenant.namespace, id_)
         if match is None:
@@ -207,7 +207,7 @@ class LoginMfa:
             for id_ in [id_ for id_, pending in logins.items() if pending.entity_id in entity_ids]:
                 del logins[id_]
 
-    def _get_pending(self, req: CoreRequest, request_id: str) -> PendingLogin:
+    def _get_pending(self, req: MfaLoginRequest, request_id: str) -> PendingLogin:
         """Return a pending login. Raises InvalidRequest if it is unknown, has expired, or belongs to another
         namespace.
         """
@@ -216,7 +216,7 @@ class LoginMfa:
             raise InvalidRequest("invalid request ID")
         return pending
 
-    async def enroll(self, req: CoreRequest, request_id: str, method_id: str) -> Response:
+    async def enroll(self, req: MfaLoginRequest, request_id: str, method_id: str) -> Response:
         """Generate a TOTP key and recovery codes for a pending login.
 
         Raises InvalidRequest if the request ID is invalid, and PermissionDenied if the user may not enroll in this
@@ -232,7 +232,7 @@ class LoginMfa:
         pending.enrolling[method_id] = Secret(totp, recovery_hashes=hashes)
         return response
 
-    def validate(self, req: CoreRequest, request_id: str, credentials: Credentials) -> Response:
+    def validate(self, req: MfaLoginRequest, request_id: str, credentials: Credentials) -> Response:
         """Verify ``credentials`` and complete a pending login, after ``req`` commits. Raises InvalidRequest if the
         request ID is invalid.
         """
@@ -258,7 +258,7 @@ class LoginMfa:
         return response
 
     async def _complete_login(
-        self, req: CoreRequest, response: Response, pending: PendingLogin, credentials: Credentials
+        self, req: MfaLoginRequest, response: Response, pending: PendingLogin, credentials: Credentials
     ) -> None:
         """Verify the credentials, issue the token, and add it to ``response``, wrapped if requested.
 
@@ -283,9 +283,9 @@ class LoginMfa:
                 if passkey is not None:
                     if not await tenant.identity.passkeys.record_use(txn, profile.id, passkey, self._clock.time()):
                         raise MfaFailed("the passkey has been removed")
-                    matching = tenant.namespaces.mfa.matching_enforcements(tenant.namespace, mount, profile)
+                    matching = tenant.mfa.matching_enforcements(tenant.namespace, mount, profile)
                     await close_enrollment(tenant, txn, profile, matching)
-            if tenant.current.quotas.limits_leases:
+            if tenant.quotas.limits_leases:
                 await enforce_lease_quota(login_req)
             issued = Response(warnings=response.warnings)
             await issue_login_token(login_req, issued, pending.auth, profile, pending.role, pending.path)
@@ -301,7 +301,7 @@ class LoginMfa:
         )  # fmt: skip
 
     async def _verify_enforcements(
-        self, req: CoreRequest, pending: PendingLogin, credentials: Credentials
+        self, req: MfaLoginRequest, pending: PendingLogin, credentials: Credentials
     ) -> tuple[dict[str, Proof], Passkey | None]:
         """Verify the credentials against all required enforcements, and return the codes and passkey to mark as used.
 

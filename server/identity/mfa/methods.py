@@ -12,13 +12,12 @@ from ....framework import Engine, Field, NoParams, Params, Response, delete, lis
 from ....framework.errors import InvalidRequest, UnsupportedOperation, existing
 from ....framework.totp import LARGEST_KEY, Totp, decode_key, show_key
 from ....storage.prefix_deletion import delete_prefix
-from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace
 from ..base import list_response
 from ..records import new_id
 from . import pingid
 from .changes import ADMINISTRATOR, Authority, Change, change_factors
-from .proof import FactorProof, Owner
+from .proof import FactorProof, Owner, ProofRequest
 from .records import METHOD_TYPES, DuoSettings, Method, OktaSettings, PingIdSettings, Secret, Settings, TotpSettings
 from .store import MfaStore
 
@@ -76,20 +75,20 @@ class NewKeyParams(AdminParams):
 class MethodRoutes(Engine):
     @read("mfa/method[/{method_id}]", "mfa/method/duo[/{method_id}]", "mfa/method/okta[/{method_id}]")
     @read("mfa/method/pingid[/{method_id}]", "mfa/method/totp[/{method_id}]")
-    async def read_mfa_method(self, req: CoreRequest, p: MethodPath) -> dict[str, Any]:
+    async def read_mfa_method(self, req: ProofRequest, p: MethodPath) -> dict[str, Any]:
         """Read an MFA method."""
         if not p.method_id:
             raise UnsupportedOperation
-        match = await req.tenant.namespaces.mfa.find_method(req.root, req.tenant.namespace, p.method_id)
+        match = await req.tenant.mfa.find_method(req.root, req.tenant.namespace, p.method_id)
         namespace, method = existing(match)
         _check_method_type(req, method)
         return _format_method(namespace, method)
 
     @list_("mfa/method", "mfa/method/duo", "mfa/method/okta", "mfa/method/pingid", "mfa/method/totp")
-    async def list_mfa_methods(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_mfa_methods(self, req: ProofRequest, p: NoParams) -> Response:
         """List the MFA methods, including those of ancestor namespaces."""
         info = {}
-        for namespace, store in req.tenant.namespaces.mfa.ancestor_stores(req.tenant.namespace):
+        for namespace, store in req.tenant.mfa.ancestor_stores(req.tenant.namespace):
             async for _, method in store.methods.items(req.root):
                 if _path_method_type(req) in ("", method.kind):
                     info[method.id] = _format_method(namespace, method)
@@ -98,7 +97,7 @@ class MethodRoutes(Engine):
     @delete("mfa/method/duo[/{method_id}]", "mfa/method/okta[/{method_id}]", loses="details")
     @delete("mfa/method/pingid[/{method_id}]", loses="details")
     @delete("mfa/method/totp[/{method_id}]")
-    async def delete_mfa_method(self, req: CoreRequest, p: MethodPath) -> None:
+    async def delete_mfa_method(self, req: ProofRequest, p: MethodPath) -> None:
         """Delete an MFA method and its users' keys. Fails if a login enforcement still uses the method."""
         if not p.method_id:
             raise UnsupportedOperation
@@ -107,7 +106,7 @@ class MethodRoutes(Engine):
         if method is None:
             return
         _check_method_type(req, method)
-        subtree = [tenant.namespace, *tenant.namespaces.children(tenant.namespace, deep=True)]
+        subtree = [tenant.namespace, *tenant.descendants()]
         stores = [MfaStore(namespace.prefix) for namespace in subtree if not namespace.tainted]
         for subtree_store in stores:
             async for _, enforcement in subtree_store.enforcements.items(req.root):
@@ -124,7 +123,7 @@ class MethodRoutes(Engine):
         req.after_commit.append(delete_secrets)
 
     @update("mfa/method/totp[/{method_id}]")
-    async def write_totp_method(self, req: CoreRequest, p: TotpParams) -> dict[str, Any] | None:
+    async def write_totp_method(self, req: ProofRequest, p: TotpParams) -> dict[str, Any] | None:
         """Create a TOTP method, or replace the one with the given ID or name.
 
         Users' existing keys are not changed.
@@ -135,7 +134,7 @@ class MethodRoutes(Engine):
         )
 
     @update("mfa/method/duo[/{method_id}]")
-    async def write_duo_method(self, req: CoreRequest, p: DuoParams) -> dict[str, Any] | None:
+    async def write_duo_method(self, req: ProofRequest, p: DuoParams) -> dict[str, Any] | None:
         """Create a Duo method, or replace the one with the given ID or name."""
         settings = DuoSettings.given(p)
         for name in ("secret_key", "integration_key", "api_hostname"):
@@ -147,7 +146,7 @@ class MethodRoutes(Engine):
         return await _save_method(req, p, replace(settings, api_hostname=host))
 
     @update("mfa/method/okta[/{method_id}]")
-    async def write_okta_method(self, req: CoreRequest, p: OktaParams) -> dict[str, Any] | None:
+    async def write_okta_method(self, req: ProofRequest, p: OktaParams) -> dict[str, Any] | None:
         """Create an Okta method, or replace the one with the given ID or name."""
         settings = OktaSettings.given(p)
         for name in ("org_name", "api_token"):
@@ -162,7 +161,7 @@ class MethodRoutes(Engine):
         return await _save_method(req, p, settings)
 
     @update("mfa/method/pingid[/{method_id}]")
-    async def write_pingid_method(self, req: CoreRequest, p: PingIdParams) -> dict[str, Any] | None:
+    async def write_pingid_method(self, req: ProofRequest, p: PingIdParams) -> dict[str, Any] | None:
         """Create a PingID method, or replace the one with the given ID or name."""
         values = pingid.parse_settings(p.settings_file_base64)
         return await _save_method(req, p, replace(PingIdSettings.given(p), **values))
@@ -170,7 +169,7 @@ class MethodRoutes(Engine):
     # Users' TOTP keys
 
     @update("mfa/method/totp/generate")
-    async def generate_totp(self, req: CoreRequest, p: OwnKeyParams) -> Response | None:
+    async def generate_totp(self, req: ProofRequest, p: OwnKeyParams) -> Response | None:
         """Generate a TOTP key for the caller, and return it once, as a URL and a QR code.
 
         With ``confirm``, nothing is stored until the caller sends the key back together with a valid code. A caller
@@ -180,27 +179,29 @@ class MethodRoutes(Engine):
         profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
         canonical_id = entity_id if profile is None else profile.id
         change = Change(canonical_id, added=frozenset({p.method_id}))
-        authority: Authority = Owner(p) if ADMINISTRATOR.missing_permission(req, change) else ADMINISTRATOR
+        authority: Authority[ProofRequest] = (
+            Owner(p) if ADMINISTRATOR.missing_permission(req, change) else ADMINISTRATOR
+        )
         if p.confirm and (p.key or p.code):
             await _confirm_key(req, p, canonical_id, authority)
             return None
         return await _generate_key(req, p.method_id, canonical_id, None if p.confirm else authority)
 
     @update("mfa/method/totp/admin-generate")
-    async def admin_generate_totp(self, req: CoreRequest, p: NewKeyParams) -> Response:
+    async def admin_generate_totp(self, req: ProofRequest, p: NewKeyParams) -> Response:
         """Generate a TOTP key for an entity, and return it once, as a URL and a QR code."""
         if p.key and not _key_size(p.key):
             raise InvalidRequest("the key must be in base32")
         return await _generate_key(req, p.method_id, p.entity_id, ADMINISTRATOR, key=p.key)
 
     @update("mfa/method/totp/admin-destroy")
-    async def admin_destroy_totp(self, req: CoreRequest, p: AdminParams) -> None:
+    async def admin_destroy_totp(self, req: ProofRequest, p: AdminParams) -> None:
         """Delete an entity's TOTP key and recovery codes, so that a new key can be generated."""
         method, _, entity_id = await _resolve_method_and_entity(req, p.method_id, p.entity_id, "missing entity ID")
         await change_factors(req, entity_id, ADMINISTRATOR, keys={method.id: None})
 
 
-async def _save_method(req: CoreRequest, p: MethodParams, settings: Settings) -> dict[str, Any] | None:
+async def _save_method(req: ProofRequest, p: MethodParams, settings: Settings) -> dict[str, Any] | None:
     """Create an MFA method, or replace the one with the requested ID or name. Returns its ID unless the request had
     one.
     """
@@ -220,13 +221,13 @@ async def _save_method(req: CoreRequest, p: MethodParams, settings: Settings) ->
     return None if p.method_id else {"method_id": method.id}
 
 
-def _path_method_type(req: CoreRequest) -> str:
+def _path_method_type(req: ProofRequest) -> str:
     """Return the method type in the request path, or "" if the path covers all types."""
     kind = (req.path + "//").split("/")[2]
     return kind if kind in METHOD_TYPES else ""
 
 
-def _check_method_type(req: CoreRequest, method: Method) -> None:
+def _check_method_type(req: ProofRequest, method: Method) -> None:
     """Raise InvalidRequest if the request path names a different type than that of ``method``."""
     if _path_method_type(req) not in ("", method.kind):
         raise InvalidRequest(f"failed to find the method ID under MFA type {_path_method_type(req)}.")
@@ -238,7 +239,7 @@ def _format_method(namespace: Namespace, method: Method) -> dict[str, Any]:
 
 
 async def _generate_key(
-    req: CoreRequest, method_id: str, entity_id: str, authority: Authority | None, *, key: str = ""
+    req: ProofRequest, method_id: str, entity_id: str, authority: Authority[ProofRequest] | None, *, key: str = ""
 ) -> Response:
     """Generate a TOTP key for an entity, and return its URL and QR code, or only a warning if the entity already has
     one.
@@ -261,7 +262,7 @@ async def _generate_key(
     return response
 
 
-async def _confirm_key(req: CoreRequest, p: OwnKeyParams, entity_id: str, authority: Authority) -> None:
+async def _confirm_key(req: ProofRequest, p: OwnKeyParams, entity_id: str, authority: Authority[ProofRequest]) -> None:
     """Store a previously generated TOTP key. Raises InvalidRequest if the code does not match or the entity already has
     a key.
     """
@@ -293,7 +294,7 @@ def _key_size(key: str) -> int:
 
 
 async def _resolve_method_and_entity(
-    req: CoreRequest, method_id: str, entity_id: str, missing_message: str = "missing entityID"
+    req: ProofRequest, method_id: str, entity_id: str, missing_message: str = "missing entityID"
 ) -> tuple[Method, TotpSettings, str]:
     """Return a TOTP method, its settings, and the entity ID.
 
@@ -304,7 +305,7 @@ async def _resolve_method_and_entity(
         raise InvalidRequest("missing method ID")
     if not entity_id:
         raise InvalidRequest(missing_message)
-    match = await req.tenant.namespaces.mfa.find_method(req.root, req.tenant.namespace, method_id)
+    match = await req.tenant.mfa.find_method(req.root, req.tenant.namespace, method_id)
     entity = await req.tenant.identity.entities.get(req.root, entity_id)
     if entity is None:
         raise InvalidRequest("invalid entity ID")

@@ -9,7 +9,6 @@ from typing import Annotated, Any
 from ....framework import Engine, Field, NoParams, Params, read, update
 from ....framework.errors import InvalidRequest
 from ....framework.wire import MAP
-from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount
 from ..passkeys import ceremonies
 from ..passkeys.accounts import account_on, bound_account
@@ -23,6 +22,7 @@ from .proof import (
     ConfirmedRegistration,
     Owner,
     ProofParams,
+    ProofRequest,
     User,
     caller_profile,
     logged_in_user,
@@ -50,7 +50,7 @@ class RequireParams(ProofParams):
 
 class OwnPasskeyRoutes(Engine):
     @read("mfa/self/passkeys", any_token=True, node="active")
-    async def read_own_passkeys(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def read_own_passkeys(self, req: ProofRequest, p: NoParams) -> dict[str, Any]:
         """List the caller's passkeys, and report whether the caller can change them."""
         profile = await caller_profile(req)
         passkeys = await req.tenant.identity.passkeys.of(req.root, profile.id)
@@ -63,7 +63,7 @@ class OwnPasskeyRoutes(Engine):
         }
 
     @update("mfa/self/passkeys/challenge", any_token=True, writes=False, node="active")
-    async def challenge_own_passkeys(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def challenge_own_passkeys(self, req: ProofRequest, p: NoParams) -> dict[str, Any]:
         """Return the options for navigator.credentials.get, whose result is the current_passkey of one request."""
         passkeys = await usable_passkeys(req.tenant, req.root, (await _require_caller(req)).profile)
         if not passkeys:
@@ -71,7 +71,7 @@ class OwnPasskeyRoutes(Engine):
         return await ceremonies.request_options(req, proof_purpose(req), passkeys)
 
     @update("mfa/self/passkeys/options", any_token=True)
-    async def prepare_own_passkey(self, req: CoreRequest, p: ProofParams) -> dict[str, Any]:
+    async def prepare_own_passkey(self, req: ProofRequest, p: ProofParams) -> dict[str, Any]:
         """Check the caller's identity, and return the options for navigator.credentials.create."""
         await ceremonies.relying_party(req)
         caller = await _require_caller(req)
@@ -90,7 +90,7 @@ class OwnPasskeyRoutes(Engine):
         return await ceremonies.creation_options(req, purpose, profile.id, name, excluded, strict=False)
 
     @update("mfa/self/passkeys/add", any_token=True)
-    async def add_own_passkey(self, req: CoreRequest, p: AddParams) -> dict[str, Any]:
+    async def add_own_passkey(self, req: ProofRequest, p: AddParams) -> dict[str, Any]:
         """Add the passkey that was created with the options from identity/mfa/self/passkeys/options."""
         caller = await _require_caller(req)
         profile, binding = caller.profile, await caller.account.binding(req.root) if caller.account else ""
@@ -108,7 +108,7 @@ class OwnPasskeyRoutes(Engine):
         return await _format_passkey(req, profile, passkey)
 
     @update("mfa/self/passkeys/remove", any_token=True)
-    async def remove_own_passkey(self, req: CoreRequest, p: RemoveParams) -> None:
+    async def remove_own_passkey(self, req: ProofRequest, p: RemoveParams) -> None:
         """Check the caller's identity, and remove one of the caller's passkeys."""
         caller = await _require_caller(req)
         removed = [key for key in await req.tenant.identity.passkeys.of(req.root, caller.profile.id) if key.id == p.id]
@@ -119,7 +119,7 @@ class OwnPasskeyRoutes(Engine):
         await change_factors(req, caller.profile.id, Owner(p, p.password), remove_passkeys=removed)
 
     @update("mfa/self/passkeys/require", any_token=True)
-    async def require_own_passkey(self, req: CoreRequest, p: RequireParams) -> dict[str, Any]:
+    async def require_own_passkey(self, req: ProofRequest, p: RequireParams) -> dict[str, Any]:
         """Turn on two-factor authentication with the caller's passkeys instead of an app. Returns recovery codes."""
         caller = await _require_caller(req)
         _, authenticator = await self_service.require_manageable(req)
@@ -136,18 +136,18 @@ class OwnPasskeyRoutes(Engine):
         return await self_service.save_with_recovery_codes(req, caller, Owner(p, p.password), method_id, secret, others)
 
 
-def _unavailable_reason(req: CoreRequest, profile: Profile, mount: Mount | None) -> str:
+def _unavailable_reason(req: ProofRequest, profile: Profile, mount: Mount | None) -> str:
     """Return the reason why the caller, who logged in through ``mount``, cannot manage passkeys, or ""."""
     if mount is None:
         return NOT_A_DIRECT_LOGIN
-    enforcements = req.tenant.namespaces.mfa.matching_enforcements(req.tenant.namespace, mount, profile)
+    enforcements = req.tenant.mfa.matching_enforcements(req.tenant.namespace, mount, profile)
     kind = mount.entry.type.removeprefix("ns_")
     if kind in PERSONAL_AUTH_TYPES or any(enforcement.accepts_passkeys for enforcement in enforcements):
         return ""
     return f"passkeys are not used for logins through {mount.point}"
 
 
-async def _require_caller(req: CoreRequest) -> User:
+async def _require_caller(req: ProofRequest) -> User:
     """Return the caller. Raises InvalidRequest if the caller may not manage passkeys."""
     user = await logged_in_user(req)
     if reason := _unavailable_reason(req, user.profile, user.mount):
@@ -155,7 +155,7 @@ async def _require_caller(req: CoreRequest) -> User:
     return user
 
 
-async def _format_passkey(req: CoreRequest, profile: Profile, passkey: Passkey) -> dict[str, Any]:
+async def _format_passkey(req: ProofRequest, profile: Profile, passkey: Passkey) -> dict[str, Any]:
     """Format a passkey for the API. It is ``usable`` if it was created for the configured relying party ID."""
     usable = passkey in await usable_passkeys(req.tenant, req.root, profile)
     return passkey.wire() | {

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ....framework import Field, NoParams, Params
 from ....framework.errors import InvalidCredentials, InvalidRequest
@@ -20,7 +20,11 @@ from ..records import Profile
 from .changes import Change
 from .records import PASSKEY_METHOD_ID, Enforcement
 from .remote import MfaFailed
+from .scope import MfaLoginScope
 from .status import Authenticator, TwoFactorStatus, two_factor_status
+
+if TYPE_CHECKING:
+    from .login import LoginMfa
 
 NOT_A_DIRECT_LOGIN: Final = (
     "only a token issued at login can change your second factors, not child tokens or batch tokens"
@@ -28,6 +32,14 @@ NOT_A_DIRECT_LOGIN: Final = (
 _RECENT_LOGIN_SECONDS: Final = 300
 _MAX_WRONG_CODES: Final = 10  # consecutive wrong values of current_code
 _LOCKOUT_SECONDS: Final = 3600
+
+
+class ProofScope(MfaLoginScope, Protocol):
+    @property
+    def mfa_logins(self) -> LoginMfa: ...
+
+
+ProofRequest = CoreRequest[ProofScope]
 
 
 class FactorProof(Params):
@@ -56,7 +68,7 @@ class User:
     mount: Mount
     account: Account | None
 
-    async def registration_purpose(self, req: CoreRequest) -> str:
+    async def registration_purpose(self, req: ProofRequest) -> str:
         """Return the purpose of a challenge for a new passkey, which shows that the caller has just given a proof.
 
         A password reset or a new requirement changes the purpose, because that proof would no longer be enough.
@@ -67,7 +79,7 @@ class User:
         return f"register {req.caller.key} {binding} {requirements}"
 
 
-async def caller_profile(req: CoreRequest) -> Profile:
+async def caller_profile(req: ProofRequest) -> Profile:
     """Return the profile of the caller's entity. Raises InvalidRequest if the token has no entity in this namespace."""
     entity_id = req.caller.entity_id
     profile = await req.tenant.identity.profile(req.root, entity_id) if entity_id else None
@@ -76,14 +88,14 @@ async def caller_profile(req: CoreRequest) -> Profile:
     return profile
 
 
-def login_mount(req: CoreRequest, profile: Profile) -> Mount | None:
+def login_mount(req: ProofRequest, profile: Profile) -> Mount | None:
     """Return the auth mount of the caller's direct login, or None. Without an alias there, it is no longer the user's
     login, and the user's status would omit its enforcements."""
     match = req.tenant.router.match(req.caller.path) if req.caller.is_direct_login else None
     return match[0] if match is not None and match[0].entry.accessor in profile.aliases else None
 
 
-async def logged_in_user(req: CoreRequest) -> User:
+async def logged_in_user(req: ProofRequest) -> User:
     """Return the caller. Raises InvalidRequest unless the token is from a direct login."""
     profile = await caller_profile(req)
     if (mount := login_mount(req, profile)) is None:
@@ -91,7 +103,7 @@ async def logged_in_user(req: CoreRequest) -> User:
     return User(profile, await two_factor_status(req.tenant, req.root, profile), mount, account_on(mount, profile))
 
 
-def proof_purpose(req: CoreRequest) -> str:
+def proof_purpose(req: ProofRequest) -> str:
     """Return the purpose of the challenges that ``current_passkey`` signs. They are valid for one token."""
     return f"proof {req.caller.key}"
 
@@ -104,7 +116,7 @@ class Owner:
     proof: FactorProof
     password: str = field(default="", repr=False)
 
-    async def authorize(self, req: CoreRequest, change: Change) -> None:
+    async def authorize(self, req: ProofRequest, change: Change) -> None:
         user, methods = await logged_in_user(req), change.added | change.removed
         assert user.profile.id == change.entity_id
         status, passkey = user.status, None
@@ -142,7 +154,7 @@ class ConfirmedRegistration:
 
     challenge: bytes
 
-    async def authorize(self, req: CoreRequest, change: Change) -> None:
+    async def authorize(self, req: ProofRequest, change: Change) -> None:
         user = await logged_in_user(req)
         assert change == Change(user.profile.id, added=frozenset({PASSKEY_METHOD_ID}))
         ceremonies.use_challenge(req, self.challenge, await user.registration_purpose(req))
@@ -162,7 +174,7 @@ def _best_authenticator(status: TwoFactorStatus, rules: Sequence[Enforcement]) -
     return max(candidates, key=lambda auth: sum(auth.method_id in rule.factor_ids for rule in rules), default=None)
 
 
-async def _verify_code(req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> None:
+async def _verify_code(req: ProofRequest, profile: Profile, authenticator: Authenticator, code: str) -> None:
     """Verify a TOTP code or a recovery code, and mark it as used. Raises InvalidRequest.
 
     The attempt limit for logins alone would allow a stolen token 14,400 guesses a day, and let it block the user's
@@ -171,7 +183,7 @@ async def _verify_code(req: CoreRequest, profile: Profile, authenticator: Authen
     if not code:
         raise InvalidRequest("current_code is required: a code from your authenticator, or a recovery code")
     assert authenticator.secret is not None
-    factors, method_id = req.tenant.namespaces.mfa.logins.factors, authenticator.method_id
+    factors, method_id = req.tenant.mfa_logins.factors, authenticator.method_id
     attempts_key = "current_code", profile.id
     try:
         factors.count_attempt(attempts_key, _MAX_WRONG_CODES, _LOCKOUT_SECONDS)
@@ -183,7 +195,7 @@ async def _verify_code(req: CoreRequest, profile: Profile, authenticator: Authen
 
 
 async def _verify_password(
-    req: CoreRequest, profile: Profile, account: Account, passkey: ceremonies.Verified | None, password: str
+    req: ProofRequest, profile: Profile, account: Account, passkey: ceremonies.Verified | None, password: str
 ) -> None:
     """Raise InvalidRequest unless the password is correct, or ``passkey`` replaces it. A wrong password counts as a
     failed login."""
@@ -207,9 +219,9 @@ async def _verify_password(
         raise InvalidRequest("the password is wrong") from None
 
 
-def _require_recent_login(req: CoreRequest, user: User, rule: Enforcement | None = None) -> None:
+def _require_recent_login(req: ProofRequest, user: User, rule: Enforcement | None = None) -> None:
     """Raise InvalidRequest unless the caller has just logged in, through an auth mount to which ``rule`` applies."""
-    at_login = req.tenant.namespaces.mfa.matching_enforcements(req.tenant.namespace, user.mount, user.profile)
+    at_login = req.tenant.mfa.matching_enforcements(req.tenant.namespace, user.mount, user.profile)
     if rule is not None and rule not in at_login:
         raise InvalidRequest("to make this change, log in with the auth method for which an administrator requires MFA")
     if req.caller.creation_time + _RECENT_LOGIN_SECONDS < req.tenant.clock.time():

@@ -13,7 +13,6 @@ from typing import Annotated, Any
 
 from ....framework import Engine, Field, NoParams, Params, Response, list_, read, update
 from ....framework.errors import InvalidRequest, existing
-from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ..base import list_response
 from ..passkeys.records import Passkey
@@ -26,6 +25,7 @@ from .proof import (
     FactorProof,
     Owner,
     ProofParams,
+    ProofRequest,
     User,
     caller_profile,
     logged_in_user,
@@ -75,7 +75,7 @@ class SelfServiceRoutes(Engine):
     # Only the active node has up-to-date enforcements in memory, so it also serves the read-only routes.
 
     @read("mfa/self/status", any_token=True, node="active")
-    async def read_own_two_factor(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def read_own_two_factor(self, req: ProofRequest, p: NoParams) -> dict[str, Any]:
         """Read whether two-factor authentication is on for the caller, and whether the caller can change that."""
         profile = await caller_profile(req)
         status = await two_factor_status(req.tenant, req.root, profile)
@@ -84,7 +84,7 @@ class SelfServiceRoutes(Engine):
         return status.wire() | {"available": not reason, "unavailable_reason": reason}
 
     @update("mfa/self/generate", any_token=True, writes=False, node="active")
-    async def generate_own_two_factor(self, req: CoreRequest, p: NoParams) -> Response:
+    async def generate_own_two_factor(self, req: ProofRequest, p: NoParams) -> Response:
         """Generate a TOTP key for the caller. It has no effect until it is sent to identity/mfa/self/enable.
 
         The response also lists the caller's passkeys, if there are any.
@@ -95,7 +95,7 @@ class SelfServiceRoutes(Engine):
         return response
 
     @update("mfa/self/enable", any_token=True)
-    async def enable_own_two_factor(self, req: CoreRequest, p: EnableParams) -> dict[str, Any]:
+    async def enable_own_two_factor(self, req: ProofRequest, p: EnableParams) -> dict[str, Any]:
         """Turn on two-factor authentication for the caller, or replace the authenticator. Returns new recovery codes.
 
         Replacing it requires current_code, and invalidates the previous key and recovery codes.
@@ -110,13 +110,13 @@ class SelfServiceRoutes(Engine):
         return await save_with_recovery_codes(req, user, Owner(p, p.password), method_id, secret, passkeys)
 
     @update("mfa/self/recovery-codes", any_token=True)
-    async def renew_own_recovery_codes(self, req: CoreRequest, p: FactorProof) -> dict[str, Any]:
+    async def renew_own_recovery_codes(self, req: ProofRequest, p: FactorProof) -> dict[str, Any]:
         """Replace the caller's recovery codes with new ones, which are returned only once."""
         user, authenticator = await require_manageable(req)
         return await save_with_recovery_codes(req, user, Owner(p), authenticator.method_id, _current_key(authenticator))
 
     @update("mfa/self/disable", any_token=True)
-    async def disable_own_two_factor(self, req: CoreRequest, p: FactorProof) -> None:
+    async def disable_own_two_factor(self, req: ProofRequest, p: FactorProof) -> None:
         """Turn off two-factor authentication for the caller, unless an enforcement requires it."""
         user, authenticator = await require_manageable(req)
         if user.status.mandatory_enforcements(authenticator.method_id):
@@ -125,29 +125,29 @@ class SelfServiceRoutes(Engine):
         await change_factors(req, user.profile.id, Owner(p), keys={authenticator.method_id: None})
 
     @update("mfa/login-enrollment", auth=False, writes=False, node="active")
-    async def enroll_during_login(self, req: CoreRequest, p: LoginEnrollmentParams) -> Response:
+    async def enroll_during_login(self, req: ProofRequest, p: LoginEnrollmentParams) -> Response:
         """Generate a TOTP key and recovery codes for a pending login that requires MFA from a user who has not
         enrolled.
 
         They are stored when sys/mfa/validate completes the login with a valid code for the key.
         """
-        return await req.tenant.namespaces.mfa.logins.enroll(req, p.mfa_request_id, p.mfa_method_id)
+        return await req.tenant.mfa_logins.enroll(req, p.mfa_request_id, p.mfa_method_id)
 
     @read("mfa/status/{entity_id}", node="active")
-    async def read_two_factor_status(self, req: CoreRequest, p: EntityId) -> dict[str, Any]:
+    async def read_two_factor_status(self, req: ProofRequest, p: EntityId) -> dict[str, Any]:
         """Read whether two-factor authentication is on for an entity, and which passkeys it has."""
         entity = existing(await req.tenant.identity.entities.get(req.root, p.entity_id))
         passkeys = await req.tenant.identity.passkeys.wire(req.root, entity.id)
         return await _entity_status(req, entity.id) | passkeys
 
     @list_("mfa/status", node="active")
-    async def list_two_factor_status(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_two_factor_status(self, req: ProofRequest, p: NoParams) -> Response:
         """List the IDs of all entities, with their two-factor authentication status."""
         entities = req.tenant.identity.entities.items(req.root)
         return list_response({entity.id: await _entity_status(req, entity.id) async for _, entity in entities})
 
     @update("mfa/require")
-    async def require_two_factor(self, req: CoreRequest, p: RequireParams) -> None:
+    async def require_two_factor(self, req: ProofRequest, p: RequireParams) -> None:
         """Require two-factor authentication for all logins through an auth mount, or stop requiring it.
 
         Users without an authenticator set one up during their next login. This changes the login enforcement
@@ -174,13 +174,13 @@ class SelfServiceRoutes(Engine):
             await subrequests.send("delete", path)
 
 
-async def _entity_status(req: CoreRequest, entity_id: str) -> dict[str, Any]:
+async def _entity_status(req: ProofRequest, entity_id: str) -> dict[str, Any]:
     """Return an entity's name and 2FA status in the format of the API. Raises NotFound if it does not exist."""
     profile = existing(await req.tenant.identity.profile(req.root, entity_id))
     return {"name": profile.entity.name} | (await two_factor_status(req.tenant, req.root, profile)).wire()
 
 
-async def require_manageable(req: CoreRequest) -> tuple[User, Authenticator]:
+async def require_manageable(req: ProofRequest) -> tuple[User, Authenticator]:
     """Return the caller and their authenticator. Raises InvalidRequest if the caller may not manage their own 2FA."""
     user = await logged_in_user(req)
     authenticator = await _caller_authenticator(req, user.status)
@@ -196,12 +196,12 @@ def _current_key(authenticator: Authenticator) -> Secret:
     return authenticator.secret
 
 
-async def _caller_authenticator(req: CoreRequest, status: TwoFactorStatus) -> Authenticator:
+async def _caller_authenticator(req: ProofRequest, status: TwoFactorStatus) -> Authenticator:
     """Return the user's enrolled authenticator, or else the self-service method in which they could enroll."""
     return status.enrolled[0] if status.enrolled else await _self_service_method(req)
 
 
-async def _self_service_method(req: CoreRequest) -> Authenticator:
+async def _self_service_method(req: ProofRequest) -> Authenticator:
     """Return the self-service TOTP method, without a key. Its method ID is empty if the method has not been created
     yet.
     """
@@ -210,14 +210,14 @@ async def _self_service_method(req: CoreRequest) -> Authenticator:
     for id_ in (
         id_ for enforcement in (optional, required) if enforcement is not None for id_ in enforcement.mfa_method_ids
     ):
-        match = await req.tenant.namespaces.mfa.find_method(req.root, req.tenant.namespace, id_)
+        match = await req.tenant.mfa.find_method(req.root, req.tenant.namespace, id_)
         if match is not None and isinstance(match[1].settings, TotpSettings):
             return Authenticator(id_, match[1].settings)
     return Authenticator("", _DEFAULT_SETTINGS)
 
 
 async def _unavailable_reason(
-    req: CoreRequest, profile: Profile, status: TwoFactorStatus, authenticator: Authenticator
+    req: ProofRequest, profile: Profile, status: TwoFactorStatus, authenticator: Authenticator
 ) -> str:
     """Return the reason why the caller cannot manage this authenticator, or "" if the caller can."""
     assigned = status.is_assigned(authenticator.method_id)
@@ -231,7 +231,7 @@ async def _unavailable_reason(
         return "an administrator manages the second factor for your logins"
     optional = await _optional_enforcement(req, authenticator.method_id)
     kind = mount.entry.type.removeprefix("ns_")
-    enforcements = req.tenant.namespaces.mfa.matching_enforcements(req.tenant.namespace, mount, profile)
+    enforcements = req.tenant.mfa.matching_enforcements(req.tenant.namespace, mount, profile)
     if any(authenticator.method_id in enforcement.mfa_method_ids for enforcement in enforcements):
         return ""
     if kind in optional.auth_method_types and authenticator.method_id in optional.mfa_method_ids:
@@ -241,7 +241,7 @@ async def _unavailable_reason(
     return f"two-factor authentication is not available for logins through {mount.point}"
 
 
-async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement:
+async def _optional_enforcement(req: ProofRequest, method_id: str) -> Enforcement:
     """Return the opt-in enforcement, which covers users who have a key, as it should be stored after an enrollment.
 
     An administrator's changes to it are preserved.
@@ -256,7 +256,7 @@ async def _optional_enforcement(req: CoreRequest, method_id: str) -> Enforcement
     return stored
 
 
-async def provision(req: CoreRequest) -> str:
+async def provision(req: ProofRequest) -> str:
     """Create the self-service method and its enforcement if they are missing, and return the method ID.
 
     This needs no permission, because it only affects users who have a key for the method. A method that merely has the
@@ -271,12 +271,12 @@ async def provision(req: CoreRequest) -> str:
         store.methods.put(req.root, method_id, Method(method_id, name, _DEFAULT_SETTINGS))
     enforcement = await _optional_enforcement(req, method_id)
     store.enforcements.put(req.root, OPT_IN_ENFORCEMENT, enforcement)
-    req.on_commit(lambda: tenant.namespaces.mfa.enforce(tenant.namespace, enforcement))
+    req.on_commit(lambda: tenant.mfa.enforce(tenant.namespace, enforcement))
     return method_id
 
 
 async def save_with_recovery_codes(
-    req: CoreRequest, user: User, owner: Owner, method_id: str, secret: Secret, remove_passkeys: Sequence[Passkey] = ()
+    req: ProofRequest, user: User, owner: Owner, method_id: str, secret: Secret, remove_passkeys: Sequence[Passkey] = ()
 ) -> dict[str, Any]:
     """Store ``secret`` with new recovery codes. Returns the response data: the codes, and the remaining passkeys."""
     codes, hashes = recovery_codes.generate()

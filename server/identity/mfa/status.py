@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from ....framework import Response
 from ....framework.records import dataclass
@@ -16,9 +16,7 @@ from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount, MountEntry, stored_mounts
 from ..records import Profile
 from .records import PASSKEY_METHOD_ID, DuoSettings, Enforcement, OktaSettings, PingIdSettings, Secret, TotpSettings
-
-if TYPE_CHECKING:
-    from ...namespaces.tenant import Tenant
+from .scope import FactorScope
 
 _GENERATED_NAME = re.compile(r"entity_[0-9a-f]{8}.*")
 _MAX_ACCOUNT_NAME_LENGTH = 64
@@ -111,9 +109,9 @@ class TwoFactorStatus:
         }
 
 
-async def two_factor_status(tenant: Tenant, view: ReadView, profile: Profile) -> TwoFactorStatus:
+async def two_factor_status(tenant: FactorScope, view: ReadView, profile: Profile) -> TwoFactorStatus:
     """Return an entity's 2FA status, considering the auth mounts on which it has an alias."""
-    mfa = tenant.namespaces.mfa
+    mfa = tenant.mfa
     enforcements = {
         enforcement.id: enforcement
         for entry in await auth_mounts(tenant, view, profile.aliases.keys())
@@ -133,13 +131,13 @@ async def two_factor_status(tenant: Tenant, view: ReadView, profile: Profile) ->
     return TwoFactorStatus(tuple(enforcements.values()), authenticators, frozenset(external_ids), len(passkeys))
 
 
-async def auth_mounts(tenant: Tenant, view: ReadView, accessors: Collection[str]) -> list[MountEntry]:
+async def auth_mounts(tenant: FactorScope, view: ReadView, accessors: Collection[str]) -> list[MountEntry]:
     """Return the mounts with these accessors. A disabled mount keeps its requirements while it can be restored."""
     entries = [mount.entry for mount in tenant.router if mount.entry.accessor in accessors]
     if len(entries) < len(accessors):
         # The stored table also has the mounts that are out of service, or are being disabled.
         entries = await stored_mounts(IntactView(view), tenant.namespace.prefix)
-        entries += [deletion.mount for deletion in await tenant.namespaces.deletions.all(view) if deletion.entry]
+        entries += await tenant.mounts.disabled(view)
     return [entry for entry in entries if entry.accessor in accessors]
 
 
@@ -149,13 +147,13 @@ def external_username(settings: DuoSettings | OktaSettings | PingIdSettings, pro
 
 
 async def enrollable_at_login(
-    tenant: Tenant, view: ReadView, mount: Mount, profile: Profile | None
+    tenant: FactorScope, view: ReadView, mount: Mount, profile: Profile | None
 ) -> dict[str, Authenticator]:
     """Return the TOTP methods, by ID, in which a user may enroll during a login through ``mount``.
 
     The user has only passed the first factor, so enrollment is never allowed for a user who already has a second one.
     """
-    matching = tenant.namespaces.mfa.matching_enforcements(tenant.namespace, mount, profile)
+    matching = tenant.mfa.matching_enforcements(tenant.namespace, mount, profile)
     ids = {id_ for rule in matching if rule.self_enrollment for id_ in rule.mfa_method_ids}
     if profile is None or not ids:
         return {}

@@ -7,10 +7,10 @@ from dataclasses import replace
 from ....framework import delete, update
 from ....framework.errors import InvalidRequest
 from ....framework.storage import ReadView
-from ...access.requests.request import CoreRequest
 from ..records import Profile
 from .base import Name, OidcEngine, check_unused, requested_changes
 from .records import ANY, Assignment, Client
+from .request import OidcRequest
 
 
 class AssignmentParams(Name, fields_of=Assignment): ...
@@ -18,7 +18,7 @@ class AssignmentParams(Name, fields_of=Assignment): ...
 
 class AssignmentRoutes(OidcEngine):
     @update("oidc/assignment/{name}", exists="oidc_exists")
-    async def write_oidc_assignment(self, req: CoreRequest, p: AssignmentParams) -> None:
+    async def write_oidc_assignment(self, req: OidcRequest, p: AssignmentParams) -> None:
         """Create or update an assignment. Its entities and groups may log in to the clients that use it."""
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'modification of assignment "{p.name}" not allowed')
@@ -26,7 +26,7 @@ class AssignmentRoutes(OidcEngine):
         self.oidc.assignments.put(req.storage, p.name, replace(old, **requested_changes(p)))
 
     @delete("oidc/assignment/{name}", loses="nothing")
-    async def delete_oidc_assignment(self, req: CoreRequest, p: Name) -> None:
+    async def delete_oidc_assignment(self, req: OidcRequest, p: Name) -> None:
         """Delete an assignment. Fails if a client still uses it."""
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'deletion of assignment "{p.name}" not allowed')

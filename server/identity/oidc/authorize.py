@@ -17,7 +17,6 @@ from typing import Final
 from ....framework import Response, read, update
 from ....framework.formats.redirect_uris import is_allowed_redirect
 from ....framework.storage import ReadView
-from ...access.requests.request import CoreRequest
 from ...access.tokens.tokens import TokenEntry, random_id
 from ..records import Profile
 from . import signing
@@ -27,6 +26,7 @@ from .clients import PUBLIC
 from .parameters import CHALLENGE_METHODS, RESPONSE_MODES, UNSUPPORTED_PARAMETERS, AuthorizeParams, parse_claims
 from .providers import ProviderRoutes, provider_issuer
 from .records import Client, Code, Provider
+from .request import OidcRequest
 from .scopes import OPENID, allowed_scopes
 from .session import is_login_after_challenge, login_token, new_login_challenge, source_token
 
@@ -40,7 +40,7 @@ _CHALLENGE_PATTERN = re.compile(r"[A-Za-z0-9\-._~]{43,128}")  # RFC 7636 section
 class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     @read("oidc/provider/{name}/authorize", writes=True)
     @update("oidc/provider/{name}/authorize")
-    async def authorize_oidc(self, req: CoreRequest, p: AuthorizeParams) -> Response:
+    async def authorize_oidc(self, req: OidcRequest, p: AuthorizeParams) -> Response:
         """Issue an authorization code, which the application can exchange for the caller's ID token."""
         issuer = await self._issuer_parameter(req, p)
         try:
@@ -54,7 +54,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
 
     # The active node creates the login's token, so its clock must also date the challenge.
     @update("oidc/provider/{name}/authorize/check", auth=False, writes=False, node="active")
-    async def check_oidc_authorization(self, req: CoreRequest, p: AuthorizeParams) -> Response:
+    async def check_oidc_authorization(self, req: OidcRequest, p: AuthorizeParams) -> Response:
         """Validate an authorization request before the user logs in, and return a login challenge for it."""
         issuer = await self._issuer_parameter(req, p)
         try:
@@ -63,12 +63,12 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             return error.response(fields={"state": p.state, **issuer})
         return Response(data={"login_challenge": new_login_challenge(req, _request_identity(p)), **issuer}, bare=True)
 
-    async def _issuer_parameter(self, req: CoreRequest, p: AuthorizeParams) -> dict[str, str]:
+    async def _issuer_parameter(self, req: OidcRequest, p: AuthorizeParams) -> dict[str, str]:
         """Return the ``iss`` parameter. RFC 9207 requires it in error responses too."""
         provider = await self.oidc.providers.get(req.storage, p.name)
         return {"iss": provider_issuer(req, p.name, provider)} if provider else {}
 
-    async def _validate_request(self, req: CoreRequest, p: AuthorizeParams) -> tuple[Provider, Client]:
+    async def _validate_request(self, req: OidcRequest, p: AuthorizeParams) -> tuple[Provider, Client]:
         """Check what does not depend on the user, and return the provider and the client. Raises OAuthError."""
         # Checked first, because the user must not be redirected to an unverified client.
         client = await self._validate_client(req.storage, p)
@@ -97,7 +97,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             raise OAuthError("invalid_request", "max_age must not be negative")
         return provider, client
 
-    async def _authorize(self, req: CoreRequest, p: AuthorizeParams, provider: Provider, client: Client) -> Code:
+    async def _authorize(self, req: OidcRequest, p: AuthorizeParams, provider: Provider, client: Client) -> Code:
         """Check that the caller may log in to the client, and return the record for the code. Raises OAuthError."""
         identity = await self._caller_profile(req)
         login = await login_token(req, req.caller)
@@ -138,7 +138,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             raise OAuthError("invalid_redirect_uri", "redirect_uri is not allowed for the client")
         return client
 
-    async def _caller_profile(self, req: CoreRequest) -> Profile:
+    async def _caller_profile(self, req: OidcRequest) -> Profile:
         """Return the profile of the caller's entity. Raises OAuthError if there is none or it is disabled."""
         if not req.caller.entity_id:
             raise OAuthError("access_denied", "identity entity must be associated with the request")
@@ -160,13 +160,13 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         if not _CHALLENGE_PATTERN.fullmatch(p.code_challenge):
             raise OAuthError("invalid_request", "invalid code_challenge")
 
-    def store_code(self, req: CoreRequest, raw_code: str, code: Code) -> None:
+    def store_code(self, req: OidcRequest, raw_code: str, code: Code) -> None:
         """Store the record of an authorization code until it expires."""
         name = code_name(raw_code)
         self.oidc.codes.put(req.storage, name, code)
         req.tenant.expiry.add(req.root, code.expires, CODE_KIND, name)
 
-    def delete_code(self, req: CoreRequest, raw_code: str, code: Code) -> None:
+    def delete_code(self, req: OidcRequest, raw_code: str, code: Code) -> None:
         """Delete the record of an authorization code."""
         name = code_name(raw_code)
         self.oidc.codes.delete(req.storage, name)
@@ -180,7 +180,7 @@ def _is_expected_user(p: AuthorizeParams, subject: object, identity: Profile) ->
     return all(expected in (None, identity.id) for expected in (subject, hinted))
 
 
-def _check_interaction(req: CoreRequest, p: AuthorizeParams, login: TokenEntry, is_expected_user: bool) -> None:
+def _check_interaction(req: OidcRequest, p: AuthorizeParams, login: TokenEntry, is_expected_user: bool) -> None:
     """Raise OAuthError if the request requires something that the user has not done yet.
 
     Unknown values of ``prompt`` are ignored, as section 3.1.2.1 allows.

@@ -9,9 +9,9 @@ from ....framework import Context, Engine, Field, NoParams, Params, Response, Vi
 from ....framework.errors import InvalidRequest, NeedsLeader, existing
 from ....framework.storage import ReadView
 from ....framework.toolkit.folder import Folder
-from ...access.requests.request import CoreRequest
 from ..records import Profile
 from .records import OidcCollections
+from .request import OidcRequest
 
 _ISSUER_PATTERN = re.compile(r"https?://[A-Za-z0-9.\-_\[\]:]*[A-Za-z0-9\]]")
 # <key>/<roles or clients>/<name>: indexes the roles and clients that sign with a named key
@@ -55,28 +55,28 @@ class OidcEngine(Engine):
         super().__init__(context)
         self.oidc = OidcCollections()
 
-    async def enabled_profile(self, req: CoreRequest, entity_id: str) -> Profile | None:
+    async def enabled_profile(self, req: OidcRequest, entity_id: str) -> Profile | None:
         """Return an entity with its aliases and groups, or None if it does not exist or is disabled."""
         profile = await req.tenant.identity.profile(req.tenant.store, entity_id)
         return None if profile is None or profile.entity.disabled else profile
 
-    def _collection_for_path(self, req: CoreRequest) -> Folder[Any]:
+    def _collection_for_path(self, req: OidcRequest) -> Folder[Any]:
         """Return the record collection that the request path (``oidc/KIND`` or ``oidc/KIND/NAME``) refers to."""
         folder: Folder[Any] = getattr(self.oidc, f"{req.path.split('/')[1]}s")
         return folder
 
-    async def oidc_exists(self, req: CoreRequest, p: Name) -> bool:
+    async def oidc_exists(self, req: OidcRequest, p: Name) -> bool:
         """Return whether the named resource exists, which determines whether a write is an update or a create."""
         return await self._collection_for_path(req).get(req.storage, p.name) is not None
 
     @read("oidc/assignment/{name}", "oidc/key/{name}", "oidc/role/{name}", "oidc/scope/{name}")
-    async def read_oidc_settings(self, req: CoreRequest, p: Name) -> dict[str, Any]:
+    async def read_oidc_settings(self, req: OidcRequest, p: Name) -> dict[str, Any]:
         """Read an assignment, a named key, a role for identity tokens, or a scope."""
         data: dict[str, Any] = existing(await self._collection_for_path(req).get(req.storage, p.name)).wire()
         return data
 
     @list_("oidc/assignment", "oidc/key", "oidc/role", "oidc/scope")
-    async def list_oidc_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_oidc_names(self, req: OidcRequest, p: NoParams) -> dict[str, Any]:
         """List the names of all assignments, named keys, roles for identity tokens, or scopes."""
         return {"keys": existing(await self._collection_for_path(req).names(req.storage))}
 
@@ -109,18 +109,18 @@ def check_issuer(issuer: str) -> None:
         )
 
 
-def oidc_url(req: CoreRequest, base: str, path: str, root: str = "v1") -> str:
+def oidc_url(req: OidcRequest, base: str, path: str, root: str = "v1") -> str:
     """Return the external URL of an OIDC path in this mount. ``base`` is the configured issuer, or empty for the active
     node's address.
 
     Raises NeedsLeader if ``base`` is empty on any other node. Such a node must not use its own address, because a token
     is only valid for the issuer that it names.
     """
-    if not base and not req.tenant.namespaces.active:
+    if not base and not req.tenant.active:
         raise NeedsLeader
     namespace = req.tenant.namespace.path.strip("/")
     middle = f"{root}/{namespace}/" if namespace else f"{root}/"
-    return f"{(base or req.tenant.current.config.api_addr).rstrip('/')}/{middle}{req.mount_point}oidc{path}"
+    return f"{(base or req.tenant.api_addr).rstrip('/')}/{middle}{req.mount_point}oidc{path}"
 
 
 def check_unused(kind: str, name: str, referrer_kind: str, referrers: list[str]) -> None:
@@ -132,7 +132,7 @@ def check_unused(kind: str, name: str, referrer_kind: str, referrers: list[str])
         )
 
 
-def basic_claims(req: CoreRequest, issuer: str, subject: str, audience: str, now: float, ttl: int) -> dict[str, Any]:
+def basic_claims(req: OidcRequest, issuer: str, subject: str, audience: str, now: float, ttl: int) -> dict[str, Any]:
     """Return the claims that every signed token has (RFC 7519 section 4.1)."""
     times = {"iat": int(now), "exp": int(now) + ttl}
     return {"iss": issuer, "namespace": req.tenant.namespace.id, "sub": subject, "aud": audience, **times}

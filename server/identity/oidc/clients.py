@@ -9,12 +9,12 @@ from typing import Any
 from ....framework import NoParams, View, delete, list_, read, update
 from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.storage import ReadView
-from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...access.tokens.tokens import random_id
 from .base import Name, requested_changes
 from .keys import KeyRoutes
 from .records import Client
+from .request import OidcRequest
 
 _CLIENT_ID_PREFIX = "oidc/client-id/"
 _ID_LENGTH, _SECRET_LENGTH = 32, 64
@@ -30,14 +30,14 @@ class ClientParams(Name, fields_of=Client): ...
 
 class ClientRoutes(KeyRoutes):
     @read("oidc/client/{name}")
-    async def read_oidc_client(self, req: CoreRequest, p: Name) -> dict[str, Any]:
+    async def read_oidc_client(self, req: OidcRequest, p: Name) -> dict[str, Any]:
         """Read a client, including its secret."""
         client = existing(await self.oidc.clients.get(req.storage, p.name))
         secret = {"client_secret": client.client_secret} if client.client_type == CONFIDENTIAL else {}
         return client.wire() | secret
 
     @update("oidc/client/{name}", exists="oidc_exists")
-    async def write_oidc_client(self, req: CoreRequest, p: ClientParams) -> None:
+    async def write_oidc_client(self, req: OidcRequest, p: ClientParams) -> None:
         """Create or update a client. Its ID and its generated secret never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
         updates = requested_changes(p)
@@ -75,7 +75,7 @@ class ClientRoutes(KeyRoutes):
         else:
             self.oidc.clients.put(req.storage, p.name, client)
 
-    async def _check_chosen_id(self, req: CoreRequest, client_id: str) -> None:
+    async def _check_chosen_id(self, req: OidcRequest, client_id: str) -> None:
         """Raise InvalidRequest or PermissionDenied unless the caller may give a new client this ID."""
         if not _CLIENT_ID_PATTERN.fullmatch(client_id):
             raise InvalidRequest(
@@ -106,7 +106,7 @@ class ClientRoutes(KeyRoutes):
         self.oidc.clients.put(view, name, client)
 
     @delete("oidc/client/{name}", loses="details")
-    async def delete_oidc_client(self, req: CoreRequest, p: Name) -> None:
+    async def delete_oidc_client(self, req: OidcRequest, p: Name) -> None:
         """Delete a client. Users can no longer log in to it, and its refresh and access tokens stop working."""
         client = await self.oidc.clients.get(req.storage, p.name)
         if client is not None:
@@ -115,7 +115,7 @@ class ClientRoutes(KeyRoutes):
             self.oidc.clients.delete(req.storage, p.name)
 
     @list_("oidc/client")
-    async def list_oidc_clients(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+    async def list_oidc_clients(self, req: OidcRequest, p: NoParams) -> dict[str, Any]:
         """List clients with their settings."""
         info = existing({name: client.wire() async for name, client in self.oidc.clients.items(req.storage)})
         return {"keys": list(info), "key_info": info}

@@ -15,10 +15,10 @@ from ....framework.errors import InvalidRequest
 from ....framework.toolkit.folder import Folder
 from ....framework.wire import SECONDS
 from ...access.expiry.expiry_index import is_due
-from ...access.requests.request import CoreRequest
 from . import signing
 from .base import Name, OidcEngine, check_unused
 from .records import Key
+from .request import OidcRequest
 
 ROTATION_KIND = "oidc-key"
 """The kind of entries in the expiry index that rotate keys."""
@@ -40,7 +40,7 @@ class RotateParams(Name):
 
 class KeyRoutes(OidcEngine):
     @update("oidc/key/{name}", exists="oidc_exists")
-    async def write_oidc_key(self, req: CoreRequest, p: KeyParams) -> None:
+    async def write_oidc_key(self, req: OidcRequest, p: KeyParams) -> None:
         """Create or update a named key. If the algorithm changes, new signing keys are generated."""
         stored = await self.oidc.keys.get(req.storage, p.name)
         old = stored or Key()
@@ -62,7 +62,7 @@ class KeyRoutes(OidcEngine):
         self._save_key(req, p.name, old, replace(key, next_rotation=min(key.next_rotation or due, due)))
 
     @delete("oidc/key/{name}", loses="details")
-    async def delete_oidc_key(self, req: CoreRequest, p: Name) -> None:
+    async def delete_oidc_key(self, req: OidcRequest, p: Name) -> None:
         """Delete a named key. Fails if a role or client still uses it."""
         if p.name in self.oidc.keys.builtin:
             raise InvalidRequest(f'deletion of key "{p.name}" not allowed')
@@ -73,7 +73,7 @@ class KeyRoutes(OidcEngine):
             self.oidc.keys.delete(req.storage, p.name)
 
     @update("oidc/key/{name}/rotate")
-    async def rotate_oidc_key(self, req: CoreRequest, p: RotateParams) -> None:
+    async def rotate_oidc_key(self, req: OidcRequest, p: RotateParams) -> None:
         """Rotate a named key now."""
         key = await self.oidc.keys.get(req.storage, p.name)
         if key is None:
@@ -81,7 +81,7 @@ class KeyRoutes(OidcEngine):
         ttl = p.verification_ttl if "verification_ttl" in p.given else key.verification_ttl
         self._save_key(req, p.name, key, await self._rotate_key(key, ttl))
 
-    async def get_signing_key(self, req: CoreRequest, name: str) -> Key | None:
+    async def get_signing_key(self, req: OidcRequest, name: str) -> Key | None:
         """Return the named key for a role or client, or None. The default key's key pairs are generated on first
         use.
         """
@@ -112,7 +112,7 @@ class KeyRoutes(OidcEngine):
             key = _retire_signing_pair(key, now + verification_ttl, now, key.following)
         return replace(await _generate_missing_pairs(key), next_rotation=now + key.rotation_period)
 
-    def _save_key(self, req: CoreRequest, name: str, old: Key, key: Key) -> None:
+    def _save_key(self, req: OidcRequest, name: str, old: Key, key: Key) -> None:
         """Store a named key, and reschedule its rotation in the expiry index if the time has changed."""
         if key.next_rotation != old.next_rotation:
             if old.next_rotation:

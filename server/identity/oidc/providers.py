@@ -9,12 +9,12 @@ from ....framework import Field, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, existing
 from ....framework.formats.redirect_uris import is_allowed_origin
 from ....framework.storage import ReadView
-from ...access.requests.request import CoreRequest
 from . import template
 from .base import ISSUER_WARNING, Name, check_issuer, oidc_url, requested_changes
 from .clients import ClientRoutes
 from .parameters import CHALLENGE_METHODS, PROMPTS, RESPONSE_MODES
 from .records import ANY, Provider, Scope
+from .request import OidcRequest
 from .scopes import OPENID, STANDARD_SCOPES, ScopeRoutes
 from .signing import ALGORITHMS
 from .wellknown import CACHE_HEADERS, WellKnownRoutes
@@ -31,12 +31,12 @@ class ProviderList(Params):
 
 class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
     @read("oidc/provider/{name}")
-    async def read_oidc_provider(self, req: CoreRequest, p: Name) -> dict[str, Any]:
+    async def read_oidc_provider(self, req: OidcRequest, p: Name) -> dict[str, Any]:
         """Read a provider."""
         return _format_provider(req, p.name, existing(await self.oidc.providers.get(req.storage, p.name)))
 
     @update("oidc/provider/{name}", exists="oidc_exists")
-    async def write_oidc_provider(self, req: CoreRequest, p: ProviderParams) -> Response | None:
+    async def write_oidc_provider(self, req: OidcRequest, p: ProviderParams) -> Response | None:
         """Create or update a provider."""
         provider = replace(await self.oidc.providers.get(req.storage, p.name) or Provider(), **requested_changes(p))
         check_issuer(provider.issuer)
@@ -56,14 +56,14 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         return Response(warnings=warnings) if warnings else None
 
     @delete("oidc/provider/{name}", loses="nothing")
-    async def delete_oidc_provider(self, req: CoreRequest, p: Name) -> None:
+    async def delete_oidc_provider(self, req: OidcRequest, p: Name) -> None:
         """Delete a provider."""
         if p.name in self.oidc.providers.builtin:
             raise InvalidRequest(f'deletion of OIDC provider "{p.name}" not allowed')
         self.oidc.providers.delete(req.storage, p.name)
 
     @list_("oidc/provider")
-    async def list_oidc_providers(self, req: CoreRequest, p: ProviderList) -> dict[str, Any]:
+    async def list_oidc_providers(self, req: OidcRequest, p: ProviderList) -> dict[str, Any]:
         """List providers with their settings."""
         info = {
             name: _format_provider(req, name, provider)
@@ -73,7 +73,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         return {"keys": list(info), "key_info": info}
 
     @read("oidc/provider/{name}/.well-known/keys", auth=False)
-    async def read_oidc_provider_keys(self, req: CoreRequest, p: Name) -> Response:
+    async def read_oidc_provider_keys(self, req: OidcRequest, p: Name) -> Response:
         """Read the public keys that verify a provider's ID tokens, as a JWK set."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))
         if ANY in provider.allowed_client_ids:
@@ -84,7 +84,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         return Response(data={"keys": await self.jwks(req.storage, names)}, bare=True)
 
     @read("oidc/provider/{name}/.well-known/openid-configuration", auth=False)
-    async def read_oidc_provider_discovery(self, req: CoreRequest, p: Name) -> Response:
+    async def read_oidc_provider_discovery(self, req: OidcRequest, p: Name) -> Response:
         """Read the discovery document of a provider (OpenID Connect Discovery 1.0, RFC 8414)."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))
         issuer = provider_issuer(req, p.name, provider)
@@ -130,10 +130,10 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         return False
 
 
-def provider_issuer(req: CoreRequest, name: str, provider: Provider) -> str:
+def provider_issuer(req: OidcRequest, name: str, provider: Provider) -> str:
     """Return the ``iss`` claim of a provider's ID tokens, which is also the base URL of its documents and endpoints."""
     return oidc_url(req, provider.issuer, f"/provider/{name}")
 
 
-def _format_provider(req: CoreRequest, name: str, provider: Provider) -> dict[str, Any]:
+def _format_provider(req: OidcRequest, name: str, provider: Provider) -> dict[str, Any]:
     return provider.wire() | {"issuer": provider_issuer(req, name, provider)}

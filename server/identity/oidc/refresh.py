@@ -17,13 +17,13 @@ from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.storage import ReadView
 from ....storage.prefix import PrefixView
-from ...access.requests.request import CoreRequest
 from ...access.tokens.tokens import random_id
 from ..passkeys.accounts import account_on
 from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from .base import OAuthError
 from .records import Client, Code
+from .request import OidcRequest
 
 _PREFIX: Final = "hvo_refresh_"
 _RANDOM_LENGTH: Final = 32
@@ -58,7 +58,7 @@ class RefreshToken(NamedTuple):
         return _hash(self.family)
 
 
-async def issue(req: CoreRequest, client: Client, code: Code, identity: Profile) -> RefreshToken | None:
+async def issue(req: OidcRequest, client: Client, code: Code, identity: Profile) -> RefreshToken | None:
     """Store a grant for a redeemed authorization code, and return its first refresh token.
 
     Returns None if the alias, user or role of the session has been deleted. Such a session stays valid until it
@@ -94,7 +94,7 @@ async def issue(req: CoreRequest, client: Client, code: Code, identity: Profile)
     return token
 
 
-async def look_up(req: CoreRequest, text: str, provider: str, client: Client) -> tuple[RefreshToken, RefreshGrant]:
+async def look_up(req: OidcRequest, text: str, provider: str, client: Client) -> tuple[RefreshToken, RefreshGrant]:
     """Return a refresh token with its grant. Raises OAuthError unless the client may use the token now.
 
     If the token has already been replaced, this revokes the grant.
@@ -118,7 +118,7 @@ async def look_up(req: CoreRequest, text: str, provider: str, client: Client) ->
     return token, grant
 
 
-def rotate(req: CoreRequest, token: RefreshToken, grant: RefreshGrant) -> RefreshToken:
+def rotate(req: OidcRequest, token: RefreshToken, grant: RefreshGrant) -> RefreshToken:
     """Return the successor of a token that ``look_up`` has accepted, and make it the grant's current token.
 
     The successor is derived instead of random, so that a retry within the reuse interval gets the same token again. If
@@ -132,12 +132,12 @@ def rotate(req: CoreRequest, token: RefreshToken, grant: RefreshGrant) -> Refres
     return token._replace(secret=secret)
 
 
-def revoke(req: CoreRequest, token: RefreshToken) -> None:
+def revoke(req: OidcRequest, token: RefreshToken) -> None:
     """Revoke the grant of a refresh token, and with it the grant's access tokens."""
     req.tenant.identity.refresh_grants.delete(req.root, token.entity_id, token.grant_name)
 
 
-async def has_login(req: CoreRequest, grant: RefreshGrant, identity: Profile) -> bool:
+async def has_login(req: OidcRequest, grant: RefreshGrant, identity: Profile) -> bool:
     """Return whether the user still has the alias of the login, and its auth mount and user or role still exist.
 
     This also rejects the grants that earlier releases issued for tokens that were not direct logins.

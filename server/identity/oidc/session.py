@@ -12,15 +12,15 @@ import orjson
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import PermissionDenied
 from ....framework.messages import NOTHING
-from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import CREATOR, TokenEntry
+from .request import OidcRequest
 
 _CHALLENGE_TTL_SECONDS: Final = 600
 _MAX_TIMESTAMP_DIGITS: Final = 20
 _MICROSECONDS_PER_SECOND: Final = 1_000_000
 
 
-async def login_token(req: CoreRequest, token: TokenEntry) -> TokenEntry:
+async def login_token(req: OidcRequest, token: TokenEntry) -> TokenEntry:
     """Return the token that the user's login created: ``token`` or its oldest ancestor with the same entity.
 
     Creating a child token needs no credentials, so it must not count as a new login.
@@ -35,7 +35,7 @@ async def login_token(req: CoreRequest, token: TokenEntry) -> TokenEntry:
     return token
 
 
-async def source_token(req: CoreRequest, entity_id: str) -> str:
+async def source_token(req: OidcRequest, entity_id: str) -> str:
     """Return a batch token without permissions that is valid for as long as the caller's token is.
 
     It never leaves the server. A batch token and a token that this request has used up cannot be parents, so their own
@@ -53,7 +53,7 @@ async def source_token(req: CoreRequest, entity_id: str) -> str:
     return text
 
 
-async def has_disabled_creator(req: CoreRequest, token: TokenEntry) -> bool:
+async def has_disabled_creator(req: OidcRequest, token: TokenEntry) -> bool:
     """Return whether one of the ``creators`` of a source or access token is disabled or deleted."""
     try:
         await req.tenant.acl(token)
@@ -67,7 +67,7 @@ def session_id(token_key: str) -> str:
     return hashlib.sha256(f"sid:{token_key}".encode()).hexdigest()[:32]
 
 
-def new_login_challenge(req: CoreRequest, request: Sequence[str]) -> str:
+def new_login_challenge(req: OidcRequest, request: Sequence[str]) -> str:
     """Return a signed timestamp for an authorization request. ``request`` has the values that identify the request.
 
     An application that sends ``prompt=login`` requires a login that happened after its request. The challenge records
@@ -76,7 +76,7 @@ def new_login_challenge(req: CoreRequest, request: Sequence[str]) -> str:
     return _sign(req, request, str(int(req.tenant.clock.time() * _MICROSECONDS_PER_SECOND) + 1))
 
 
-def is_login_after_challenge(req: CoreRequest, request: Sequence[str], challenge: str, login: TokenEntry) -> bool:
+def is_login_after_challenge(req: OidcRequest, request: Sequence[str], challenge: str, login: TokenEntry) -> bool:
     """Return whether ``challenge`` is an unexpired challenge for this request, and is older than ``login``."""
     timestamp = challenge.partition(".")[0]
     if not (challenge.isascii() and timestamp.isdigit() and len(timestamp) <= _MAX_TIMESTAMP_DIGITS):
@@ -89,7 +89,7 @@ def is_login_after_challenge(req: CoreRequest, request: Sequence[str], challenge
     )
 
 
-def _sign(req: CoreRequest, request: Sequence[str], timestamp: str) -> str:
+def _sign(req: OidcRequest, request: Sequence[str], timestamp: str) -> str:
     """Return the timestamp with a MAC. The token store's keyed hash has a key that all nodes of a cluster share."""
     digest = hashlib.sha256(orjson.dumps([req.tenant.namespace.id, timestamp, *request])).hexdigest()
     return f"{timestamp}.{req.tenant.tokens.hash(f'oidc-login-challenge:{digest}')}"

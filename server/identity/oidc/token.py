@@ -18,7 +18,6 @@ from typing import Annotated, Any, Final, NamedTuple
 
 from ....framework import Field, Response, read, update
 from ....framework.formats.base64text import encode_urlsafe
-from ...access.requests.request import CoreRequest
 from ...access.tokens.tokens import TokenEntry
 from ..records import Profile
 from ..refresh_grants import RefreshGrant
@@ -28,6 +27,7 @@ from .base import Name, OAuthError, basic_claims
 from .clients import CONFIDENTIAL
 from .providers import provider_issuer
 from .records import Client, Code, Key, Provider
+from .request import OidcRequest
 from .scopes import OPENID, allowed_scopes
 from .session import has_disabled_creator, session_id
 
@@ -67,7 +67,7 @@ class _Login(NamedTuple):
 
 class TokenRoutes(AuthorizeRoutes):
     @update("oidc/provider/{name}/token", auth=False)
-    async def exchange_oidc_code(self, req: CoreRequest, p: TokenParams) -> Response:
+    async def exchange_oidc_code(self, req: OidcRequest, p: TokenParams) -> Response:
         """Exchange an authorization code, a refresh token or the client's own credentials for tokens."""
         try:
             data = await self._exchange(req, p)
@@ -77,7 +77,7 @@ class TokenRoutes(AuthorizeRoutes):
             return error.response(headers=_NO_CACHE_HEADERS)
         return Response(data=data, bare=True, headers=_NO_CACHE_HEADERS)
 
-    async def _exchange(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
+    async def _exchange(self, req: OidcRequest, p: TokenParams) -> dict[str, Any]:
         """Validate a token request and return the token response. Raises OAuthError if the request is invalid."""
         provider = await self.oidc.providers.get(req.storage, p.name)
         if provider is None:
@@ -100,7 +100,7 @@ class TokenRoutes(AuthorizeRoutes):
             return await self._issue_client_token(req, p, provider, client, key)
         return await self._redeem(req, p, provider, client, key)
 
-    async def _authenticate(self, req: CoreRequest, p: TokenParams) -> Client:
+    async def _authenticate(self, req: OidcRequest, p: TokenParams) -> Client:
         """Authenticate the client with HTTP Basic credentials or request parameters.
 
         Raises OAuthError if the client is unknown, or if it is confidential and the secret is wrong.
@@ -123,7 +123,7 @@ class TokenRoutes(AuthorizeRoutes):
         return client
 
     async def _redeem(
-        self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
+        self, req: OidcRequest, p: TokenParams, provider: Provider, client: Client, key: Key
     ) -> dict[str, Any]:
         """Exchange an authorization code for tokens. Raises OAuthError."""
         if not p.code:
@@ -154,7 +154,7 @@ class TokenRoutes(AuthorizeRoutes):
         self.store_code(req, p.code, used)
         return response
 
-    async def _take_code(self, req: CoreRequest, p: TokenParams, client: Client) -> Code:
+    async def _take_code(self, req: OidcRequest, p: TokenParams, client: Client) -> Code:
         """Consume the request's authorization code and return its record. Raises OAuthError unless it is valid.
 
         A second use revokes the tokens of the first, because one of the two was not the user's (RFC 6749 section
@@ -173,7 +173,7 @@ class TokenRoutes(AuthorizeRoutes):
         raise OAuthError("invalid_grant", "authorization grant is invalid or expired")
 
     async def _refresh(
-        self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
+        self, req: OidcRequest, p: TokenParams, provider: Provider, client: Client, key: Key
     ) -> dict[str, Any]:
         """Exchange a refresh token for new tokens with the user's current claims. Raises OAuthError."""
         if not p.refresh_token:
@@ -200,7 +200,7 @@ class TokenRoutes(AuthorizeRoutes):
         return await _user_tokens(req, p, provider, client, key, login)
 
     async def _user_claims(
-        self, req: CoreRequest, provider: Provider, client: Client, scopes: tuple[str, ...], identity: Profile
+        self, req: OidcRequest, provider: Provider, client: Client, scopes: tuple[str, ...], identity: Profile
     ) -> dict[str, Any]:
         """Return the claims of ``scopes`` for an ID token. Raises OAuthError if two templates set the same claim."""
         templates = [scope for scope in scopes if scope in provider.scopes_supported]
@@ -213,7 +213,7 @@ class TokenRoutes(AuthorizeRoutes):
         return await self.scope_claims(req.storage, provider, client, scopes, identity)
 
     async def _issue_client_token(
-        self, req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key
+        self, req: OidcRequest, p: TokenParams, provider: Provider, client: Client, key: Key
     ) -> dict[str, Any]:
         """Issue an access token for the client credentials grant (RFC 6749 section 4.4), in the format of RFC 9068."""
         if OPENID not in p.scope.split():
@@ -229,7 +229,7 @@ class TokenRoutes(AuthorizeRoutes):
 
     @read("oidc/provider/{name}/userinfo", auth=False)
     @update("oidc/provider/{name}/userinfo", auth=False, writes=False)
-    async def read_oidc_userinfo(self, req: CoreRequest, p: Name) -> Response:
+    async def read_oidc_userinfo(self, req: OidcRequest, p: Name) -> Response:
         """Read the claims about the user to whom an access token belongs."""
         try:
             return Response(data=await self._userinfo(req, p.name), bare=True)
@@ -241,7 +241,7 @@ class TokenRoutes(AuthorizeRoutes):
             status = 400 if error.error == "invalid_request" else 401  # RFC 6750 section 3.1
             return error.response(status, {"WWW-Authenticate": challenge})
 
-    async def _userinfo(self, req: CoreRequest, name: str) -> dict[str, Any]:
+    async def _userinfo(self, req: OidcRequest, name: str) -> dict[str, Any]:
         """Validate the request's access token for the provider ``name``, and return the user's claims. Raises
         OAuthError if it is invalid.
         """
@@ -273,7 +273,7 @@ class TokenRoutes(AuthorizeRoutes):
         return claims | {"sub": identity.id}
 
 
-async def _is_revoked(req: CoreRequest, token: TokenEntry, user: Profile) -> bool:
+async def _is_revoked(req: OidcRequest, token: TokenEntry, user: Profile) -> bool:
     """Return whether an access token, or the source of a code, was revoked."""
     identity, meta = req.tenant.identity, token.meta
     if user.id != meta.get("entity_id") or await has_disabled_creator(req, token):  # the ID changes in a merge
@@ -291,7 +291,7 @@ def _login_claims(record: Code | RefreshGrant) -> dict[str, Any]:
 
 
 async def _user_tokens(
-    req: CoreRequest, p: TokenParams, provider: Provider, client: Client, key: Key, login: _Login
+    req: OidcRequest, p: TokenParams, provider: Provider, client: Client, key: Key, login: _Login
 ) -> dict[str, Any]:
     """Build a token response: an access token, an ID token that identifies the user, and the refresh token if any."""
     now, issuer = req.tenant.clock.time(), provider_issuer(req, p.name, provider)
@@ -350,7 +350,7 @@ def _check_code(code: Code, p: TokenParams, client: Client) -> None:
 
 
 async def _create_access_token(
-    req: CoreRequest, p: TokenParams, client: Client, login: _Login, now: float
+    req: OidcRequest, p: TokenParams, client: Client, login: _Login, now: float
 ) -> tuple[str, int]:
     """Create the batch token with which an application reads its user's claims. Returns the token and its TTL in
     seconds.

@@ -7,18 +7,16 @@ the account is deleted or its password is reset, and the passkeys then no longer
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, runtime_checkable
+from typing import Protocol, runtime_checkable
 
 from ....framework import Request, Response, View
 from ....framework.records import dataclass
 from ....framework.storage import ReadView
 from ....storage.prefix import PrefixView
+from ...access.requests.request import Scope
 from ...mounts.mounts import Mount
 from ..records import Profile
 from .records import Passkey
-
-if TYPE_CHECKING:
-    from ...namespaces.tenant import Tenant
 
 
 @runtime_checkable
@@ -66,7 +64,7 @@ def account_on(mount: Mount, profile: Profile) -> Account | None:
     return Account(mount, mount.engine, alias.name.lower())
 
 
-async def bound_account(tenant: Tenant, root: View, profile: Profile, passkey: Passkey) -> Account | None:
+async def bound_account(tenant: Scope, root: View, profile: Profile, passkey: Passkey) -> Account | None:
     """Return the account whose password the entity's passkey can replace, or None if there is none."""
     for mount in tenant.router:
         if passkey.binding and mount.entry.accessor == passkey.mount_accessor:

@@ -17,16 +17,15 @@ import orjson
 from ....framework.errors import InvalidRequest
 from ....framework.records import dataclass
 from ....framework.storage import ReadView
-from ...access.requests.request import CoreRequest
 from ..records import Profile
 from . import cbor
 from .challenges import CHALLENGE_TTL_SECONDS
 from .records import CONFIG_NAME, Passkey, PasskeyStore, RelyingParty
+from .scope import PasskeyRequest, PasskeyScope
 
 if TYPE_CHECKING:
     from webauthn.helpers.structs import AuthenticationCredential
 
-    from ...namespaces.tenant import Tenant
 
 T = TypeVar("T")
 
@@ -64,15 +63,15 @@ class Verified:
     user_verified: bool
 
 
-async def find_relying_party(tenant: Tenant, view: ReadView) -> RelyingParty | None:
+async def find_relying_party(tenant: PasskeyScope, view: ReadView) -> RelyingParty | None:
     """Return the configuration of the namespace or of its nearest ancestor that has one, or None."""
-    for namespace, _ in tenant.namespaces.mfa.ancestor_stores(tenant.namespace):
+    for namespace in tenant.ancestors():
         if (party := await PasskeyStore(namespace.prefix).config.get(view, CONFIG_NAME)) is not None:
             return party
     return None
 
 
-async def relying_party(req: CoreRequest) -> RelyingParty:
+async def relying_party(req: PasskeyRequest) -> RelyingParty:
     """Return the configuration that applies to a request. Raises PasskeyRejected if there is none."""
     party = await find_relying_party(req.tenant, req.root)
     if party is None:
@@ -83,7 +82,9 @@ async def relying_party(req: CoreRequest) -> RelyingParty:
 # Authentication
 
 
-async def request_options(req: CoreRequest, purpose: str, allowed: Iterable[Passkey] | None = None) -> dict[str, Any]:
+async def request_options(
+    req: PasskeyRequest, purpose: str, allowed: Iterable[Passkey] | None = None
+) -> dict[str, Any]:
     """Return the options for ``navigator.credentials.get``. Without ``allowed``, the user chooses the account."""
     return {
         "allowCredentials": _descriptors(allowed or ()),
@@ -108,7 +109,7 @@ async def parse_assertion(credential: Mapping[str, Any]) -> Assertion:
 
 
 async def verify_assertion(
-    tenant: Tenant, view: ReadView, profile: Profile, assertion: Assertion, purpose: str
+    tenant: PasskeyScope, view: ReadView, profile: Profile, assertion: Assertion, purpose: str
 ) -> Verified:
     """Verify that one of an entity's passkeys has signed a challenge for ``purpose``. Raises PasskeyRejected.
 
@@ -145,7 +146,7 @@ async def verify_assertion(
     return await _run_library(verify)
 
 
-async def authenticate(req: CoreRequest, profile: Profile, assertion: Assertion, purpose: str) -> Verified:
+async def authenticate(req: PasskeyRequest, profile: Profile, assertion: Assertion, purpose: str) -> Verified:
     """Verify an assertion, consume its challenge, and record the use of the passkey. Raises PasskeyRejected."""
     tenant = req.tenant
     verified = await verify_assertion(tenant, req.root, profile, assertion, purpose)
@@ -154,7 +155,7 @@ async def authenticate(req: CoreRequest, profile: Profile, assertion: Assertion,
     return verified
 
 
-def use_challenge(req: CoreRequest, challenge: bytes, purpose: str) -> None:
+def use_challenge(req: PasskeyRequest, challenge: bytes, purpose: str) -> None:
     """Consume a challenge. Raises PasskeyRejected if it is not valid for ``purpose``, or was already used."""
     if not req.tenant.identity.challenges.use(challenge, purpose, req.id):
         raise _stale_challenge()
@@ -164,7 +165,7 @@ def use_challenge(req: CoreRequest, challenge: bytes, purpose: str) -> None:
 
 
 async def creation_options(
-    req: CoreRequest, purpose: str, entity_id: str, account_name: str, excluded: Iterable[Passkey], *, strict: bool
+    req: PasskeyRequest, purpose: str, entity_id: str, account_name: str, excluded: Iterable[Passkey], *, strict: bool
 ) -> dict[str, Any]:
     """Return the options for ``navigator.credentials.create``. Raises InvalidRequest if no passkey can be added.
 
@@ -190,7 +191,7 @@ async def creation_options(
 
 
 async def register(
-    req: CoreRequest,
+    req: PasskeyRequest,
     purpose: str,
     entity_id: str,
     credential: Mapping[str, Any],

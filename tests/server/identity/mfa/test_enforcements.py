@@ -42,7 +42,7 @@ async def test_an_enforcement_must_reference_existing_objects(server, body, prob
     body = {name: value.replace("$method", server.method) for name, value in body.items()}
     with pytest.raises(InvalidRequest, match=problem):
         await server.call("update", PATH + "e1", body)
-    assert not server.tenant.mfa_enforcements
+    assert not server.tenant.mfa.enforcements
 
 
 async def test_with_key_only_enforces_mfa_only_for_enrolled_users(server):

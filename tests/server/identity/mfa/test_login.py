@@ -347,7 +347,7 @@ async def test_an_enforcement_does_not_apply_to_parents_and_is_deleted_with_its_
         await server.call("delete", f"identity/mfa/method/totp/{server.method}")
     await server.call("delete", "sys/namespaces/team")
     await asyncio.gather(*server.tenant.namespaces._deletions)
-    assert not server.tenant.mfa_enforcements
+    assert not server.tenant.mfa.enforcements
 
 
 async def test_the_total_number_of_pending_logins_is_limited(server, monkeypatch):

@@ -63,7 +63,7 @@ async def test_a_passkey_that_is_removed_during_a_login_does_not_complete_it(ser
     await server.enforce("passkeys", "passkey")
     auth = await server.password_login()
     run_after(
-        monkeypatch, server.tenant.namespaces.mfa.logins, "_verify_enforcements",
+        monkeypatch, server.tenant.mfa_logins, "_verify_enforcements",
         lambda: server.post(f"identity/entity/id/{server.ann}/lost-phone", server.root),
     )  # fmt: skip
     with pytest.raises(PermissionDenied, match="the passkey has been removed"):
