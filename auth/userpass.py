@@ -64,7 +64,8 @@ class NewPassword(Password):
         str, Field("bcrypt hash of the password, to import a user from another system.", sensitive=True)
     ] = ""
     must_change_password: Annotated[bool, Field(
-        "If true, the UI prompts for a new password at the next login. Other clients are not affected."
+        "If true, the UI prompts for a new password at the next login. Other clients are not affected. The next "
+        "password change clears the flag."
     )] = False  # fmt: skip
 
 

@@ -47,7 +47,13 @@ class TokenSettings:
     ] = 0
     token_max_ttl: Annotated[int, Field("Maximum TTL of tokens, including renewals.", SECONDS)] = 0
     token_no_default_policy: Annotated[bool, Field("Do not add the default policy.")] = False
-    token_num_uses: Annotated[int, Field("Maximum number of times a token can be used. 0 means unlimited.")] = 0
+    token_num_uses: Annotated[
+        int,
+        Field(
+            "Maximum number of times a token can be used. 0 means unlimited. Tokens with a limit are always service "
+            "tokens."
+        ),
+    ] = 0
     token_period: Annotated[int, Field("Make tokens periodic: each renewal extends them by this time.", SECONDS)] = 0
     token_policies: Annotated[tuple[str, ...], Field("Policies of the tokens.")] = ()
     token_strictly_bind_ip: Annotated[bool, Field("Allow a token to be used only from the address of its login.")] = (
@@ -63,7 +69,8 @@ class TokenSettings:
     ] = "default"
     old_names: tuple[str, ...] = ()  # settings that were given without their prefix
     alias_metadata: Annotated[Mapping[str, str], Field(
-        "Custom metadata for the entity aliases that logins create. Templated policies can use it.", PAIRS,
+        "Custom metadata for the entity aliases that logins create. Templated policies can use it. Later changes "
+        "do not affect existing aliases.", PAIRS,
     )] = later_field(NOTHING)  # fmt: skip
 
     @classmethod

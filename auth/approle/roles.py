@@ -49,7 +49,9 @@ class Role(StoredRole):
     name: str = ""
     role_id: str = ""
     uid: str = ""
-    bind_secret_id: Annotated[bool, Field("If true, logins require a secret ID.")] = True
+    bind_secret_id: Annotated[
+        bool, Field("If true, logins require a secret ID. Otherwise, the role must restrict client addresses.")
+    ] = True
     secret_id_bound_cidrs: Annotated[
         tuple[str, ...] | None,
         Field("Addresses from which logins are allowed.", LIMITS, aliases=("bound_cidr_list",)),

@@ -89,7 +89,11 @@ class Entry(StoredRole):
     display_name: Annotated[str, Field("Display name of the tokens. Defaults to the name of the role.")] = ""
     ocsp_enabled: Annotated[bool, Field("If true, check the revocation status of certificates with OCSP.")] = False
     ocsp_ca_certificates: Annotated[
-        str, Field("Additional PEM-encoded certificates that sign OCSP responses, optionally base64-encoded.")
+        str,
+        Field(
+            "Additional PEM-encoded certificates that sign OCSP responses, optionally base64-encoded. If certificate "
+            "is a client certificate, put its CA here."
+        ),
     ] = ""
     ocsp_servers_override: Annotated[tuple[str, ...], Field("OCSP servers, instead of those in the certificate.")] = ()
     ocsp_fail_open: Annotated[bool, Field("If true, allow the login when no OCSP server responds.")] = False

@@ -36,7 +36,11 @@ class Config(Cluster):
     issuer: Annotated[str, Field("The issuer that tokens must have.", deprecated=True)] = ""
     disable_iss_validation: Annotated[bool, Field("Do not check the issuer of tokens.", deprecated=True)] = True
     use_annotations_as_alias_metadata: Annotated[
-        bool, Field("Add annotations of the service account, vault.hashicorp.com/alias-metadata-*, to its alias.")
+        bool,
+        Field(
+            "Add annotations of the service account, vault.hashicorp.com/alias-metadata-*, to its alias. This "
+            "requires the permission to get service accounts."
+        ),
     ] = False
 
     def wire(self) -> dict[str, Any]:

@@ -33,7 +33,10 @@ class Role(StoredRole):
         tuple[str, ...], Field("Kubernetes namespaces of the service accounts that may log in. Supports * wildcards.")
     ] = ()
     bound_service_account_namespace_selector: Annotated[
-        str, Field("Label selector for additional namespaces, as JSON or YAML.")
+        str,
+        Field(
+            "Label selector for additional namespaces, as JSON or YAML. This requires the permission to get namespaces."
+        ),
     ] = ""
     audience: Annotated[str, Field("Audience that tokens must have.")] = ""
     alias_name_source: Annotated[

@@ -55,7 +55,12 @@ class Config(StoredRole, DirectorySettings):
     groupattr: Annotated[
         str, Field("Attribute of the groupfilter results that contains the name or DN of a group.")
     ] = "cn"
-    binddn: Annotated[str, Field("DN of the account that searches for users and groups.")] = ""
+    binddn: Annotated[
+        str,
+        Field(
+            "DN of the account that searches for users and groups. Without it, users bind as USERATTR=USERNAME,USERDN."
+        ),
+    ] = ""
     bindpass: shared.BindPassword = field(default="", repr=False)
     discoverdn: Annotated[bool, Field("Search for users anonymously, if there is no binddn.")] = False
     deny_null_bind: Annotated[
@@ -79,12 +84,18 @@ class Config(StoredRole, DirectorySettings):
     ] = False
     request_timeout: shared.RequestTimeout = shared.REQUEST_SECONDS
     connection_timeout: shared.ConnectionTimeout = shared.CONNECTION_SECONDS
-    username_as_alias: Annotated[bool, Field("Identify users by the name with which they log in.")] = False
+    username_as_alias: Annotated[
+        bool, Field("Identify users by the name with which they log in, instead of their userattr attribute.")
+    ] = False
     dereference_aliases: Annotated[str, Field("When to dereference aliases in searches.", choices=_DEREFERENCING)] = (
         "never"
     )
     max_page_size: Annotated[
-        int, Field("Page size of search results. 0 or -1 (which Terraform sends) disables paging.")
+        int,
+        Field(
+            "Page size of search results. With 0 or -1 (which Terraform sends), paging is used only if the directory "
+            "limits the number of results."
+        ),
     ] = 0
     schema: Annotated[
         str, Field("Directory schema for rotating bindpass: openldap, or ad for Active Directory.", choices=_SCHEMAS)

@@ -28,7 +28,14 @@ class Config(StoredRole):
         str, Field("Name of the organization: acme, if users log in at acme.okta.com.", aliases=("organization",))
     ] = ""
     api_token: Annotated[
-        str, Field("API token of Okta, to read the groups of users.", LINE, sensitive=True, aliases=("token",))
+        str,
+        Field(
+            "API token of Okta, to read the groups of users. Without it, users have only the groups that users/NAME "
+            "lists.",
+            LINE,
+            sensitive=True,
+            aliases=("token",),
+        ),
     ] = field(default="", repr=False)
     base_url: Annotated[str, Field("Domain of Okta, if it is not okta.com.")] = ""
     bypass_okta_mfa: Annotated[bool, Field("If true, skip Okta MFA.")] = False

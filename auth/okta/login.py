@@ -32,7 +32,10 @@ class LoginParams(Params):
     password: Annotated[str, Field("Password of the user.", LINE, sensitive=True)] = ""
     totp: Annotated[str, Field("Passcode of Okta Verify or Google Authenticator.", LINE, sensitive=True)] = ""
     provider: Annotated[str, Field("MFA provider to use if the user has several: okta or google.")] = ""
-    nonce: Annotated[str, Field("Client-generated nonce, used to retrieve the answer to a number challenge.")] = ""
+    nonce: Annotated[
+        str,
+        Field("Client-generated nonce. While the login waits, verify/NONCE returns the answer to a number challenge."),
+    ] = ""
 
 
 class NonceParams(Params):

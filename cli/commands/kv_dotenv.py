@@ -87,7 +87,9 @@ IMPORT = Command(
 EXPORT = Command(
     "export",
     export,
-    "Prints a secret as a .env file, quoted so that Docker Compose reads exactly the stored values.\n\n"
+    "Prints a secret as a .env file, quoted so that Docker Compose reads exactly the stored values. It fails if\n"
+    "a shell that loads the file could run a command, but unlike 'caveau run', it does write variables such as\n"
+    "PATH and LD_PRELOAD.\n\n"
     "    $ caveau kv export -mount=secret immich > .env",
     usage="[options] KEY",
     arity=ONE,

@@ -31,7 +31,7 @@ DEFAULT_SECRET_TTL_SECONDS = 4380 * 3600
 class AzureAccess(AutomatedRotation):
     """The stored Azure connection settings. ``with_defaults`` fills in the missing ones."""
 
-    tenant_id: Annotated[str, Field("ID of the tenant (directory).")] = ""
+    tenant_id: Annotated[str, Field("ID of the tenant (directory). Defaults to the server's AZURE_TENANT_ID.")] = ""
     environment: Annotated[str, Field("AzurePublicCloud (default), AzureUSGovernmentCloud or AzureChinaCloud.")] = ""
     client_id: Annotated[str, Field("Client ID of the application with which this server authenticates to Azure.")] = ""
     client_secret: Annotated[str, Field("Client secret of the application.", LINE, sensitive=True)] = field(

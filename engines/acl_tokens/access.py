@@ -31,7 +31,10 @@ class Access(Settings):
     token: Annotated[
         str,
         Field(
-            "Token with permission to create tokens. If omitted, the ACL system is bootstrapped.", LINE, sensitive=True
+            "Token with permission to create tokens. If omitted, the ACL system is bootstrapped, unless the address "
+            "is unchanged and the stored token works.",
+            LINE,
+            sensitive=True,
         ),
     ] = field(default="", repr=False)
     ca_cert: Annotated[str, Field("CA certificates of the server, in PEM. Default: those of the system.")] = ""

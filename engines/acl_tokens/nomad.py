@@ -40,7 +40,9 @@ _MAX_TOKEN_NAME_LENGTH = 256  # in Nomad 0.8.4 and later
 
 @dataclass(frozen=True, slots=True)
 class NomadAccess(Access):
-    max_token_name_length: Annotated[int, Field("Maximum length of token names. 0 means 256 bytes.")] = 0
+    max_token_name_length: Annotated[
+        int, Field("Maximum length of token names. 0 means 256 bytes. Nomad 0.8.3 and earlier need 64.")
+    ] = 0
 
     @property
     def url(self) -> str:

@@ -35,14 +35,20 @@ LEASE_CONFIG_KEY = "lease"
 class RootConfig(AwsConfig):
     """The configuration as stored."""
 
-    region: Annotated[str, Field("AWS region. Defaults to the server's AWS_REGION, or us-east-1.")] = ""
+    region: Annotated[
+        str, Field("AWS region. Defaults to the server's AWS_REGION or AWS_DEFAULT_REGION, or us-east-1.")
+    ] = ""
     sts_fallback_endpoints: Annotated[
         tuple[str, ...], Field("URLs of STS that are tried in this order if sts_endpoint cannot be reached.")
     ] = ()
     sts_fallback_regions: Annotated[tuple[str, ...], Field("Region of each URL in sts_fallback_endpoints.")] = ()
-    username_template: Annotated[str, Field("Template for the names of users and sessions.")] = (
-        DEFAULT_USERNAME_TEMPLATE
-    )
+    username_template: Annotated[
+        str,
+        Field(
+            "Template for the names of users and sessions. It can use .DisplayName, .PolicyName (the role) and .Type "
+            "(IAM or STS). Names are limited to 64 characters, or 32 for federation tokens."
+        ),
+    ] = DEFAULT_USERNAME_TEMPLATE
     role_arn: Annotated[str, Field("Accepted and ignored. Workload identity federation is not supported.")] = ""
     identity_token_audience: Annotated[
         str, Field("Accepted and ignored. Workload identity federation is not supported.")

@@ -17,7 +17,12 @@ from .credential_types import CREDENTIAL_TYPES, SECRET_SETTINGS, check_config, c
 DbName = Annotated[str, Field("Name of the connection.", form_required=True)]
 CredentialType = Annotated[str, Field("Type of credential to generate.", choices=CREDENTIAL_TYPES)]
 CredentialConfig = Annotated[
-    dict[str, Any], Field("Settings of the credential type, such as password_policy or key_bits.", PAIRS)
+    dict[str, Any],
+    Field(
+        "Settings of the credential type, such as password_policy or key_bits. Client certificates take ca_cert, "
+        "ca_private_key, common_name_template, key_type (rsa, ec or ed25519) and signature_bits.",
+        PAIRS,
+    ),
 ]
 
 
@@ -36,7 +41,10 @@ class Role(Settings):
     db_name: DbName = ""
     credential_type: CredentialType = "password"
     credential_config: CredentialConfig = field(default_factory=dict)
-    creation_statements: Annotated[tuple[str, ...], Field("Statements that create a user.", STRINGS)] = ()
+    creation_statements: Annotated[
+        tuple[str, ...],
+        Field("Statements that create a user. They can also be a JSON list, or base64-encoded.", STRINGS),
+    ] = ()
     revocation_statements: Annotated[
         tuple[str, ...], Field("Statements that remove a user. Defaults to the plugin's statements.", STRINGS)
     ] = ()

@@ -34,8 +34,9 @@ class Config(GoogleConfig):
     username_template: Annotated[
         str,
         Field(
-            "Template for the IDs of new service accounts. By default, they consist of vault, the roleset "
-            "name and the time."
+            "Template for the IDs of new service accounts. By default, they consist of vault, the roleset name and "
+            "the time. It can use .RoleName and .DisplayName, and must give 6 to 30 lowercase letters, digits and "
+            "hyphens."
         ),
     ] = ""
     service_account_email: Annotated[

@@ -61,7 +61,9 @@ class Role(Settings):
             form_choices=("Role", "ClusterRole"),
         ),
     ] = ""
-    name_template: Annotated[str, Field("Template for the names of new objects.")] = ""
+    name_template: Annotated[
+        str, Field("Template for the names of new objects. It can use .RoleName and .DisplayName.")
+    ] = ""
     extra_labels: Annotated[dict[str, str] | None, Field("Additional labels for new objects.", PAIRS)] = None
     extra_annotations: Annotated[dict[str, str] | None, Field("Additional annotations for new objects.", PAIRS)] = None
     token_default_ttl: Annotated[int, Field("Default TTL of tokens. 0 uses the mount's setting.", SECONDS)] = 0

@@ -46,7 +46,9 @@ class Config(AutomatedRotation, DirectorySettings):
     credential_type: Annotated[
         str, Field("For racf, whether to rotate passwords or password phrases.", choices=_CREDENTIAL_TYPES)
     ] = "password"
-    password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
+    password_policy: Annotated[
+        str, Field("Password policy for new passwords. By default, they have 64 characters.")
+    ] = ""
     length: Annotated[int, Field("Length of new passwords without a policy.", deprecated=True)] = 0
     starttls: shared.StartTls = False
     insecure_tls: shared.InsecureTls = False

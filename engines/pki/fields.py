@@ -14,7 +14,11 @@ class NameFields(Params):
     """The requested names, which ``names.requested_names`` parses."""
 
     common_name: Annotated[
-        str, Field("Common name of the subject. In leaf certificates, a host name or e-mail address is also a SAN.")
+        str,
+        Field(
+            "Common name of the subject. In leaf certificates, a host name or e-mail address is also a SAN. A host "
+            "name of more than 64 characters is only a SAN. Internationalized names are converted to Punycode."
+        ),
     ] = ""
     alt_names: Annotated[
         str,

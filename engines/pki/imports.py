@@ -29,7 +29,10 @@ class BundleFields(Params):
 class ImportRoutes(CaGenerationBase):
     @update("issuers/import/bundle", "config/ca")
     async def import_bundle(self, req: Request, p: BundleFields) -> Response:
-        """Import CA certificates and their private keys."""
+        """Import CA certificates and their private keys.
+
+        RSA keys are fully validated, including a primality test of their factors.
+        """
         return await self._import_parsed_bundle(req, await pem.bundle(_require_pem_bundle(p)))
 
     @update("issuers/import/cert")

@@ -34,7 +34,10 @@ class WithKey(Revocation):
 class RevocationRoutes(CrlStore):
     @update("revoke")
     async def revoke_one(self, req: Request, p: Revocation) -> Response:
-        """Revoke a certificate."""
+        """Revoke a certificate.
+
+        Revoking the certificate of an issuer also requires the update capability on issuer/ID/revoke.
+        """
         certificate = await self._resolve_certificate(req, p)
         for issuer in (await self.authorities(req.storage)).issuers.values():
             if issuer.certificate == certificate and not issuer.revoked:

@@ -36,7 +36,13 @@ class RoleFields(Params):
 
     issuer_ref: Annotated[str, Field("Name or id of the issuer that signs the certificates.")] = DEFAULT
     ttl: Annotated[int, Field("Default TTL of certificates. 0 uses the mount's setting.", SECONDS)] = 0
-    max_ttl: Annotated[int, Field("Maximum TTL of certificates. 0 uses the mount's setting.", SECONDS)] = 0
+    max_ttl: Annotated[
+        int,
+        Field(
+            "Maximum TTL of certificates. 0 uses the mount's setting. Longer requests are shortened, with a warning.",
+            SECONDS,
+        ),
+    ] = 0
     allow_localhost: Annotated[bool, Field("Allow the names localhost and localdomain.")] = True
     allowed_domains: Annotated[
         list[str], Field("Domains to which allow_bare_domains, allow_subdomains and allow_glob_domains refer.")
@@ -45,7 +51,9 @@ class RoleFields(Params):
     allow_globs_in_identity_templates: Annotated[bool, Field("Allow + and * in the values of identity templates.")] = (
         False
     )
-    allow_bare_domains: Annotated[bool, Field("Allow the names in allowed_domains themselves.")] = False
+    allow_bare_domains: Annotated[
+        bool, Field("Allow the names in allowed_domains themselves, and email addresses in them.")
+    ] = False
     allow_subdomains: Annotated[bool, Field("Allow subdomains of allowed_domains, including wildcard names.")] = False
     allow_glob_domains: Annotated[
         bool, Field("Allow names that match a pattern in allowed_domains, such as ftp*.example.com.")

@@ -23,7 +23,9 @@ class Connection(AutomatedRotation):
         default="", repr=False
     )
     password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
-    username_template: Annotated[str, Field("Template for the names of new users.")] = ""
+    username_template: Annotated[
+        str, Field("Template for the names of new users. It can use .RoleName and .DisplayName.")
+    ] = ""
 
     def root_credentials(self, pending: Sequence[str] = ()) -> RootCredentials:
         """Return the root user's credentials, with the stored password followed by the ``pending`` ones.

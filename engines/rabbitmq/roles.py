@@ -30,7 +30,9 @@ _MAP = replace(OBJECT, parse=_parse_map)
 class Role(Settings):
     """A stored role."""
 
-    tags: Annotated[str, Field("Comma-separated RabbitMQ management tags.", COMMA_TEXT)] = ""
+    tags: Annotated[
+        str, Field("Comma-separated tags for the management UI, such as management or monitoring.", COMMA_TEXT)
+    ] = ""
     vhosts: Annotated[
         Mapping[str, Any], Field('Permissions for each virtual host: {"/": {"write": ".*", "read": ".*"}}.', _MAP)
     ] = field(default_factory=dict)

@@ -54,7 +54,11 @@ class RoleFields(Params):
     allow_bare_domains: Annotated[bool, Field("Allow the names in allowed_domains themselves.")] = False
     allow_subdomains: Annotated[bool, Field("Allow subdomains of allowed_domains.")] = False
     allow_empty_principals: Annotated[
-        bool, Field("Allow certificates without principals, which are valid for every user or host.")
+        bool,
+        Field(
+            "Allow certificates without principals. OpenSSH before 10.3 accepts them for every user or host, and "
+            "later versions reject them."
+        ),
     ] = False
     allow_commas_in_identity_templates: Annotated[
         bool, Field("Allow commas in the values of identity templates, so that a value can be a list.")
@@ -70,9 +74,9 @@ class RoleFields(Params):
     allowed_extensions: Annotated[
         str, Field("Comma-separated extensions that clients may request. * allows all.", COMMA_TEXT)
     ] = ""
-    default_extensions: Annotated[dict[str, str], Field("Extensions to use if the request specifies none.", PAIRS)] = (
-        field(default_factory=dict)
-    )
+    default_extensions: Annotated[
+        dict[str, str], Field("Extensions to use if the request specifies none, such as permit-pty.", PAIRS)
+    ] = field(default_factory=dict)
     default_extensions_template: Annotated[bool, Field("Fill in identity templates in default_extensions.")] = False
     allowed_critical_options: Annotated[str, Field(
         "Critical options that clients may set, separated by commas. If empty, they may set all but the default ones.",

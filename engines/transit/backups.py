@@ -28,7 +28,9 @@ def _lost_versions(key: Key, backup: Key) -> str:
 class Backup(Params):
     name: Annotated[str, Field("Name of the restored key; by default its original name.")] = ""
     backup: Annotated[str, Field("The backup, as the backup endpoint returned it.", sensitive=True)] = ""
-    force: Annotated[bool, Field("Replace an existing key of this name.")] = False
+    force: Annotated[
+        bool, Field("Replace an existing key of this name. Its versions that are not in the backup are lost.")
+    ] = False
 
 
 class BackupRoutes(KeyStore):
@@ -52,7 +54,11 @@ class BackupRoutes(KeyStore):
 
     @update("restore[/{name:some}]")
     async def restore_key(self, req: Request, p: Backup) -> Response | None:
-        """Restore a key from a backup, under its original name or a new one."""
+        """Restore a key from a backup, under its original name or a new one.
+
+        Validating an RSA key takes up to 0.1 s for each version, so a key with hundreds of versions may need a longer
+        max_request_duration.
+        """
         if not p.backup:
             raise InvalidRequest("'backup' must be supplied")
         key = await backup_format.load(p.backup)

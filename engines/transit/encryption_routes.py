@@ -132,6 +132,9 @@ class CipherRoutes(KeyRoutes):
         key.
 
         The plaintext is not returned. Associated data is not supported.
+
+        Rewrapping from pkcs1v15 also requires the update capability under decrypt/, because its errors reveal
+        plaintexts.
         """
         if p.batch_input is None and not p.ciphertext:
             raise InvalidRequest(_NO_CIPHERTEXT)

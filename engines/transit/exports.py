@@ -27,7 +27,14 @@ _VERSION = Field(
 class ExportedKey(KeyName):
     type: Annotated[str, Field(f"What to export: {', '.join(_EXPORT_TYPES)}.")]
     version: Annotated[str, _VERSION] = ""
-    format: Annotated[str, Field("Output format: raw, der or pem. Defaults to the usual format for the key type.")] = ""
+    format: Annotated[
+        str,
+        Field(
+            "Output format: raw, or der or pem for PKCS #8 and SubjectPublicKeyInfo. By default, RSA keys are in PKCS "
+            "#1, ECDSA keys in SEC 1, and their public keys in SubjectPublicKeyInfo, all in PEM. Symmetric and "
+            "Ed25519 keys are raw bytes in base64."
+        ),
+    ] = ""
 
 
 class WrappedKey(Params):
@@ -40,7 +47,10 @@ class WrappedKey(Params):
 class ExportRoutes(KeyStore):
     @read("export/{type}/{name}[/{version:some}]")
     async def export_key(self, req: Request, p: ExportedKey) -> dict[str, Any]:
-        """Export an exportable key in plaintext, or the public key or certificate chain of any key."""
+        """Export an exportable key in plaintext, or the public key or certificate chain of any key.
+
+        The type is encryption-key, signing-key, hmac-key, cmac-key, public-key or certificate-chain.
+        """
         if p.type not in _EXPORT_TYPES:
             raise InvalidRequest(f"invalid export type: {p.type[:64]}")
         if p.format not in key_material.FORMATS:

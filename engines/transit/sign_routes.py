@@ -47,7 +47,13 @@ class SchemeParams(KeyName, batch.BatchParams):
         "Salt length for PSS: auto (the maximum when signing, any length when verifying), hash (the "
         "length of the hash), or a number of bytes.",
     )] = "auto"  # fmt: skip
-    prehashed: Annotated[bool, Field("Whether the data is already hashed.")] = False
+    prehashed: Annotated[
+        bool,
+        Field(
+            "Whether the data is already hashed. For RSA, the digest must be from hash_algorithm. Ed25519 signs it as "
+            "ordinary data."
+        ),
+    ] = False
 
     @property
     def hash_name(self) -> str:

@@ -45,6 +45,7 @@ def next_time(expression: str, after: float) -> float:
 
     # Vault runs a schedule whenever the local clock shows a matching time: never if daylight saving time skips that
     # time, and twice if it repeats. So cronsim gets local times without a zone, and each match is converted afterwards.
+    # Unlike in Vault, this also holds where clocks change at midnight, within an hour, or by other than one hour.
     # If the clock is about to be set back, local times that have already passed will occur again, so the search starts
     # with the smaller of today's and tomorrow's UTC offsets. It ends at the first local time whose first occurrence is
     # in the future, because all later local times occur after that.

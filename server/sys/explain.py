@@ -29,7 +29,7 @@ _UNKNOWN_OPERATION_WARNING = (
 class ExplainParams(Params):
     token: Annotated[str, Field("The token.", sensitive=True)] = ""
     accessor: Annotated[str, Field("Accessor of the token, instead of the token.")] = ""
-    path: Annotated[str, Field("The path of the request.")] = ""
+    path: Annotated[str, Field("The path of the request. It may start with a namespace.")] = ""
     operation: Annotated[str, Field("Operation to check: create, read, update, patch, delete, list or scan.")] = "read"
     parameters: Annotated[dict[str, Any], Field("Body or query of the request, for rules about parameters.")] = field(
         default_factory=dict

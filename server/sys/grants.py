@@ -138,6 +138,9 @@ class GrantRoutes(SystemRoutes):
 
         A policy with flags (wildcard, extra_rules, expires or invalid_path) does not have the effect of the grant that
         it was meant to be, and cannot be converted. Policies that the caller may not read are left out.
+
+        wildcard means that the name contains *, + or a template. extra_rules means that the policy was edited, or that
+        the name contains a quote or backslash. invalid_path means that the path is too long for a grant, or invalid.
         """
         generated = await _generated_policies(req, await _requested_holder(req, p))
         return {"policies": {name: _describe(policy) for name, policy in generated.items()}}
@@ -147,6 +150,10 @@ class GrantRoutes(SystemRoutes):
         """Replace the generated policies of an entity or group with grants. The policies are detached, not deleted.
 
         This requires the same capabilities as replacing all grants, and read on the policies.
+
+        A policy is skipped if any other policy has a rule for a part of its path, if a policy that the holder can have
+        restricts the path or has a wider rule that denies it or allows more, or if the holder has a different grant for
+        it.
         """
         holder = await _requested_holder(req, p)
         await holders.authorize_granting(req, holder)

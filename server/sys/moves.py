@@ -38,7 +38,13 @@ class CopyParams(Params):
 
 
 class MoveParams(CopyParams):
-    dry_run: Annotated[bool, Field("Only report whose access the move would change. Nothing is moved.")] = False
+    dry_run: Annotated[
+        bool,
+        Field(
+            "Only report whose access the move would change. Nothing is moved. Holders whose grants the caller may "
+            "not read are only counted."
+        ),
+    ] = False
 
 
 class _KvLocation(NamedTuple):
@@ -77,6 +83,9 @@ class MoveRoutes(SystemRoutes):
 
         This requires the read capability on the data of each secret, create on its new path, delete on its metadata,
         and list on the folder. Grants follow only if the caller may change them. A warning reports who loses access.
+
+        Custom metadata and settings also require create on the new metadata, settings require read on the old metadata,
+        and deleted versions require update under undelete/. Otherwise, a move follows the rules of sys/copy.
         """
         return await self._transfer(req, p, remove=True, dry_run=p.dry_run)
 
@@ -86,6 +95,13 @@ class MoveRoutes(SystemRoutes):
 
         This requires the read capability on the data of each secret, create on the path of its copy, and list on the
         folder.
+
+        Custom metadata, settings and deleted versions are omitted, with a warning, unless the caller has the
+        capabilities that sys/move requires for them. The authors of versions are kept only if the caller can read the
+        old metadata.
+
+        Each secret is read and written by subrequests, which are audited and count toward rate limits. The
+        destination's delete_version_after counts from the time of the copy, unless a version is already due earlier.
         """
         return await self._transfer(req, p, remove=False)
 

@@ -38,8 +38,8 @@ class SearchParams(Params):
         "case-sensitive."
     )] = ""  # fmt: skip
     data: Annotated[bool, Field(
-        "If true, also searches usernames and addresses in secret data, and returns them in the data "
-        "field."
+        "If true, also searches usernames and addresses in secret data, and returns them in the data field. Only "
+"the host name of a URL is searched."
     )] = False  # fmt: skip
     folder: Annotated[str, Field("Search only in this folder, such as secret/shop.")] = ""
     expires_within: Annotated[int, Field(
@@ -69,7 +69,11 @@ class _SearchResult:
 class SearchRoutes(SystemRoutes):
     @read("search", in_namespaces=True, any_token=True, node="any")
     async def search(self, req: TenantRequest, p: SearchParams) -> Response:
-        """Find secrets by name and custom metadata, in all mounts. Secrets that the caller may not see are left out."""
+        """Find secrets by name and custom metadata, in all mounts. Secrets that the caller may not see are left out.
+
+        A caller sees the secrets in folders that it may list, and those whose exact path a rule lets it read. The audit
+        log records a list for each folder in the results, and a read for the metadata and data that they reveal.
+        """
         if not 1 <= p.limit <= _MAX_RESULTS:
             raise InvalidRequest(f"limit must be between 1 and {_MAX_RESULTS}")
         if len(p.query) > _MAX_QUERY_LENGTH:

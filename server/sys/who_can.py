@@ -57,6 +57,8 @@ class WhoCanRoutes(SystemRoutes):
 
         The response contains entities, auth method roles, and tokens that were not issued by a login. When querying by
         policy, it also contains groups.
+
+        Entries under a path that the caller may not list, such as auth/userpass/users, are counted but not named.
         """
         if p.policy:
             return await _policy_holders_response(req, p)

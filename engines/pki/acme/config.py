@@ -51,7 +51,11 @@ class AcmeSettings(Settings):
     )] = ()  # fmt: skip
     challenge_permitted_ip_ranges: Annotated[
         tuple[str, ...],
-        Field("The only CIDR blocks that validation may connect to. If empty, there is no such limit.", LIMITS),
+        Field(
+            "The only CIDR blocks that validation may connect to. If empty, there is no such limit. Addresses that "
+            "are blocked by default must also be in allowed_addresses.",
+            LIMITS,
+        ),
     ] = later_field(())
     challenge_excluded_ip_ranges: Annotated[
         tuple[str, ...], Field("CIDR blocks that validation may not connect to, whatever other settings allow.", LIMITS)

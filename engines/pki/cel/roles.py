@@ -75,7 +75,11 @@ class CelRoutes(CelEngine, IssuanceBase):
 
     @update("cel/roles/{name}")
     async def write_cel_role(self, req: Request, p: CelRole) -> dict[str, Any]:
-        """Create or replace a role. Its program decides which certificates clients get: nothing else limits them."""
+        """Create or replace a role. Its program decides which certificates clients get: nothing else limits them.
+
+        Besides template, the ValidationOutput that it returns can set issuer_ref, key_type, key_bits, signature_bits,
+        use_pss, no_store, generate_lease and warnings.
+        """
         checked = await self.validate_program(p.cel_program)
         req.storage.put(CEL_ROLES + p.name, orjson.dumps(checked))
         return {"name": p.name, "cel_program": checked}

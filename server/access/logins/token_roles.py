@@ -56,7 +56,13 @@ class Role(Settings):
         int, Field("Explicit maximum TTL of tokens created with this role.", SECONDS, aliases=("explicit_max_ttl",))
     ] = 0
     token_period: Annotated[
-        int, Field("If set, the role creates periodic tokens with this period.", SECONDS, aliases=("period",))
+        int,
+        Field(
+            "If set, the role creates periodic tokens with this period. Renewals use its current value, unless the "
+            "token was created with a shorter period.",
+            SECONDS,
+            aliases=("period",),
+        ),
     ] = 0
     token_bound_cidrs: Annotated[
         tuple[str, ...],
