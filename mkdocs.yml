@@ -58,6 +58,7 @@ nav:
           - pki.md
           - acme.md
           - databases.md
+          - database-plugins.md
           - ssh.md
           - totp.md
           - aws.md

@@ -22,7 +22,7 @@ from caveau.tests.engines.database.conformance import HOUR, ConformanceWithState
 from caveau.tests.mariadb import mariadb
 from caveau.tests.server.harness import Server
 
-DOCS = (Path(caveau.__file__).parent / "docs" / "databases.md").read_text()
+DOCS = (Path(caveau.__file__).parent / "docs" / "database-plugins.md").read_text()
 CREATE = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT ON mysql.* TO '{{name}}'@'%'"
 
 

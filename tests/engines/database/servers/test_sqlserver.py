@@ -22,7 +22,7 @@ from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
 from caveau.tests.tools import require
 
-DOCS = (Path(caveau.__file__).parent / "docs" / "databases.md").read_text()
+DOCS = (Path(caveau.__file__).parent / "docs" / "database-plugins.md").read_text()
 CREATE = re.search(r'roles/mssql [^"]*"(.*?)"', DOCS, re.DOTALL)[1]
 
 
