@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 import os
 import pwd
-import re
 import secrets
 import shutil
 from collections.abc import Iterable
@@ -14,6 +13,7 @@ from pathlib import Path
 from string import Template
 
 from ...framework.host.files import write_private
+from ...framework.public_suffixes import registrable_domain
 from .service import run_tool
 from .site import SERVICE_USER, Site
 
@@ -22,8 +22,6 @@ _GENERATED_MARKER = "# Written by caveau setup."
 _HOME_DOMAINS = ("fritz.box", "home", "home.arpa", "internal", "lan", "local", "localdomain", "localhost")
 _HOME_NETWORKS = ("10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16",
                   "::1/128", "fc00::/7", "fe80::/10")  # fmt: skip
-# public suffixes such as co.uk and com.au, under which anyone can register
-_PUBLIC_SUFFIX = re.compile(r"\w{1,3}\.\w\w")
 _PASSWORD_ALPHABET = "abcdefghijkmnpqrstuvwxyz23456789"  # without look-alike characters
 
 
@@ -88,7 +86,7 @@ def name_constraints(names: Iterable[str]) -> tuple[list[str], list[str]]:
             address = ip_address(name)
         except ValueError:
             parent_domain = name.partition(".")[2]
-            domain = parent_domain if "." in parent_domain and not _PUBLIC_SUFFIX.fullmatch(parent_domain) else name
+            domain = parent_domain if parent_domain and registrable_domain(parent_domain) else name
             if not any(f".{domain}".endswith(f".{allowed}") for allowed in domains):
                 domains.append(domain)
         else:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import field
 from typing import Annotated, Any, Final
 from urllib.parse import urlsplit
 
 from ...framework import Engine, Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, existing
+from ...framework.public_suffixes import registrable_domain
 from ...framework.wire import MAP
 from ..access.requests.request import LogicalRequest, Outcome, ParentRequest
 from .passkeys import ceremonies
@@ -31,7 +33,8 @@ class ConfigParams(Params):
         tuple[str, ...], Field("Addresses at which users open the web UI, such as https://vault.example.com.")
     ] = ()
     rp_id: Annotated[str, Field(
-        "Relying party ID: the host name of every origin, or a parent domain. Changing it invalidates all passkeys. "
+        "Relying party ID: the host name of every origin, or a parent domain that is not a public suffix such as "
+        "home.arpa. Changing it invalidates all passkeys. "
         "Defaults to the current value, or else to the host name of the first origin."
     )] = ""  # fmt: skip
 
@@ -64,6 +67,7 @@ class PasskeyLoginRoutes(Engine):
                     f"{origin} is not in the domain {rp_id}; set rp_id (the WebAuthn relying party ID) to a domain"
                     " that every address in the origins parameter belongs to"
                 )
+        await asyncio.to_thread(_check_registrable, rp_id, hosts.values())
         req.tenant.identity.passkeys.config.put(req.root, CONFIG_NAME, RelyingParty(rp_id, tuple(hosts)))
         if old is not None and old.rp_id != rp_id:
             return Response(warnings=[f"The passkeys that were created for {old.rp_id} no longer work."])
@@ -137,6 +141,16 @@ async def _log_in(req: AccountRequest, account: Account) -> Response:
         outcome=Outcome(passkey_verified=True),
     )
     return await req.tenant.handle_subrequest(login)
+
+
+def _check_registrable(rp_id: str, hosts: Iterable[str]) -> None:
+    """Raise InvalidRequest if ``rp_id`` is a parent domain that browsers do not let one of the hosts claim."""
+    for host in hosts:
+        if host != rp_id and not f".{rp_id}".endswith(f".{registrable_domain(host) or host}"):
+            raise InvalidRequest(
+                f"browsers do not let {host} create passkeys for {rp_id}, because of a public suffix; set rp_id to"
+                f" {host}, or give all servers names in a domain of your own, such as node1.vault.{rp_id}"
+            )
 
 
 def _parse_origin(address: str) -> tuple[str, str]:

@@ -34,7 +34,9 @@ MAX_PASSKEYS: Final = 20  # for each entity
 _MAX_NAME_LENGTH: Final = 64
 _MAX_CREDENTIAL_BYTES: Final = 16 * 1024  # of its JSON
 _MAX_CREDENTIAL_ID_BYTES: Final = 1023  # WebAuthn, section 7.1
-_ALGORITHMS: Final = (-8, -7, -257)  # COSE's EdDSA, ES256 and RS256
+# COSE's ES256, EdDSA and RS256. Authenticators take the first that they support, and a password manager may sync the
+# passkey to an app that supports only ES256.
+_ALGORITHMS: Final = (-7, -8, -257)
 
 
 class PasskeyRejected(InvalidRequest):

@@ -13,6 +13,7 @@ from caveau.cli.setup.configuration import name_constraints
         ("example.com", "example.com"),
         ("vault.example.com", "example.com"),
         ("example.co.uk", "example.co.uk"),  # not all of co.uk
+        ("nas.duckdns.org", "nas.duckdns.org"),
         ("nas.example.co.uk", "example.co.uk"),
     ],
 )

@@ -219,10 +219,18 @@ async def test_origins_at_which_browsers_offer_no_passkeys_are_rejected(server):
         ({"origins": "https://vault.example.com:port"}, "not a valid URL"),
         ({"origins": "https://myvault.example.com"}, "not in the domain"),
         ({"rp_id": "com"}, "not in the domain"),
+        ({"origins": "https://vault.home.arpa", "rp_id": "home.arpa"}, "public suffix"),
+        ({"origins": "https://vault.me.duckdns.org", "rp_id": "duckdns.org"}, "public suffix"),
         ({"origins": []}, "1 to 20"),
     ):
         with pytest.raises(InvalidRequest, match=message):
             await server.call("update", CONFIG, config)
+
+
+@pytest.mark.parametrize(("host", "rp_id"), [("nas", "nas"), ("a.vault.home.arpa", "vault.home.arpa")])
+async def test_names_on_a_home_network_are_accepted(server, host, rp_id):
+    await server.call("update", CONFIG, {"origins": f"https://{host}", "rp_id": rp_id})
+    assert (await server.post("identity/passkey/challenge"))["rpId"] == rp_id
 
 
 async def test_a_passkey_cannot_log_in_as_another_user(server):
