@@ -17,8 +17,9 @@ from ..flags import Flag
 from ..invocation import Invocation
 from . import configuration, damaged_data, installation, plan, recovery, report
 from .first_login import LocalServer
+from .new_name import plan_name_change
 from .service import Service, select_service
-from .site import Site
+from .site import Site, check_name
 from .undo import undo
 
 _FLAGS = (
@@ -32,6 +33,13 @@ _FLAGS = (
         "strings",
         "Host name or IP address at which clients reach this machine. May be repeated. Defaults to the "
         "machine's host names and IP addresses.",
+    ),
+    Flag(
+        "new-name",
+        "string",
+        "Change the address of an existing server to this host name or IP address. The name is added to the server's "
+        "certificate, and replaces the host in api_addr, and therefore in the OIDC issuer.",
+        placeholder="name",
     ),
     Flag(
         "new-password",
@@ -109,8 +117,14 @@ def _setup(run: Invocation, site: Site) -> int:
     replaces_data = complete and snapshot is not None and not data_lost
     if snapshot and not snapshot.is_file():
         raise CommandError(f"-restore: file not found: {snapshot}", 1)
+    new_name = run.flags.get_string("new-name").lower()
+    name_change = plan_name_change(site, runner, check_name("new-name", new_name)) if new_name else None
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, snapshot), flush=True)
+    if name_change:
+        print(name_change.describe(), flush=True)
+    elif complete and run.flags.get_strings("name"):
+        print("\n-name applies only to a new server. To change the address of this one, use -new-name.", flush=True)
     if replaces_data:
         print("\nThis stops the server. If its data is damaged, it is moved aside and replaced with the snapshot.\n"
               f"To keep the newer writes that are still readable, run this instead: caveau operator repair "
@@ -136,9 +150,11 @@ def _setup(run: Invocation, site: Site) -> int:
         _verify_snapshot(run, site, snapshot)
     if run.flags.get_bool("new-password"):
         configuration.write_secret(site, site.password_file, configuration.generate_password())
+    if name_change:
+        configuration.write_secret(site, site.config_file, name_change.config)
     local_server = LocalServer(site)
     print("\nStarting the server ...", file=sys.stderr)
-    runner.start(restart=changed or data_lost)
+    runner.start(restart=changed or data_lost or name_change is not None)
     try:
         local_server.wait_until_ready(runner)
         if local_server.version() != __version__:  # upgraded in place while the server was running
@@ -151,12 +167,16 @@ def _setup(run: Invocation, site: Site) -> int:
         certificate = local_server.fetch_ca_certificate()
         if certificate is not None or not site.ca_file.exists():  # clients need the file to reach a damaged server
             write_private(site.ca_file, certificate or b"", 0o644)
-            local_server.wait_until_ready(runner, site.ca_file)
+            local_server.wait_until_ready(runner, site.ca_file, new_name)
     finally:
         runner.finish()
     if site.system:
         report.PROFILE_PATH.write_text(f"{report.shell_exports(site, local_server)}\n")
-    print(report.next_steps(site, local_server, runner))
+    if name_change:
+        print(f"{runner.status_message()}\n\nPoint {new_name} to this machine in your network's DNS, and log in at "
+              f"{name_change.address}/ui/#/account to turn on passkeys.")  # fmt: skip
+    else:
+        print(report.next_steps(site, local_server, runner))
     return 0
 
 

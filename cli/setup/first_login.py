@@ -38,11 +38,11 @@ class LocalServer:
         self.local, self.address = local, config.api_addr
         self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
 
-    def wait_until_ready(self, service: Service, ca_file: Path | None = None) -> None:
+    def wait_until_ready(self, service: Service, ca_file: Path | None = None, name: str = "") -> None:
         """Wait until the server is unsealed, self-initialized and has its final certificate.
 
-        With ``ca_file``, also wait until that CA verifies the certificate. Raises CommandError if the service stops or
-        the timeout expires.
+        With ``ca_file``, also wait until that CA verifies the certificate, and with ``name``, until the certificate
+        has that name. Raises CommandError if the service stops or the timeout expires.
         """
         from ...server.process.certificates.pair import CertificatePair
 
@@ -53,7 +53,9 @@ class LocalServer:
         while True:
             pair = CertificatePair.read(self._certificate) if self._certificate else None
             problem = "it has no certificate yet"
-            if not (pair and pair.is_temporary):
+            if pair and name and not pair.renewal_time([name], "pki"):
+                problem = f"it has no certificate for {name} yet"
+            elif not (pair and pair.is_temporary):
                 try:
                     client.request("GET", "sys/health")
                     return

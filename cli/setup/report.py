@@ -73,7 +73,8 @@ def next_steps(site: Site, local_server: LocalServer, runner: Service) -> str:
         f"  {shell_exports(site, local_server)}\n"
         f"  {caveau} login -method=userpass username=admin\n"
         f"  {caveau} kv put -mount=secret wifi password=hunter2\n\n"
-        f'Then enable two-factor authentication for admin: in the web UI, or with "{caveau} mfa enable".\n\n'
+        f"Then set up passkeys and two-factor authentication at {local_server.address}/ui/#/account\n"
+        "Do this before you add users and applications, because passkeys may need another address.\n\n"
         f"{trust_advice}\n\n"
         f"Copy {site.snapshots} to another machine regularly, and store the unseal key separately.\n"
         "Anyone who has both can read every secret. Without the key, a snapshot cannot be restored."

@@ -37,10 +37,7 @@ class Site(NamedTuple):
         """
         names = flags.get_strings("name")
         for name in names:
-            if not _NAME.fullmatch(name):
-                raise CommandError(
-                    f"-name must be a host name or an IP address, such as vault.home or 192.168.1.5: {name}", 1
-                )
+            check_name("name", name)
         port = flags.get_int("port") or 8200
         if not 1024 <= port < 65535:
             raise CommandError("-port must be from 1024 to 65534", 1)
@@ -93,6 +90,15 @@ class Site(NamedTuple):
         """The address for clients on other machines."""
         host = self.names[0] if self.names else "127.0.0.1"
         return f"https://{f'[{host}]' if ':' in host else host}:{self.port}"
+
+
+def check_name(flag: str, name: str) -> str:
+    """Return the value of a flag. Raises CommandError unless it is a host name or an IP address."""
+    if not _NAME.fullmatch(name):
+        raise CommandError(
+            f"-{flag} must be a host name or an IP address, such as vault.home or 192.168.1.5: {name}", 1
+        )
+    return name
 
 
 def is_port_in_use(port: int) -> bool:

@@ -7,7 +7,6 @@ import contextlib
 import hashlib
 from collections.abc import Sequence
 from functools import partial
-from typing import Any
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -62,12 +61,13 @@ async def permitted_names(tenant: Tenant | None, path: str, names: Sequence[str]
         constraints = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
     except (CaveauError, ValueError, x509.ExtensionNotFound):
         return names
-    return [name for name in names if not forbidden_names(_names_by_type(name), constraints)] or names
+    return [name for name in names if is_permitted(name, constraints)] or names
 
 
-def _names_by_type(name: str) -> dict[type[x509.GeneralName], list[Any]]:
-    """Return ``name`` keyed by its X.509 general name type, as the name constraints check expects."""
-    return {type(general_name): [general_name.value] for general_name in alternative_names([name])}
+def is_permitted(name: str, constraints: x509.NameConstraints) -> bool:
+    """Return whether name constraints permit a host name or IP address."""
+    by_type = {type(general_name): [general_name.value] for general_name in alternative_names([name])}
+    return not forbidden_names(by_type, constraints)
 
 
 async def is_rejected_by_clients(tenant: Tenant | None, path: str, pair: CertificatePair) -> bool:

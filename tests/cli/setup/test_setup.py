@@ -274,6 +274,7 @@ def test_another_server_is_left_alone(manual_setup, home, existing, message):
 @pytest.mark.parametrize(("arguments", "message"), [
     (["-name=https://a"], "-name must be"),
     (["-name=a b"], "-name must be"),
+    (["-new-name=vault.lan"], "already set up"),
     (["-port=80"], "-port must be"),
     (["-delete-data"], "needs -undo"),
     (["-allow-incomplete"], "needs -restore"),
@@ -284,6 +285,35 @@ def test_usage_errors_are_reported_before_anything_is_written(manual_setup, home
     assert rejected.returncode == 1
     assert message in rejected.stderr
     assert list(home.iterdir()) == []
+
+
+@pytest.mark.slow
+def test_a_new_name_reaches_the_certificate_and_the_oidc_issuer(manual_setup, home):
+    assert manual_setup("-yes", "-name=192.168.1.5").returncode == 0
+    config = home / ".config/caveau/caveau.hcl"
+    before = config.read_text()
+    for name, message in (("vault.example.org", "home.arpa"), ('a"b', "-new-name must be")):
+        assert message in manual_setup("-yes", f"-new-name={name}").stderr
+    assert "use -new-name" in manual_setup("-dry-run", "-name=vault.home.arpa").stdout
+    assert manual_setup("-dry-run", "-new-name=vault.home.arpa").returncode == 0
+    assert config.read_text() == before
+
+    result = manual_setup("-yes", "-new-name=Vault.home.arpa")
+    assert result.returncode == 0, result.stderr
+    script = f"""{CAVEAU} server -config={config} >log 2>&1 &
+        until {CAVEAU} status; do sleep 0.1; done >&2
+        {CAVEAU} read -tls-server-name=vault.home.arpa -format=raw "$DISCOVERY"
+        {CAVEAU} setup -yes -new-name=other.lan 2>denied
+        kill $! && wait
+    """
+    environment = manual_setup.environment | {
+        "VAULT_ADDR": f"https://127.0.0.1:{manual_setup.port}",
+        "VAULT_CACERT": str(config.with_name("ca.pem")),
+        "DISCOVERY": "identity/oidc/provider/default/.well-known/openid-configuration",
+    }
+    session = subprocess.run(["sh", "-c", script], env=environment, cwd=home, capture_output=True, text=True)
+    assert f'"https://vault.home.arpa:{manual_setup.port}/v1/identity/oidc/' in session.stdout, session.stderr
+    assert "stop it" in (home / "denied").read_text()
 
 
 @pytest.mark.slow
