@@ -87,12 +87,14 @@ class User(StoredRole):
     """A stored user: a bcrypt hash and token settings. ``must_change`` is ``must_change_password`` in the API.
 
     ``passkey_binding`` is a random value that the user's passkeys must match (see ``server/identity/passkeys``). If an
-    earlier release drops it, they no longer replace the password.
+    earlier release drops it, they no longer replace the password. ``passkey_only`` means that the password is a random
+    value that nobody knows. It grants nothing.
     """
 
     hash: str = field(default="", repr=False)
     must_change: bool = later_field(False, ignorable=True)
     passkey_binding: str = later_field("", ignorable=True)
+    passkey_only: bool = later_field(False, ignorable=True)
 
 
 class Userpass(Engine):
@@ -208,6 +210,14 @@ class Userpass(Engine):
         """Delete the value that the user's passkeys must match. Raises NotFound."""
         storage.put(f"user/{username}", replace(await self._require_user(storage, username), passkey_binding="").dump())
 
+    async def mark_passkey_only(self, storage: View, username: str) -> None:
+        """Record that nobody knows the user's current password. Raises NotFound."""
+        storage.put(f"user/{username}", replace(await self._require_user(storage, username), passkey_only=True).dump())
+
+    async def is_passkey_only(self, storage: ReadView, username: str) -> bool:
+        user = await self._get_user(storage, username)
+        return user is not None and user.passkey_only
+
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the user's current TTLs for a token renewal. Raises InvalidRequest if the user was
         deleted or the user's policies have changed.
@@ -296,7 +306,7 @@ def _must_change_data(user: User) -> dict[str, Any]:
 
 async def _with_password(user: User, p: NewPassword) -> User:
     """Return the user with the hash of the new password and the requested ``must_change`` flag."""
-    return replace(user, hash=await resolve_password_hash(p), must_change=p.must_change_password)
+    return replace(user, hash=await resolve_password_hash(p), must_change=p.must_change_password, passkey_only=False)
 
 
 @cache

@@ -147,7 +147,10 @@ async def _add_passkey(
 ) -> None:
     """Store an invited user's passkey. Raises InvalidRequest if it is invalid or cannot replace the password."""
     profile = existing(await req.tenant.identity.profile(req.root, entity_id))
-    binding = await existing(account_on(mount, profile)).bind(req.root)
+    account = existing(account_on(mount, profile))
+    binding = await account.bind(req.root)
+    if not p.password:
+        await account.mark_passkey_only(req.root)
     passkey, _ = await ceremonies.register(
         req,
         _passkey_purpose(invitation),

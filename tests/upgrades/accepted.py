@@ -120,6 +120,10 @@ LISTED = {
     "Invalid passkey responses are rejected": SecurityFix(
         "the user handle was not checked, and a few bytes of CBOR could block the server"
     ),
+    "A passkey `rp_id` cannot be a public suffix": CorrectedResult("it was accepted, but browsers created no passkey"),
+    "A newly invited user who has no password cannot remove their last passkey": CorrectedResult(
+        "the user was locked out"
+    ),
     # Policies and grants
     "A `deny` always beats a grant": SecurityFix("a rule with higher priority hid a deny from grants"),
     "Grants follow a move only if the caller may change them": SecurityFix("a move could widen a user's access"),

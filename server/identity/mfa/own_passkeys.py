@@ -55,10 +55,12 @@ class OwnPasskeyRoutes(Engine):
         profile = await caller_profile(req)
         passkeys = await req.tenant.identity.passkeys.of(req.root, profile.id)
         mount, status = login_mount(req, profile), await two_factor_status(req.tenant, req.root, profile)
+        account = account_on(mount, profile) if mount else None
         return {
             "code_required": bool(status.enrolled),
+            "passkey_only": account is not None and await account.is_passkey_only(req.root),
             "passkeys": [await _format_passkey(req, profile, passkey) for passkey in passkeys],
-            "password_required": mount is not None and account_on(mount, profile) is not None,
+            "password_required": account is not None,
             "unavailable_reason": _unavailable_reason(req, profile, mount),
         }
 
@@ -116,6 +118,11 @@ class OwnPasskeyRoutes(Engine):
             raise InvalidRequest("you have no passkey with this ID")
         if len(removed) == caller.status.passkeys and caller.status.needs_passkey:
             raise InvalidRequest("this passkey is your only second factor; add another one before you remove it")
+        if caller.account is not None and await caller.account.is_passkey_only(req.root):
+            usable = await usable_passkeys(req.tenant, req.root, caller.profile)
+            binding = await caller.account.binding(req.root)
+            if [passkey for passkey in usable if passkey.binding == binding] == removed:
+                raise InvalidRequest("this passkey is your only way to log in; add another one before you remove it")
         await change_factors(req, caller.profile.id, Owner(p, p.password), remove_passkeys=removed)
 
     @update("mfa/self/passkeys/require", any_token=True)

@@ -15,6 +15,7 @@ from ....framework import Engine, Field, NoParams, Params, Response, list_, read
 from ....framework.errors import InvalidRequest, existing
 from ...access.requests.subrequests import Subrequests
 from ..base import list_response
+from ..passkeys.accounts import logs_in_only_with_passkeys
 from ..passkeys.records import Passkey
 from ..records import Profile, new_id
 from . import recovery_codes
@@ -81,7 +82,7 @@ class SelfServiceRoutes(Engine):
         status = await two_factor_status(req.tenant, req.root, profile)
         authenticator = await _caller_authenticator(req, status)
         reason = await _unavailable_reason(req, profile, status, authenticator)
-        return status.wire() | {"available": not reason, "unavailable_reason": reason}
+        return await _format_status(req, profile, status) | {"available": not reason, "unavailable_reason": reason}
 
     @update("mfa/self/generate", any_token=True, writes=False, node="active")
     async def generate_own_two_factor(self, req: ProofRequest, p: NoParams) -> Response:
@@ -177,7 +178,14 @@ class SelfServiceRoutes(Engine):
 async def _entity_status(req: ProofRequest, entity_id: str) -> dict[str, Any]:
     """Return an entity's name and 2FA status in the format of the API. Raises NotFound if it does not exist."""
     profile = existing(await req.tenant.identity.profile(req.root, entity_id))
-    return {"name": profile.entity.name} | (await two_factor_status(req.tenant, req.root, profile)).wire()
+    status = await two_factor_status(req.tenant, req.root, profile)
+    return {"name": profile.entity.name} | await _format_status(req, profile, status)
+
+
+async def _format_status(req: CoreRequest, profile: Profile, status: TwoFactorStatus) -> dict[str, Any]:
+    """Format a 2FA status for the API, with ``passkey_only`` if the user has no password for 2FA to protect."""
+    passkey_only = status.passkeys and await logs_in_only_with_passkeys(req.tenant, req.root, profile)
+    return status.wire() | ({"passkey_only": True} if passkey_only else {})
 
 
 async def require_manageable(req: ProofRequest) -> tuple[User, Authenticator]:

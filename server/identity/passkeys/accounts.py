@@ -26,6 +26,8 @@ class PasskeyAuthMethod(Protocol):
     async def passkey_binding(self, storage: ReadView, username: str) -> str: ...
     async def bind_passkeys(self, storage: View, username: str) -> str: ...
     async def unbind_passkeys(self, storage: View, username: str) -> None: ...
+    async def mark_passkey_only(self, storage: View, username: str) -> None: ...
+    async def is_passkey_only(self, storage: ReadView, username: str) -> bool: ...
     async def login_with_passkey(self, req: Request, username: str) -> Response: ...
 
 
@@ -49,6 +51,14 @@ class Account:
         """Delete the account's binding, so that its passkeys no longer replace the password. Raises NotFound."""
         await self.engine.unbind_passkeys(PrefixView(root, self.mount.prefix), self.username)
 
+    async def mark_passkey_only(self, root: View) -> None:
+        """Record that nobody knows the account's current password. Raises NotFound."""
+        await self.engine.mark_passkey_only(PrefixView(root, self.mount.prefix), self.username)
+
+    async def is_passkey_only(self, root: View) -> bool:
+        """Return whether the user chose a passkey instead of a password, and has not been given a password since."""
+        return await self.engine.is_passkey_only(PrefixView(root, self.mount.prefix), self.username)
+
     async def check_password(self, root: View, password: str, remote_address: str) -> None:
         """Raise InvalidCredentials unless the account can log in with this password from this address."""
         storage, data = PrefixView(root, self.mount.prefix), {"password": password}
@@ -71,3 +81,9 @@ async def bound_account(tenant: Scope, root: View, profile: Profile, passkey: Pa
             account = account_on(mount, profile)
             return account if account is not None and await account.binding(root) == passkey.binding else None
     return None
+
+
+async def logs_in_only_with_passkeys(tenant: Tenant, root: View, profile: Profile) -> bool:
+    """Return whether each of an entity's aliases is a userpass account without a password."""
+    accounts = filter(None, (account_on(mount, profile) for mount in tenant.router))
+    return 0 < sum([await account.is_passkey_only(root) for account in accounts]) == len(profile.aliases)

@@ -171,3 +171,39 @@ async def test_a_password_reset_and_its_invitation_do_not_bypass_the_second_fact
         await server.passkey_login(device)
     await server.post("identity/invitation/accept", token=invitation["invitation"]["token"], password="new")
     assert await server.validate_with(await server.password_login("new"), device)
+
+
+async def test_es256_is_offered_first(server):
+    options = await server.post(f"{OWN}/options", server.session, password=PASSWORD)
+    assert options["pubKeyCredParams"][0]["alg"] == -7
+
+
+async def test_a_user_who_chose_only_a_passkey_keeps_one_until_they_get_a_password(server):
+    async def passkey_only():
+        own = (await server.call("read", OWN, token=token)).data
+        status = (await server.call("read", f"identity/mfa/status/{bob['entity_id']}")).data
+        return own["passkey_only"], status.get("passkey_only", False)
+
+    bob = await server.post("identity/user", server.root, name="bob")
+    phone = await server.accept(bob)
+    token = (await server.passkey_login(phone))["client_token"]
+    assert await passkey_only() == (True, True)
+    with pytest.raises(InvalidRequest, match="only way to log in"):
+        await server.post(f"{OWN}/remove", token, id=phone.id, **await server.proof(phone, token))
+    laptop = await server.add_passkey(token=token, **await server.proof(phone, token))
+    await server.post(f"{OWN}/remove", token, id=phone.id, **await server.proof(laptop, token))
+
+    await server.post("sys/auth/other", server.root, type="userpass")
+    accessor = (await server.call("read", "sys/auth")).data["other/"]["accessor"]
+    alias = {"name": "bob", "mount_accessor": accessor, "canonical_id": bob["entity_id"]}
+    await server.post("identity/entity-alias", server.root, **alias)
+    assert await passkey_only() == (True, False)
+    await server.post("auth/userpass/users/bob/password", server.root, password=PASSWORD)
+    assert await passkey_only() == (False, False)
+
+
+async def test_an_invited_user_may_choose_both_a_passkey_and_a_password(server):
+    token = (await server.post("identity/user", server.root, name="bob"))["invitation"]["token"]
+    credential = Authenticator().create(await server.post("identity/invitation/passkey-options", token=token))
+    await server.post("identity/invitation/accept", token=token, credential=credential, password=PASSWORD)
+    assert not (await server.call("read", OWN, token=await log_in(server, "bob"))).data["passkey_only"]
