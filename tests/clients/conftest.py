@@ -193,6 +193,12 @@ def log_out(page: Browser, server: Server, script: str = "", *arguments: str) ->
     page.open(f"{server.address}/ui/")
 
 
+def choose_method(page: Browser, title: str) -> None:
+    """On the login page, choose an auth method from the list of all methods."""
+    page.click("Other ways to log in")
+    page.choose(title)
+
+
 @contextlib.contextmanager
 def openid_provider(node: Path, *redirect_uris: str) -> Iterator[str]:
     """Run a single-user OIDC provider based on ``oidc-provider``, and yield its address."""

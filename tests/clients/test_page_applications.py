@@ -110,7 +110,7 @@ def test_oauth2_proxy_with_the_copied_configuration(page, accessible, server, cl
         page.wait_for_text("Do you want to log out?")
         accessible()
         page.click("Log out")
-        page.wait_for_text(f"Log in to 127.0.0.1:{port}")
+        page.wait_for_text("Log in to Oauth2-proxy")
         assert session_count(client, ada) == 0
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import hvac
 import pytest
 from caveau.tests.clients.conftest import log_in, log_out
@@ -53,6 +55,9 @@ def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, ac
     page.click("ada")
     page.wait_for_text("last used")
     page.wait_for_text("this device")
+    page.wait_for_text("have no password")
+    assert "Current password" not in page.text
+    assert "2FA off" not in page.text
     accessible()
 
     client.write(f"identity/entity/id/{entity_id}/lost-phone")
@@ -69,10 +74,14 @@ def test_an_administrator_turns_passkeys_on_and_a_user_makes_one_the_second_fact
     page.click("Users")
     page.wait_for_text("Passkeys do not work at an IP address")
     page.click("Set up passkeys")
-    page.fill("Addresses of the web UI", address)
+    page.fill("Host name", "nas.lan")
+    page.wait_for_text("caveau setup -new-name=nas.lan")
     accessible()
+    log_in(page, replace(server, address=address))
+    page.click("Users")
     page.click("Turn on passkeys")
     page.wait_for_text(f"Users can log in with a passkey at {address}")
+    page.wait_for_text(f"Applications send users to {server.address}")
     log_out(page, server)
     page.wait_for_text(f"To use them, open {address}")
 

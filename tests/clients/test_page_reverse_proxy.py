@@ -9,7 +9,7 @@ import bcrypt
 import hvac
 import pytest
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.clients.conftest import openid_provider
+from caveau.tests.clients.conftest import choose_method, openid_provider
 from caveau.tests.peers import REFUSING_ADDRESS, caveau_server, free_port
 from caveau.tests.reverse_proxies import caddy, oauth2_proxy, oauth2_proxy_config
 
@@ -41,7 +41,7 @@ def log_in_at_provider(browser):
 
 def log_in_and_save_a_secret(browser, name):
     """Log in with the root token on a page that was opened at a new secret, and save that secret."""
-    browser.choose("Token")
+    choose_method(browser, "Token")
     browser.fill("Token", "root")
     browser.click("Log in")
     browser.fill("Value", "ann")
@@ -114,13 +114,13 @@ def test_single_sign_on_under_a_sub_path_leads_to_the_link_that_was_opened(brows
         root.write("auth/house/role/people", allowed_redirect_uris=callback, **role)
 
         browser.open(f"{address}/ui/vault/auth?with=house/&redirect_to=/vault/secrets/secret/show/wifi")
-        browser.click("Log in")
+        browser.click("Log in with house")
         log_in_at_provider(browser)
         browser.wait_for_text("network_at_home")
 
         root.write("sys/auth/house/tune", options={"auto_redirect": "true"})
         browser.click("Log out")
-        browser.wait_for_text("Auth method")  # Logging out does not start the next login.
+        browser.wait_for_text("Other ways to log in")  # Logging out does not start the next login.
         browser.open(f"{address}/ui/?with=token")
         browser.fill("Token", "the form is still available")
         browser.open(f"{address}/ui/#/secrets/secret/wifi")
@@ -151,7 +151,7 @@ def test_the_code_for_one_auth_method_is_not_sent_to_the_provider_of_another(bro
             return [request.path for request in provider.requests if request.path.startswith(endpoint)]
 
         browser.open(f"{server.address}/ui/?namespace=guest&with=own")
-        browser.click("Log in")  # A link to an unknown namespace does not redirect automatically.
+        browser.click("Log in with own")  # A link to an unknown namespace does not redirect automatically.
         browser.wait_for_text("jwks_uri")
         state = parse_qs(urlsplit(requests_to("/authorization")[0]).query)["state"][0]
         browser.open(f"{server.address}/ui/vault/auth/house/oidc/callback?code=stolen&state={state}")

@@ -84,8 +84,7 @@ def test_oidc_leaves_it_to_the_provider_until_an_administrator_requires_it(chrom
 
         def go_to_provider():
             log_out(chromium, server)
-            chromium.choose("House account")
-            chromium.click("Log in")
+            chromium.click("Log in with House account")
 
         go_to_provider()
         chromium.wait_for_text("Sign-in")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import time
 from collections.abc import Iterator
 from dataclasses import replace
@@ -13,7 +14,7 @@ import pytest
 from caveau.framework.totp import Totp
 from caveau.tests.auth.directory import PEOPLE, READER, READER_PASSWORD
 from caveau.tests.clients.browser import Browser
-from caveau.tests.clients.conftest import log_in, log_out, openid_provider
+from caveau.tests.clients.conftest import choose_method, log_in, log_out, openid_provider
 from caveau.tests.peers import CAVEAU_CONFIG, Server, caveau_server_sealed
 from caveau.tests.waiting import until
 
@@ -74,7 +75,7 @@ def test_a_secret_is_found_compared_and_changed(chromium, accessible, server, cl
     for value in ("spring", "summer"):
         secrets.create_or_update_secret("shop/db", {"password": value, "port": 5432}, mount_point="kv")
     log_out(chromium, server)
-    chromium.choose("Token")
+    choose_method(chromium, "Token")
     chromium.fill("Token", server.token)
     chromium.click("Log in")
     chromium.click("Secrets")
@@ -293,7 +294,7 @@ def test_unsaved_input_survives_session_expiry_and_concurrent_changes(chromium, 
     client.auth.token.revoke(token)
     chromium.click("Save")
     chromium.wait_for_text("Your session has expired or was revoked.")
-    chromium.choose("Token")
+    choose_method(chromium, "Token")
     chromium.fill("Token", server.token)
     chromium.click("Log in")
     chromium.click("Save")
@@ -359,7 +360,8 @@ def test_forbidden_actions_are_hidden(chromium, server, client):
     client.sys.tune_auth_method("userpass", listing_visibility="unauth")
     client.auth.userpass.create_or_update_user("ann", "pass word", policies=["reader"])
     log_out(chromium, server)
-    chromium.choose("Family")
+    chromium.wait_for_text("Username")
+    assert not re.search("(?i)method|namespace|userpass", chromium.text)
     chromium.fill("Username", "ann")
     chromium.fill("Password", "wrong")
     chromium.click("Log in")
@@ -398,8 +400,7 @@ def test_oidc_login_with_mfa(chromium, server, client, node):
         enforcement = {"mfa_method_ids": [method], "auth_method_accessors": [accessor]}
         client.write_data("identity/mfa/login-enforcement/oidc", data=enforcement)
         log_out(chromium, server)
-        chromium.choose("House account")
-        chromium.click("Log in")
+        chromium.click("Log in with House account")
         chromium.wait_for_text("Sign-in")  # at the provider
         chromium.run("for (const name of ['login', 'password']) document.querySelector(`[name=${name}]`).value = 'ada'")
         chromium.click("Sign-in")
@@ -413,7 +414,7 @@ def test_oidc_login_with_mfa(chromium, server, client, node):
         client.auth.token.revoke(chromium.run("return localStorage.getItem('caveau-token')"))
         chromium.click("Create link")
         chromium.wait_for_text("Your session has expired or was revoked.")
-        chromium.click("Log in")
+        chromium.click("Log in with House account")
         chromium.wait_for_text("Log in with your identity provider")  # in another tab, so that the text stays
         until(lambda: chromium.run("return document.activeElement.localName") == "main")
         chromium.press("Tab")
@@ -448,9 +449,9 @@ def test_session_is_shared_by_all_tabs_and_oidc_clients(chromium, accessible, se
     log_out(chromium, server)
     chromium.wait_for_text("Log in")
     authorize("wiki")
-    chromium.wait_for_text(f"Log in to {urlsplit(server.address).netloc}")
+    chromium.wait_for_text("Log in to Wiki")
     accessible()
-    chromium.choose("Other userpass method")
+    choose_method(chromium, "Other userpass method")
     chromium.fill("Mount path", "apps")
     chromium.fill("Username", "ada")
     chromium.fill("Password", "pass word")

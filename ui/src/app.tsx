@@ -17,7 +17,7 @@ import { LoginPage } from "./login/login";
 import type { PendingMfaLogin } from "./login/login-response";
 import { LogoutPage } from "./login/logout-page";
 import { finishOidcLogin, isOidcCallback } from "./login/oidc";
-import { currentAuthorizationRequest, currentProviderRequest, isSilent } from "./login/oidc-provider";
+import { currentProviderRequest, isSilent } from "./login/oidc-provider";
 import { renewWhileActive } from "./login/token-renewal";
 import { fetchUserKey } from "./login/user-key";
 import { Menu } from "./menu";
@@ -89,7 +89,7 @@ export function App(): JSX.Element {
   if (page === LEGACY_INVITATION_ROUTE) return <LegacyInvitationPage key={path} path={path} />;
   const logoutRequest = currentProviderRequest("logout");
   if (logoutRequest) return <LogoutPage request={logoutRequest} />;
-  const authorizationRequest = currentAuthorizationRequest();
+  const authorizationRequest = currentProviderRequest("authorize");
   const mayInteract = !authorizationRequest || !isSilent(authorizationRequest);
   if (loggedIn && mustChangePassword && mayInteract) return <RequiredPasswordChange />;
   if (authorizationRequest)

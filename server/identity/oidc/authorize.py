@@ -55,13 +55,15 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     # The active node creates the login's token, so its clock must also date the challenge.
     @update("oidc/provider/{name}/authorize/check", auth=False, writes=False, node="active")
     async def check_oidc_authorization(self, req: OidcRequest, p: AuthorizeParams) -> Response:
-        """Validate an authorization request before the user logs in, and return a login challenge for it."""
+        """Validate an authorization request before the login, and return a login challenge and the client's name."""
         issuer = await self._issuer_parameter(req, p)
         try:
             await self._validate_request(req, p)
         except OAuthError as error:
             return error.response(fields={"state": p.state, **issuer})
-        return Response(data={"login_challenge": new_login_challenge(req, _request_identity(p)), **issuer}, bare=True)
+        name = await self.client_name(req.storage, p.client_id)
+        challenge = new_login_challenge(req, _request_identity(p))
+        return Response(data={"client_name": name, "login_challenge": challenge, **issuer}, bare=True)
 
     async def _issuer_parameter(self, req: OidcRequest, p: AuthorizeParams) -> dict[str, str]:
         """Return the ``iss`` parameter. RFC 9207 requires it in error responses too."""

@@ -5,6 +5,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { OWN_SESSIONS_PATH, SessionsCard } from "../identity/sessions";
+import { fetchOwnPasskeys } from "../passkeys/api";
 import { OwnPasskeysCard } from "../passkeys/own-passkeys";
 import { session } from "../session";
 import { ChangePasswordCard } from "./change-password";
@@ -16,13 +17,13 @@ import { MfaSettingsCard } from "./mfa-settings";
 export function AccountPage(): JSX.Element {
   const [reloadCount, setReloadCount] = useState(0);
   const reload = (): void => setReloadCount((count) => count + 1);
-  const currentUser = useQuery(fetchCurrentUser, []);
+  const currentUser = useQuery(() => Promise.all([fetchCurrentUser(), fetchOwnPasskeys()]), []);
   return (
     <>
       <PageTitle text="Your account" />
       <QueryResult query={currentUser}>
-        {({ login, isExternal }) =>
-          login ? (
+        {([{ login, isExternal }, own]) =>
+          own?.passkey_only ? null : login ? (
             <ChangePasswordCard login={login} onChanged={reload} />
           ) : isExternal ? (
             <Card title="Password">

@@ -12,6 +12,8 @@ export interface MfaStatus {
   /** The number of passkeys, and whether there is also an authenticator app. Missing for users without passkeys. */
   passkeys?: number;
   has_app?: boolean;
+  /** Set if the user has no password, and no other way to log in. */
+  passkey_only?: boolean;
   /** Only in the status of a single entity that has passkeys. */
   existing_passkeys?: PasskeySummary[];
 }

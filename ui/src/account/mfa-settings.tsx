@@ -30,7 +30,7 @@ export function MfaSettingsCard({
   onChanged: () => void;
 }): JSX.Element | null {
   const { value: status } = useQuery(fetchOwnMfaStatus, [reloadCount]);
-  if (!status) return null;
+  if (!status || (status.passkey_only && !status.enabled && !status.required)) return null; // no password to protect
   const dialog = { hasPasskey: Boolean(status.passkeys), onChanged };
   return (
     <Card title="Two-factor authentication" actions={<MfaBadge status={status} />}>

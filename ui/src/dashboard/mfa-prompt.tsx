@@ -12,7 +12,7 @@ export function MfaPromptCard(): JSX.Element | null {
   const offered = useQuery(async () => {
     if (!(await fetchCapabilities(POLICY_PATH))(POLICY_PATH, "update")) return false;
     const status = await fetchOwnMfaStatus();
-    return Boolean(status?.available && !status.enabled);
+    return Boolean(status?.available && !status.enabled && !status.passkey_only);
   }, []).value;
   return offered ? (
     <Card title="Protect your account" icon={Smartphone}>

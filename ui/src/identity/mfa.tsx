@@ -17,6 +17,7 @@ const INTERACTIVE_AUTH_TYPES = ["github", "jwt", "kerberos", "ldap", "oidc", "ok
 export function MfaBadge({ status }: { status?: MfaStatus | null }): JSX.Element | null {
   if (!status) return null;
   if (status.enabled) return <Badge kind="good">2FA on</Badge>;
+  if (status.passkey_only) return <Badge kind="good">Passkey only</Badge>;
   return status.required ? <Badge kind="soon">2FA not set up</Badge> : <Badge>2FA off</Badge>;
 }
 

@@ -5,14 +5,22 @@ import { Brand } from "../components/brand";
 import { Button } from "../components/button";
 import { ErrorMessage } from "../components/error-message";
 import { PageTitle } from "../components/page-title";
+import { useQuery } from "../components/use-query";
 import { session } from "../session";
 import { logOut } from "./log-out";
 import { LoginPage } from "./login";
 import type { PendingMfaLogin } from "./login-response";
-import { type AuthorizationRequest, authorize, decline, type NextStep, requireLogin } from "./oidc-provider";
+import {
+  authorize,
+  decline,
+  fetchApplicationName,
+  type NextStep,
+  type ProviderRequest,
+  requireLogin,
+} from "./oidc-provider";
 
 interface Props {
-  request: AuthorizationRequest;
+  request: ProviderRequest;
   /** Why the previous session ended, or why a login through another provider failed. */
   reason: string;
   pendingMfa: PendingMfaLogin | null;
@@ -23,6 +31,7 @@ interface Props {
  * to this page, so it keeps the current session until the user logs out or logs in again.
  */
 export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Element {
+  const name = useQuery(() => fetchApplicationName(request), []).value ?? "";
   const [step, setStep] = useState<NextStep | null>(null);
   const [error, setError] = useState<Error | null>(null);
   const proceed = (next: Promise<NextStep>): void => {
@@ -36,11 +45,17 @@ export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Eleme
     return session.subscribe(() => void ((session.token && session.mustChangePassword) || proceed(authorize(request))));
   }, []);
   if (step?.kind === "log in")
-    return <LoginPage reason={reason || step.reason} pendingMfa={pendingMfa} application={request} />;
+    return (
+      <LoginPage
+        reason={reason || step.reason}
+        pendingMfa={pendingMfa}
+        application={{ name, namespace: request.namespace }}
+      />
+    );
   return (
     <main class="narrow">
       <Brand />
-      <PageTitle text={`Log in to ${request.application || "an application"}`} />
+      <PageTitle text={`Log in to ${name || "an application"}`} />
       {error ? (
         <ErrorMessage error={error} />
       ) : step?.kind === "log out" ? (

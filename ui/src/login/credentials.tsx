@@ -1,33 +1,13 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import { apiRequest, encodePath, hasStatus } from "../api";
-import { Collapsible } from "../components/collapsible";
 import { Field } from "../components/field";
-import { Form } from "../components/form";
-import { Select } from "../components/select";
 import { session } from "../session";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
-import {
-  type AuthMethod,
-  defaultMethod,
-  methodKey,
-  OIDC_METHOD_TYPES,
-  PASSWORD_METHOD_TYPES,
-  rememberMethod,
-} from "./methods";
+import { type AuthMethod, OIDC_METHOD_TYPES, PASSWORD_METHOD_TYPES, rememberMethod } from "./methods";
 import { type ExternalLogin, startOidcLogin } from "./oidc";
-import type { AuthorizationRequest } from "./oidc-provider";
 
-interface Props {
-  methods: AuthMethod[];
-  application: AuthorizationRequest | null;
-  /** The namespace of `methods`. */
-  namespace: string;
-
-  onNamespaceChange: (namespace: string) => void;
-  /** Called with the remaining step, if any: MFA, or a login in another window. */
-  onNextStep: (pendingMfa: PendingMfaLogin | null, externalLogin?: ExternalLogin | null) => void;
-}
+/** What remains of a login, if anything: MFA, or a login in another window. */
+export type RemainingStep = [pendingMfa: PendingMfaLogin | null, externalLogin?: ExternalLogin | null];
 
 /**
  * Add advice to a 400 or 403 login error. Methods other than userpass relay another system's message, which is quoted.
@@ -42,76 +22,41 @@ function withLoginAdvice(error: Error, type: string): Error {
   return hasStatus(error, 400, 403) ? new Error(`${message}. ${advice}`) : error;
 }
 
-/** Renders the first step of a login: the auth method, the credentials and the namespace. */
-export function CredentialsForm({
-  methods,
-  application,
-  onNextStep,
-  namespace: initialNamespace,
-  onNamespaceChange,
-}: Props): JSX.Element {
-  const [selectedKey, setSelectedKey] = useState("");
-  const [mount, setMount] = useState("");
-  const [namespace, setNamespace] = useState(initialNamespace);
-  const [namespaceExpanded] = useState(Boolean(initialNamespace));
-  const method =
-    methods.find((method) => methodKey(method) === selectedKey) ?? defaultMethod(methods, Boolean(application));
-  const { type, path } = method;
-  const mountPath = path || mount.replace(/\/+$/, "") || type;
-  const logIn = async (form: FormData): Promise<void> => {
-    const [name, secret] = ["username", "password"].map((fieldName) => String(form.get(fieldName) ?? "")) as [
-      string,
-      string,
-    ];
-    rememberMethod({ type, path: mountPath });
-    if (type === "token") {
-      await apiRequest("GET", "sys/internal/ui/mounts", undefined, { token: secret.trim(), namespace }).catch(
-        (error) => {
-          throw hasStatus(error, 403)
-            ? new Error("This token is not valid. If it belongs to a namespace, enter the namespace below.")
-            : error;
-        },
-      );
-      session.begin(secret.trim(), namespace, { pasted: true });
-    } else if (OIDC_METHOD_TYPES.includes(type)) {
-      onNextStep(null, await startOidcLogin(mountPath, name, namespace));
-    } else {
-      const user = type === "userpass" ? name.trim().toLowerCase() : name.trim(); // userpass names are lowercase
-      const loginPath = `auth/${encodePath(mountPath)}/login/${encodeURIComponent(user)}`;
-      const response = await apiRequest("POST", loginPath, { password: secret }, { namespace, token: "" }).catch(
-        (error) => {
-          throw withLoginAdvice(error as Error, type);
-        },
-      );
-      onNextStep(handleLoginResponse(response, namespace));
-    }
-  };
-  return (
-    <Form action={logIn} submitLabel="Log in">
-      <Select
-        label="Auth method"
-        value={methodKey(method)}
-        options={methods.map((method) => [methodKey(method), method.title])}
-        onValueChange={setSelectedKey}
-      />
-      {path ? null : <Field label="Mount path" placeholder={type} value={mount} onValueChange={setMount} />}
-      {type === "token" ? <Field label="Token" name="password" type="password" required autofocus /> : null}
-      {OIDC_METHOD_TYPES.includes(type) ? <Field label="Role" name="username" placeholder="default" /> : null}
-      {PASSWORD_METHOD_TYPES.includes(type) ? (
-        <>
-          <Field label="Username" name="username" autocomplete="username" required autofocus />
-          <Field label="Password" name="password" type="password" autocomplete="current-password" required />
-        </>
-      ) : null}
-      <Collapsible label="Namespace" open={namespaceExpanded}>
-        <Field
-          label="Namespace path"
-          placeholder="root"
-          value={namespace}
-          onValueChange={setNamespace}
-          onChange={() => onNamespaceChange(namespace)}
-        />
-      </Collapsible>
-    </Form>
+/** Log in with the values of `CredentialFields`, and the fields `mount` and `role` if the form has them. */
+export async function logIn(method: AuthMethod, namespace: string, form: FormData): Promise<RemainingStep> {
+  const field = (name: string): string => String(form.get(name) ?? "");
+  const { type } = method;
+  const path = method.path || field("mount").replace(/\/+$/, "") || type;
+  rememberMethod({ type, path });
+  if (OIDC_METHOD_TYPES.includes(type)) return [null, await startOidcLogin(path, field("role"), namespace)];
+  if (type === "token") {
+    const token = field("password").trim();
+    await apiRequest("GET", "sys/internal/ui/mounts", undefined, { token, namespace }).catch((error) => {
+      throw hasStatus(error, 403)
+        ? new Error('This token is not valid. If it belongs to a namespace, enter that under "Other ways to log in".')
+        : error;
+    });
+    session.begin(token, namespace, { pasted: true });
+    return [null];
+  }
+  const name = field("username").trim();
+  const user = type === "userpass" ? name.toLowerCase() : name; // userpass names are lowercase
+  const loginPath = `auth/${encodePath(path)}/login/${encodeURIComponent(user)}`;
+  const response = await apiRequest("POST", loginPath, { password: field("password") }, { namespace, token: "" }).catch(
+    (error) => {
+      throw withLoginAdvice(error as Error, type);
+    },
   );
+  return [handleLoginResponse(response, namespace)];
+}
+
+/** Renders the fields for the credentials of an auth method. An OIDC provider asks for them on its own page. */
+export function CredentialFields({ type, autofocus }: { type: string; autofocus: boolean }): JSX.Element | null {
+  if (type === "token") return <Field label="Token" name="password" type="password" required autofocus={autofocus} />;
+  return PASSWORD_METHOD_TYPES.includes(type) ? (
+    <>
+      <Field label="Username" name="username" autocomplete="username" required autofocus={autofocus} />
+      <Field label="Password" name="password" type="password" autocomplete="current-password" required />
+    </>
+  ) : null;
 }

@@ -5,24 +5,23 @@ import { ErrorMessage } from "../components/error-message";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
-import { PasskeyLoginButton } from "../passkeys/login-button";
+import { fetchPasskeyStatus } from "../passkeys/availability";
 import { session } from "../session";
 import { takeAutoRedirectMethod } from "./auto-redirect";
-import { CredentialsForm } from "./credentials";
 import { ExternalLoginPrompt } from "./external-login";
+import { LoginOptions } from "./login-options";
 import type { PendingMfaLogin } from "./login-response";
 import { listAuthMethods } from "./methods";
 import { MfaForm } from "./mfa-form";
 import { type ExternalLogin, startOidcLogin } from "./oidc";
-import type { AuthorizationRequest } from "./oidc-provider";
 
 interface Props {
   /** Why the user has to log in. */
   reason: string;
   /** A login that returned from an OIDC redirect and still needs MFA. */
   pendingMfa: PendingMfaLogin | null;
-  /** Set if the user is logging in to another application. */
-  application: AuthorizationRequest | null;
+  /** Set if the user is logging in to another application. `name` is empty if it is not known. */
+  application: { name: string; namespace: string } | null;
 }
 
 /** Return the `namespace` query parameter, as in Vault's UI, or else the namespace of the last login. */
@@ -31,7 +30,7 @@ const initialNamespace = (): string => new URLSearchParams(location.search).get(
 /** Renders the current step of a login: credentials, waiting for an OIDC provider, or MFA. */
 export function LoginPage({ application, ...props }: Props): JSX.Element {
   const [namespace, setNamespace] = useState(() => application?.namespace ?? initialNamespace());
-  const methodsQuery = useQuery(() => listAuthMethods(namespace), [namespace]);
+  const query = useQuery(() => Promise.all([listAuthMethods(namespace), fetchPasskeyStatus(namespace)]), [namespace]);
   const [pendingMfa, setPendingMfa] = useState(props.pendingMfa);
   const [externalLogin, setExternalLogin] = useState<ExternalLogin | null>(null);
   const setStep = (mfa: PendingMfaLogin | null, external: ExternalLogin | null = null): void => {
@@ -40,13 +39,13 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
   };
   const [redirectError, setRedirectError] = useState<Error | null>(null);
   useEffect(() => {
-    const method = methodsQuery.value && takeAutoRedirectMethod(methodsQuery.value, namespace, props.reason);
+    const method = query.value && takeAutoRedirectMethod(query.value[0], namespace, props.reason);
     if (method) startOidcLogin(method.path, "", namespace, { replace: true }).then(setExternalLogin, setRedirectError);
-  }, [methodsQuery.value]);
+  }, [query.value]);
   return (
     <main class="narrow" tabIndex={-1}>
       <Brand />
-      <PageTitle text={application?.application ? `Log in to ${application.application}` : "Log in"} />
+      <PageTitle text={application?.name ? `Log in to ${application.name}` : "Log in"} />
       {props.reason ? (
         <p class="problem" role="alert">
           {props.reason}
@@ -58,19 +57,19 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
       ) : externalLogin ? (
         <ExternalLoginPrompt login={externalLogin} onDone={setStep} onCancel={() => setStep(null)} />
       ) : (
-        <QueryResult query={methodsQuery}>
-          {(methods) => (
-            <CredentialsForm
+        <QueryResult query={query}>
+          {([methods, passkeys]) => (
+            <LoginOptions
               methods={methods}
+              passkeys={passkeys}
               onNextStep={setStep}
-              application={application}
+              requiresEntity={Boolean(application)}
               namespace={namespace}
               onNamespaceChange={setNamespace}
             />
           )}
         </QueryResult>
       )}
-      {pendingMfa || externalLogin ? null : <PasskeyLoginButton namespace={namespace} onNextStep={setStep} />}
     </main>
   );
 }

@@ -28,15 +28,19 @@ export function requestedMethod(methods: AuthMethod[]): AuthMethod | undefined {
   return methods.find(({ path }) => path === name) ?? methods.find(({ type }) => type === name);
 }
 
+/** Check whether a method is a known OIDC mount, for which one click starts the login. */
+export const isProvider = ({ type, path }: AuthMethod): boolean => Boolean(path) && OIDC_METHOD_TYPES.includes(type);
+
 /**
- * Return the method that the URL names, or else the one last used in this browser, or else the first.
- * `requiresEntity` excludes the token method.
+ * Return the method that the URL names, or else the one last used in this browser, or else the first. Providers always
+ * have a button, so a known password mount takes precedence over them. `requiresEntity` excludes the token method.
  */
 export function defaultMethod(methods: AuthMethod[], requiresEntity: boolean): AuthMethod {
   const eligible = methods.filter(({ type }) => !requiresEntity || type !== "token");
   return (
     requestedMethod(eligible) ??
-    eligible.find((method) => methodKey(method) === localStorage.getItem(LAST_METHOD_KEY)) ??
+    eligible.find((method) => !isProvider(method) && methodKey(method) === localStorage.getItem(LAST_METHOD_KEY)) ??
+    eligible.find(({ type, path }) => path && PASSWORD_METHOD_TYPES.includes(type)) ??
     (eligible[0] as AuthMethod)
   );
 }

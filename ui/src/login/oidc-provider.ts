@@ -30,11 +30,6 @@ export interface ProviderRequest {
   body: Record<string, string | string[]>;
 }
 
-export interface AuthorizationRequest extends ProviderRequest {
-  /** The host or scheme of the redirect URI, for display. The server validates the URI. */
-  application: string;
-}
-
 /** Parse the page's URL as a request to this endpoint. Returns null if it is not one. */
 export function currentProviderRequest(endpoint: "authorize" | "logout"): ProviderRequest | null {
   const [, namespace = "", path = "", name] = PROVIDER_URL_PATTERN.exec(currentPagePath()) ?? [];
@@ -45,13 +40,6 @@ export function currentProviderRequest(endpoint: "authorize" | "logout"): Provid
     [...query].map(([key, value]) => [key, new Set(query.getAll(key)).size > 1 ? query.getAll(key) : value]),
   );
   return { namespace: namespace.slice(0, -1), path, parameters: Object.fromEntries(query), body };
-}
-
-/** Parse the page's URL as an authorization request. Returns null if it is not one. */
-export function currentAuthorizationRequest(): AuthorizationRequest | null {
-  const request = currentProviderRequest("authorize");
-  const redirectUrl = parseRedirectUrl(request?.parameters.redirect_uri);
-  return request && { ...request, application: redirectUrl?.host || redirectUrl?.protocol || "" };
 }
 
 /** Check whether the request has `prompt=none`, which forbids any interaction with the user. */
@@ -67,6 +55,7 @@ interface AuthorizationResponse {
   code?: string;
   state?: string;
   iss?: string;
+  client_name?: string;
   login_challenge?: string;
   error?: string;
   error_description?: string;
@@ -109,6 +98,13 @@ function redirect({ parameters }: ProviderRequest, response: AuthorizationRespon
 /** Have the server verify a request that needs no token. Returns a login challenge or an OAuth error. */
 const check = ({ path, body, namespace }: ProviderRequest): Promise<AuthorizationResponse> =>
   send(`${path}/check`, body, { namespace, token: "" });
+
+/** Fetch the application's name for display, or "" if the request is invalid. Anyone can write the page's URL. */
+export const fetchApplicationName = (request: ProviderRequest): Promise<string> =>
+  check(request).then(
+    ({ client_name: name = "" }) => name.replace(/^./, (first) => first.toUpperCase()),
+    () => "",
+  );
 
 /** Return the step that reports `error` to the application, unless the request itself is invalid. */
 export async function decline(request: ProviderRequest, error: string): Promise<NextStep> {

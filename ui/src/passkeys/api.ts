@@ -22,6 +22,8 @@ export interface Passkey extends PasskeySummary {
 
 export interface OwnPasskeys {
   passkeys: Passkey[];
+  /** Whether the user chose a passkey instead of a password. */
+  passkey_only: boolean;
   /** What the user must enter to confirm a change without a passkey. */
   password_required: boolean;
   code_required: boolean;
@@ -47,7 +49,7 @@ export async function logInWithPasskey(namespace: string): Promise<PendingMfaLog
     if (!hasStatus(error, 400)) throw error;
     throw new Error(
       "This passkey was not accepted. It may have been removed, or your password may have been reset. " +
-        "Try again, or log in with your password.",
+        "Try again, or log in with your password. If you have none, ask an administrator for a new invitation.",
     );
   });
   return handleLoginResponse(response, namespace);

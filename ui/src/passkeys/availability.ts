@@ -28,9 +28,11 @@ export const fetchPasskeyStatus = (namespace?: string): Promise<PasskeyStatus> =
     () => ({ enabled: false, origins: [] }),
   );
 
+export const hasIpAddress = (url: string): boolean => /^(\[.*\]|[\d.]+)$/.test(new URL(url).hostname);
+
 /** Return why browsers do not allow passkeys at the page's address, or "" if they do. */
 export function addressProblem({ origin, isSecure }: PageContext = currentPage()): string {
-  if (/^(\[.*\]|[\d.]+)$/.test(new URL(origin).hostname))
+  if (hasIpAddress(origin))
     return "Passkeys do not work at an IP address, because each passkey belongs to a host name.";
   return isSecure ? "" : "Passkeys need HTTPS, and this page was opened over HTTP.";
 }

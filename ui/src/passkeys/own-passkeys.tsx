@@ -15,6 +15,7 @@ import { fetchOwnPasskeys, OWN_PASSKEYS_PATH, type OwnPasskeys, type Passkey } f
 import { fetchPasskeyStatus, unavailableReason } from "./availability";
 import { describeUse, PasskeyRemoval } from "./existing-passkeys";
 import { ProofForm } from "./proof-form";
+import { mayConfigurePasskeys, PasskeySetup } from "./setup";
 import { createPasskey, type CreationOptions } from "./webauthn";
 
 interface Props {
@@ -26,17 +27,20 @@ interface Props {
 
 /** Lists the user's passkeys, with buttons to add and remove them, or explains why passkeys are unavailable. */
 export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element | null {
-  const [own, status] =
-    useQuery(() => Promise.all([fetchOwnPasskeys(), fetchPasskeyStatus()]), [reloadCount]).value ?? [];
+  const [own, status, isAdministrator] =
+    useQuery(() => Promise.all([fetchOwnPasskeys(), fetchPasskeyStatus(), mayConfigurePasskeys()]), [reloadCount])
+      .value ?? [];
   const [codes, setCodes] = useState<string[] | null>(null);
   const [removeOthers, setRemoveOthers] = useState(false);
   if (!own || !status) return null;
   const reason = own.unavailable_reason
     ? `You cannot change passkeys here: ${own.unavailable_reason}.`
     : unavailableReason(status);
-  const purpose = own.password_required
-    ? "Log in with your fingerprint, face or device PIN instead of your password."
-    : "Use your fingerprint, face or a security key as your second factor.";
+  const purpose = own.passkey_only
+    ? "You log in with a passkey, and have no password. Add a second passkey in case you lose a device."
+    : own.password_required
+      ? "Log in with your fingerprint, face or device PIN instead of your password."
+      : "Use your fingerprint, face or a security key as your second factor.";
   const requirePasskey = async (proof: Data): Promise<void> => {
     setCodes(
       (
@@ -48,10 +52,11 @@ export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element 
     );
     onChanged();
   };
-  const mayRequire = !own.code_required && own.passkeys.some(({ usable }) => usable);
+  const mayRequire = !own.passkey_only && !own.code_required && own.passkeys.some(({ usable }) => usable);
   return (
     <Card title="Passkeys">
-      <p>{reason || purpose}</p>
+      {status.enabled || !isAdministrator ? <p>{reason || purpose}</p> : null}
+      {isAdministrator ? <PasskeySetup status={status} onChanged={onChanged} /> : null}
       {own.passkeys.length ? (
         <ul class="list">
           {own.passkeys.map((passkey) => (
@@ -142,7 +147,7 @@ function RemovePasskey({ own, passkey, onChanged, onClose }: DialogProps & { pas
     <ProofForm own={own} action={removePasskey} submitLabel="Remove passkey" danger onCancel={onClose}>
       <p>
         This passkey will stop working. If you have lost its device, also revoke that device's session.
-        {isLast ? " You will need your password to log in. If you never chose one, add another passkey first." : ""}
+        {isLast && !own.passkey_only ? " You will need your password to log in." : ""}
       </p>
     </ProofForm>
   );

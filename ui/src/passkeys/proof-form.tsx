@@ -25,7 +25,11 @@ export function ProofForm({ own, action, passkeyRequired, children, ...form }: P
     action({ ...Object.fromEntries(fields), ...(withPasskey ? await confirmWithPasskey() : {}) });
   const withoutPasskey = { label: "Confirm without a passkey", action: async () => setWithPasskey(false) };
   return (
-    <Form {...form} action={submit} extraActions={withPasskey && !passkeyRequired ? [withoutPasskey] : []}>
+    <Form
+      {...form}
+      action={submit}
+      extraActions={withPasskey && !passkeyRequired && !own.passkey_only ? [withoutPasskey] : []}
+    >
       {children}
       {own.password_required && !replacesPassword ? (
         <Field label="Your password" name="password" type="password" autocomplete="current-password" required />

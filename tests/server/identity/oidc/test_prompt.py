@@ -17,6 +17,13 @@ async def error_of(app, **params):
     return (await app.authorize(**params)).data.get("error")
 
 
+async def test_only_a_valid_request_learns_the_name_of_the_client(provider):
+    (name,) = (await provider.server.call("list", "identity/oidc/client")).data["keys"]
+    assert (await check(provider))["client_name"] == name
+    for invalid in ({"client_id": "unknown"}, {"redirect_uri": "https://other.example.com/"}):
+        assert "client_name" not in await check(provider, **invalid)
+
+
 @pytest.mark.parametrize(
     ("demand", "error"), [({"prompt": "login"}, "login_required"), ({"max_age": 0}, "max_age_violation")]
 )
