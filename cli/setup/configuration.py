@@ -12,8 +12,8 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 from string import Template
 
+from ...framework.formats.public_suffixes import registrable_domain
 from ...framework.host.files import write_private
-from ...framework.public_suffixes import registrable_domain
 from .service import run_tool
 from .site import SERVICE_USER, Site
 

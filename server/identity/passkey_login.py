@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from ...framework import Engine, Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, existing
-from ...framework.public_suffixes import registrable_domain
+from ...framework.formats.public_suffixes import registrable_domain
 from ...framework.wire import MAP
 from ..access.requests.request import LogicalRequest, Outcome, ParentRequest
 from .passkeys import ceremonies

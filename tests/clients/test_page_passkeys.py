@@ -66,6 +66,15 @@ def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, ac
     page.wait_for_text("This passkey was not accepted")
 
 
+def test_an_invitation_at_an_ip_address_leads_to_the_address_of_the_passkeys(page, server, client):
+    address = turn_on_passkeys(client)
+    invitation = client.write_data("identity/user", data={"name": "ada"})["data"]["invitation"]
+    page.open(f"{server.address}/ui/#/invitation/{invitation['token']}")
+    page.click(f"open this invitation at {address}")
+    page.click("Create a passkey")
+    page.wait_for_text("Your passkey is ready")
+
+
 def test_an_administrator_turns_passkeys_on_and_a_user_makes_one_the_second_factor(page, accessible, server, client):
     client.sys.enable_auth_method("userpass", config={"listing_visibility": "unauth"})
     client.auth.userpass.create_or_update_user("ada", "p")

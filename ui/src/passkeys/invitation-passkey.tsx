@@ -17,6 +17,15 @@ export function InvitationPasskey({ invitation: { token, namespace }, onCreated 
   const status = useQuery(() => fetchPasskeyStatus(namespace), [namespace]).value;
   if (!status?.enabled) return null;
   const reason = unavailableReason(status);
+  const [origin] = status.origins;
+  if (origin && !status.origins.includes(location.origin)) {
+    return (
+      <p>
+        To use a passkey instead of a password,{" "}
+        <a href={`${origin}${location.pathname}${location.hash}`}>open this invitation at {origin}</a>.
+      </p>
+    );
+  }
   if (reason) return <p class="quiet">{reason}</p>;
   const create = async (): Promise<void> => {
     const [path, anonymous] = ["identity/invitation", { token: "", namespace }];
