@@ -1,1 +1,0 @@
-import{a as r,r as n,G as e}from"./index-3z2eg-IE.js";function t(){return r("p",{children:r("a",{class:"button main",href:n(e),children:"Done"})})}export{t as D};
