@@ -182,7 +182,7 @@ async def _entity_status(req: ProofRequest, entity_id: str) -> dict[str, Any]:
     return {"name": profile.entity.name} | await _format_status(req, profile, status)
 
 
-async def _format_status(req: CoreRequest, profile: Profile, status: TwoFactorStatus) -> dict[str, Any]:
+async def _format_status(req: ProofRequest, profile: Profile, status: TwoFactorStatus) -> dict[str, Any]:
     """Format a 2FA status for the API, with ``passkey_only`` if the user has no password for 2FA to protect."""
     passkey_only = status.passkeys and await logs_in_only_with_passkeys(req.tenant, req.root, profile)
     return status.wire() | ({"passkey_only": True} if passkey_only else {})

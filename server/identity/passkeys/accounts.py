@@ -83,7 +83,7 @@ async def bound_account(tenant: Scope, root: View, profile: Profile, passkey: Pa
     return None
 
 
-async def logs_in_only_with_passkeys(tenant: Tenant, root: View, profile: Profile) -> bool:
+async def logs_in_only_with_passkeys(tenant: Scope, root: View, profile: Profile) -> bool:
     """Return whether each of an entity's aliases is a userpass account without a password."""
     accounts = filter(None, (account_on(mount, profile) for mount in tenant.router))
     return 0 < sum([await account.is_passkey_only(root) for account in accounts]) == len(profile.aliases)
