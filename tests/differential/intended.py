@@ -850,9 +850,9 @@ INTENDED = (
     ),
     Intended(
         "Caveau's OIDC provider names its issuer in authorization responses (RFC 9207), and its discovery document "
-        "lists its claims, response modes, prompts and languages. OpenBao's does neither.",
+        "lists its claims, response modes, prompts and languages, and varies by origin. OpenBao does none of this.",
         r"keys (iss|(authorization_response_iss_parameter|claims_parameter|response_modes|prompt_values|ui_locales)"
-        r"_supported)|\w+ claims_supported.*",
+        r"_supported)|\w+ claims_supported.*|header Vary",
         r".*(GET|POST) identity/oidc/provider/.*",
     ),
     Intended(
