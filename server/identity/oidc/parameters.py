@@ -50,9 +50,10 @@ class AuthorizeParams(Name):
         str, Field("Required interactions, separated by spaces: login, consent or select_account. Or none.")
     ] = ""
     id_token_hint: Annotated[str, Field("An ID token of the user who must be logged in.", sensitive=True)] = ""
-    login_challenge: Annotated[
-        str, Field("With prompt=login or max_age: the result of authorize/check from before the user logged in.")
-    ] = ""
+    login_challenge: Annotated[str, Field(
+        "With prompt=login or max_age: the result of sending the same request to authorize/check before the user "
+        "logged in. It is valid for ten minutes.",
+    )] = ""  # fmt: skip
     confirmed: Annotated[
         bool, Field("With prompt=consent or select_account: whether the user has agreed to use this account.")
     ] = False

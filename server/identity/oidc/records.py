@@ -93,7 +93,10 @@ class Scope(Settings):
 class Client(Settings):
     """An application that authenticates its users with this server."""
 
-    client_id: Annotated[str, Field("ID of the client. Defaults to a random ID. It cannot be changed later.")] = ""
+    client_id: Annotated[str, Field(
+        "ID of the client: up to 128 letters, digits, dots, hyphens and underscores, and not a UUID. Defaults to a "
+        "random ID. It cannot be changed later.",
+    )] = ""  # fmt: skip
     client_secret: str = field(default="", repr=False)  # empty for a public client
     key: Annotated[str, Field("Name of the key that signs the tokens. It cannot be changed later.")] = "default"
     redirect_uris: Annotated[tuple[str, ...], Field(
@@ -103,8 +106,8 @@ class Client(Settings):
         tuple[str, ...], Field("Assignments of entities and groups that may log in; allow_all allows everybody.")
     ] = ()
     client_type: Annotated[str, Field(
-        "Client type: confidential (uses a client secret) or public (uses PKCE). It cannot be changed "
-        "later.",
+        "Client type: confidential (uses a client secret, and optionally PKCE) or public (must use PKCE). It cannot be "
+        "changed later.",
     )] = "confidential"  # fmt: skip
     id_token_ttl: Annotated[int, Field("How long an ID token is valid.", SECONDS)] = DAY
     access_token_ttl: Annotated[int, Field("How long an access token is valid.", SECONDS)] = DAY
