@@ -8,10 +8,12 @@ import subprocess
 import sys
 from pathlib import Path
 
+import orjson
 import pytest
 from caveau.engines.database.servers import Credential, DatabaseServer, Refused, open_server
 from caveau.engines.database.servers.blocking import BlockingServer
 from caveau.engines.database.servers.root_user import RootSettings
+from caveau.framework import Field
 from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import NO_FILES, ServerFiles
 from caveau.server.config import ServerConfig
@@ -180,3 +182,21 @@ def test_old_names_do_not_bypass_the_restriction_of_files(old_names):
     assert files.path(given="/srv/files/ca.pem") == "/srv/files/ca.pem"
     with pytest.raises(PermissionError):
         files.path(given="/srv/other/ca.pem")
+
+
+def test_a_field_accepts_the_old_name_of_its_response_type(old_names):
+    field = Field("Policies.", answered="string")
+    assert (field.response_type, field.answered) == ("string", "string")
+
+
+async def test_an_engine_makes_subrequests_under_the_old_names(old_names, server):
+    async def read_other(req, p):
+        delattr(engine, handler)
+        return await req.further().ask("read", "other")
+
+    await server.call("update", "sys/mounts/notes", {"type": "kv"})
+    await server.call("update", "notes/other", {"a": "b"})
+    engine = server.tenant.router.get("notes/").engine
+    handler = engine.match("read", "first")[0].handler
+    setattr(engine, handler, read_other)
+    assert orjson.dumps((await server.call("read", "notes/first")).data) == b'{"a":"b"}'
