@@ -5,6 +5,7 @@ import { session } from "../session";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 import { type AuthMethod, OIDC_METHOD_TYPES, PASSWORD_METHOD_TYPES, rememberMethod } from "./methods";
 import { type ExternalLogin, startOidcLogin } from "./oidc";
+import { currentProviderRequest } from "./oidc-provider";
 
 /** What remains of a login, if anything: MFA, or a login in another window. */
 export type RemainingStep = [pendingMfa: PendingMfaLogin | null, externalLogin?: ExternalLogin | null];
@@ -55,7 +56,14 @@ export function CredentialFields({ type, autofocus }: { type: string; autofocus:
   if (type === "token") return <Field label="Token" name="password" type="password" required autofocus={autofocus} />;
   return PASSWORD_METHOD_TYPES.includes(type) ? (
     <>
-      <Field label="Username" name="username" autocomplete="username" required autofocus={autofocus} />
+      <Field
+        label="Username"
+        name="username"
+        autocomplete="username"
+        defaultValue={currentProviderRequest("authorize")?.parameters.login_hint}
+        required
+        autofocus={autofocus}
+      />
       <Field label="Password" name="password" type="password" autocomplete="current-password" required />
     </>
   ) : null;
