@@ -70,8 +70,8 @@ nav:
           - external-keys.md
       - Authentication:
           - logins.md
-          - mfa.md
-          - passkeys.md
+          - users.md
+          - login-mfa.md
           - sso.md
           - ldap.md
           - kubernetes.md
@@ -79,7 +79,6 @@ nav:
           - ci.md
           - oidc.md
       - Users and access:
-          - users.md
           - credentials.md
           - grants.md
           - approvals.md

@@ -19,7 +19,11 @@ from .records import Alias
 
 _MAX_METADATA_PAIRS, _MAX_KEY_LENGTH, _MAX_VALUE_LENGTH = 64, 128, 512
 _KEY_PATTERN = re.compile(r"[\x20-\x7e]*")
-METADATA = Field("Up to 64 key-value pairs of strings. Included in responses and audit logs.", PAIRS)
+METADATA = Field(
+    "Up to 64 key-value pairs, with keys of up to 128 characters and values of up to 512. They appear in responses and "
+    "audit logs, so do not store secrets here.",
+    PAIRS,
+)
 
 
 class AliasFormatter:

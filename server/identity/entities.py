@@ -52,7 +52,10 @@ class BatchParams(Params):
 class EntityRoutes(Engine):
     @update("entity", "entity/id/{id}", "entity/name/{name:some}")
     async def write_entity(self, req: AccountRequest, p: EntityParams) -> dict[str, Any] | Response:
-        """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values."""
+        """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values.
+
+        A map or list replaces the old value completely. Names are case-insensitive.
+        """
         entities, view, now = req.tenant.identity.entities, req.root, self.clock.time()
         old = await find_update_target(req, entities, p, "entity not found from id")
         entity = old or Entity(new_id(), p.name or await entities.generate_name(view), now, now)

@@ -72,6 +72,10 @@ class OffboardingRoutes(AssignmentRoutes):
 
         The response lists what could not be revoked, and the secrets that the entity could read. The caller must also
         be allowed to delete the entity, and to use auth/token/revoke-accessor.
+
+        Each item of not_revoked has a reason, and one of the kinds lease, login, oidc_client, webhook and batch_tokens.
+        The response waits up to 20 seconds for the first 1,000 leases. Deleting the userpass users, disabling webhooks
+        and listing secrets (which needs sys/internal/acl/who-can) are skipped and reported if the caller may not do so.
         """
         entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
         entity_path = f"identity/entity/id/{entity.id}"

@@ -54,7 +54,11 @@ class PasskeyLoginRoutes(Engine):
 
     @update("passkey/config")
     async def write_passkey_config(self, req: AccountRequest, p: ConfigParams) -> Response | None:
-        """Turn on passkeys in this namespace, and in its descendants that have no configuration of their own."""
+        """Turn on passkeys in this namespace, and in its descendants that have no configuration of their own.
+
+        A passkey works only in the namespace in which it was added. Behind a reverse proxy, the origins are those of
+        the proxy. Authenticators of any manufacturer are accepted, with ES256, EdDSA or RS256.
+        """
         old = await ceremonies.find_relying_party(req.tenant, req.root)
         origins = old.origins if old is not None and "origins" not in p.given else p.origins
         if not 0 < len(origins) <= _MAX_ORIGINS:
@@ -75,7 +79,11 @@ class PasskeyLoginRoutes(Engine):
 
     @delete("passkey/config", loses="nothing")
     async def delete_passkey_config(self, req: AccountRequest, p: NoParams) -> None:
-        """Delete the passkey configuration of this namespace. Users' passkeys are kept."""
+        """Delete the passkey configuration of this namespace. Users' passkeys are kept.
+
+        They work again when the configuration is restored. Until then, users whose only second factor is a passkey need
+        a recovery code.
+        """
         req.tenant.identity.passkeys.config.delete(req.root, CONFIG_NAME)
 
     @read("passkey/status", auth=False)
@@ -86,7 +94,10 @@ class PasskeyLoginRoutes(Engine):
 
     @update("passkey/challenge", auth=False, writes=False, node="active")
     async def create_passkey_challenge(self, req: AccountRequest, p: NoParams) -> dict[str, Any]:
-        """Start a passwordless login. Returns the options for navigator.credentials.get, and stores nothing."""
+        """Start a passwordless login. Returns the options for navigator.credentials.get, and stores nothing.
+
+        A challenge works once, within five minutes, and only until the active node restarts or changes.
+        """
         return await ceremonies.request_options(req, _LOGIN_PURPOSE)
 
     @update("passkey/login", auth=False)
@@ -94,6 +105,9 @@ class PasskeyLoginRoutes(Engine):
         """Log in to a userpass account with a passkey instead of the password.
 
         The token and all restrictions are those of a login with the password.
+
+        The login satisfies self-service 2FA and the enforcements that list passkey, but no others. It is audited under
+        this path and under the account's login path.
         """
         try:
             account = await _authenticate(req, p.credential)

@@ -30,7 +30,12 @@ class EntityRevokeParams(EntityId, RevokeParams):
 class SessionRoutes(Engine):
     @read("self/sessions", any_token=True, node="active")
     async def list_own_sessions(self, req: AccountRequest, p: NoParams) -> Response:
-        """List the sessions of the caller's entity, newest first."""
+        """List the sessions of the caller's entity, newest first.
+
+        The default policy does not allow this, because machines that share an entity could then revoke each other's
+        tokens. To let users manage their sessions from every auth method, allow read here and update on
+        identity/self/sessions/revoke. Batch and orphan tokens are not sessions.
+        """
         entity, mounts = await _authorize_own_sessions(req, "list", "sys/leases/lookup/{login}/")
         return await _sessions_response(req, await sessions_of(req, entity, mounts))
 

@@ -71,6 +71,9 @@ class UserRoutes(Engine):
         """Create a userpass user with an entity, an alias, permissions for their own account, and an invitation.
 
         The caller must also be allowed to create each of these objects, and to update the groups.
+
+        The policy MOUNT-own-login lets the user change their password and manage their sessions from this mount. Each
+        step is authorized and audited as a subrequest. If one is denied, nothing changes.
         """
         if not _USERNAME_PATTERN.fullmatch(p.name):
             raise InvalidRequest(
@@ -115,6 +118,8 @@ class UserRoutes(Engine):
 
         The entity's passkeys no longer replace the password, but remain a second factor. The response lists them.
         The caller must also be allowed to update the user, and to use auth/token/revoke-accessor.
+
+        Unlocking is skipped if the caller may not use sys/locked-users. Removing passkeys does not turn off 2FA.
         """
         entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
         logins = password_logins(req, entity)

@@ -34,6 +34,8 @@ class EnforcementRoutes(Engine):
         """Create or update a login enforcement. Omitted lists keep their values.
 
         The enforcement applies to logins in this namespace and its descendants.
+
+        An enforcement that names an entity follows it into a merge.
         """
         tenant, mfa = req.tenant, req.tenant.mfa
         old = await tenant.identity.mfa.enforcements.get(req.root, p.name) or Enforcement(new_id(), p.name)

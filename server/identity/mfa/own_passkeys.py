@@ -74,7 +74,11 @@ class OwnPasskeyRoutes(Engine):
 
     @update("mfa/self/passkeys/options", any_token=True)
     async def prepare_own_passkey(self, req: ProofRequest, p: ProofParams) -> dict[str, Any]:
-        """Check the caller's identity, and return the options for navigator.credentials.create."""
+        """Check the caller's identity, and return the options for navigator.credentials.create.
+
+        The proof is a passkey, or else the password and, if 2FA is on, a current factor. Without a userpass account and
+        2FA, a login within the last five minutes is enough. A user can have 20 passkeys.
+        """
         await ceremonies.relying_party(req)
         caller = await _require_caller(req)
         profile = caller.profile

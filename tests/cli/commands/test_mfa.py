@@ -108,7 +108,7 @@ def test_a_login_sets_up_a_required_authenticator(caveau, root, phone, monkeypat
 def test_an_administrator_without_password_and_phone_recovers_with_a_key_share(
     caveau, root, initialized, phone, monkeypatch
 ):
-    """The steps of docs/mfa.md, "The only administrator is locked out"."""
+    """The steps of docs/users.md, "The only administrator is locked out"."""
     enroll_user(caveau, root, "admin")
     attempt = json.loads(caveau("operator", "generate-root", "-init", "-format=json").out)
     result = caveau(
