@@ -70,6 +70,9 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
                 <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
                 <GrantsCard path={encodePath(path)} policies={entity.policies ?? []} onChanged={query.reload} />
               </>
+            ) : isSelf ? (
+              // The default policy has a read-only rule for one's own entity, which has priority over a wildcard.
+              <p class="quiet">Your policies do not let you edit your own profile. Ask another administrator.</p>
             ) : null}
             {entity.aliases?.length ? (
               <LoginsCard entity={entity} onSessionsRevoked={() => setReloadCount(reloadCount + 1)} />

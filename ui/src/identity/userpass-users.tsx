@@ -120,6 +120,12 @@ function UserForm({
   return (
     <Form action={save} submitLabel="Save" onCancel={onClose}>
       {existingName ? null : (
+        <p>
+          This creates only a password login. To invite a person, with a name, email address and groups, go to{" "}
+          <a href="#/people">Users</a>.
+        </p>
+      )}
+      {existingName ? null : (
         <Field
           label="Username"
           required
