@@ -80,6 +80,13 @@ def test_the_administrator_may_choose_the_name_that_applications_learn(machine):
 
 
 @pytest.mark.slow
+def test_the_running_service_gets_a_new_name(machine):
+    machine.run(CAVEAU, "setup", "-yes", "-new-name=caveau.home.arpa")
+    issuer = "caveau read -tls-server-name=caveau.home.arpa -format=raw identity/oidc/.well-known/openid-configuration"
+    assert "https://caveau.home.arpa:8200/" in machine.run("sh", "-lc", issuer)
+
+
+@pytest.mark.slow
 def test_a_forgotten_password_is_replaced(machine):
     guess = "caveau login -no-store -method=userpass username=admin password"
     machine.run("sh", "-lc", f"for n in 1 2 3 4 5; do {guess}=$n; done; true")  # until the lockout
