@@ -48,7 +48,6 @@ nav:
       - server.md
       - login-proxy.md
       - web.md
-      - guided-setup.md
       - cli.md
       - moving.md
   - Guides:

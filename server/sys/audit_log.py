@@ -99,7 +99,11 @@ class AuditLogRoutes(SystemRoutes):
 
     @read("internal/audit/readers", sudo=True, in_namespaces=True)
     async def readers(self, req: TenantRequest, p: SecretPath) -> dict[str, Any]:
-        """List the most recent readers of a secret, newest first, from this node's audit log."""
+        """List the most recent readers of a secret, newest first, from this node's audit log.
+
+        This needs a file audit device, and searches its last 128 MiB. Child namespaces are included only if the caller
+        may use this path there too.
+        """
         path = p.path.strip("/")
         if not path:
             raise InvalidRequest("path must be supplied")
@@ -108,7 +112,7 @@ class AuditLogRoutes(SystemRoutes):
 
     @read("internal/audit/requests", sudo=True, in_namespaces=True)
     async def requests(self, req: TenantRequest, p: RequestFilter) -> dict[str, Any]:
-        """List the most recent requests, newest first, from this node's audit log."""
+        """List the most recent requests, newest first, from this node's audit log, with the limits of `readers`."""
         is_kind = _KIND_FILTERS.get(p.kind)
         if is_kind is None:
             raise InvalidRequest(f"kind must be one of {', '.join(_KIND_FILTERS)}")
