@@ -19,6 +19,11 @@ class RaftStore:
         """The store opens and closes ``driver``."""
         self.driver = driver
 
+    @property
+    def engine(self) -> Driver:
+        """The driver, under the name by which the server recognizes every store that several nodes share."""
+        return self.driver
+
     async def open(self) -> None:
         await self.driver.open()
 
