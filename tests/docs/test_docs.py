@@ -96,6 +96,11 @@ def test_a_page_that_a_released_version_names_exists_or_links_to_its_successor(n
     assert "\n## " in page.read_text()
 
 
+def test_only_the_upgrade_guide_mentions_earlier_releases():
+    mention = re.compile(r"\b(earlier|older|previous)\s+(releases?|versions?\s+of\s+Caveau)\b", re.I)
+    assert [page.name for page in (ROOT / "README.md", *PAGES) if mention.search(page.read_text())] == ["upgrading.md"]
+
+
 SOURCE_DIRECTORIES = ("framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts",
            "benchmarks", "helm", "docker")  # fmt: skip
 
