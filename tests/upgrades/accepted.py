@@ -158,12 +158,12 @@ LISTED = {
     "`PGSSLROOTCERT` names the only trusted CA, and `PGCHANNELBINDING` is enforced": SecurityFix(
         "restrictions on the connection were not enforced"
     ),
-    "Connection settings follow `psql`": Unjustified(
-        "matches libpq, but can change the database that an existing configuration reaches"
+    "Connection settings follow `psql`": CorrectedResult(
+        "settings were silently ignored, so a URL could reach another database than it does with psql"
     ),
     "Each server keeps two or three connections open": Compatible("they are reserved for a takeover"),
-    "A request that waits ten seconds for a database lock returns 503": Unjustified(
-        "bounds the wait, but such a request used to succeed once the lock was released"
+    "A request that waits ten seconds for a database lock returns 503": SecurityFix(
+        "waiting requests used up the database's connections, and locked out every other application"
     ),
     "A server without `ha_enabled` waits for its database at startup": Compatible(
         "the server used to exit with an error"
@@ -197,8 +197,8 @@ LISTED = {
     ),
     "An `initialize` block can use `sys/raw`": Compatible("such a request used to fail, and no token gains the route"),
     # Command line and agent
-    "The CLI keeps its token in the file that `BAO_TOKEN_PATH` names": Unjustified(
-        "matches OpenBao, but logs out users who have set the variable"
+    "The CLI keeps its token in the file that `BAO_TOKEN_PATH` names": CorrectedResult(
+        "the variable was ignored, so the CLI sent one server's token to another"
     ),
     "An agent's file sink applies `uid` and `gid`": CorrectedResult(
         "the token file had another owner than the configured one"
