@@ -11,15 +11,11 @@ import secrets
 from collections.abc import Sequence
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
-from cryptography.hazmat.primitives.hashes import SHA1, SHA256, SHA512
-from cryptography.hazmat.primitives.twofactor.hotp import HOTP
-
 from .errors import InvalidRequest
 from .formats.protobuf import Message, field
 from .messages import Response
 from .records import dataclass
 
-_HASHES: dict[str, type[SHA1 | SHA256 | SHA512]] = {"SHA1": SHA1, "SHA256": SHA256, "SHA512": SHA512}
 ALGORITHMS = ("SHA1", "SHA256", "SHA512")
 DIGITS = (6, 8)
 LARGEST_KEY, LARGEST_BARCODE = 128, 2000  # bytes; pixels
@@ -34,9 +30,13 @@ _TIME_BASED = (0, 2)
 
 def hotp(key: bytes, counter: int, digits: int = 6, algorithm: str = "SHA1") -> str:
     """Compute the one-time password for a counter (RFC 4226, section 5.3)."""
-    if algorithm in _HASHES and digits in DIGITS:
+    # Imported here, because every server loads this module at startup, and many never compute a code.
+    from cryptography.hazmat.primitives import hashes
+    from cryptography.hazmat.primitives.twofactor.hotp import HOTP
+
+    if algorithm in ALGORITHMS and digits in DIGITS:
         # Many services issue 80-bit keys, although the RFC requires 128 bits.
-        return HOTP(key, digits, _HASHES[algorithm](), enforce_key_length=False).generate(counter).decode()
+        return HOTP(key, digits, getattr(hashes, algorithm)(), enforce_key_length=False).generate(counter).decode()
     return _nonstandard_hotp(key, counter, digits, algorithm)
 
 

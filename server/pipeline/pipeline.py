@@ -171,12 +171,12 @@ class Pipeline:
             return await self._reject_unread_body(call)
 
         result = await self._run(call)
-        if result is Restart.COUNT_TOKEN_USE:
+        if isinstance(result, Restart):
             # The token has a use limit. A use counts even if the request fails and is rolled back, so it is committed
             # in a transaction of its own before the request runs again. With ``call.token`` set, it cannot restart.
             async with self._token_uses.count(tenant, request) as call.token:
                 result = await self._run(call)
-            assert result is not Restart.COUNT_TOKEN_USE
+            assert not isinstance(result, Restart)
         return result
 
     # Steps 4 and 11: transaction and commit
@@ -227,8 +227,8 @@ class Pipeline:
         started_at = perf_counter()
 
         # 5. Token
-        if await _look_up_token(view, req, call) is Restart.COUNT_TOKEN_USE:
-            return Restart.COUNT_TOKEN_USE
+        if (restart := await _look_up_token(view, req, call)) is not None:
+            return restart
 
         # 6. Policy
         decision = parsed = None
@@ -242,8 +242,9 @@ class Pipeline:
         params, warnings = parsed or call.mount.engine.load(call.route, call.captures, req.data)
 
         # 8. Audit of the request
-        record, changes = call.request.outcome.audit, after_commit is not None or call.has_external_effects
-        if record is not None and record.begin_handler(req, decision, changes=changes):
+        if (record := call.request.outcome.audit) is not None and record.begin_handler(
+            req, decision, changes=after_commit is not None or call.has_external_effects
+        ):
             await record.write_and_wait()
             started_at = perf_counter()  # and they exclude the audit devices
 
