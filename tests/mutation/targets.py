@@ -64,12 +64,12 @@ SELECTED_FUNCTIONS |= {
     "server/identity/passkeys/ceremonies.py": {"verify_assertion", "authenticate", "use_challenge"},
     "server/identity/passkey_login.py": {"_authenticate"},
     "server/identity/oidc/assignments.py": {"AssignmentRoutes.is_assigned"},
-    "server/identity/oidc/authorize.py": {"AuthorizeRoutes._authorize", "AuthorizeRoutes.redeem_code"},
+    "server/identity/oidc/authorize.py": {"AuthorizeRoutes._authorize"},
     "server/identity/oidc/refresh.py": {"issue", "look_up", "rotate", "has_login"},
     "server/identity/oidc/session.py": {"source_token", "has_disabled_creator"},
     "server/identity/oidc/token.py": {
         *("TokenRoutes._authenticate", "TokenRoutes._redeem", "TokenRoutes._userinfo", "_is_revoked", "_check_code"),
-        *("TokenRoutes._exchange", "TokenRoutes._refresh", "_create_access_token"),
+        *("TokenRoutes._exchange", "TokenRoutes._take_code", "TokenRoutes._refresh", "_create_access_token"),
     },
     "server/identity/session_routes.py": {"_revoke", "_authorize_own_sessions"},
 }
