@@ -95,6 +95,20 @@ def test_requests_and_responses_in_every_form(chromium, application):
         arrival()
         assert forms.get_nowait()["error_description"] == "scope parameter must contain the 'openid' value"
 
+        state = '"><b>&code=x#%41+é'
+        visit(response_mode="form_post", state=state)
+        arrival()
+        assert forms.get_nowait()["state"] == state
+        visit(response_mode="fragment", state=state)
+        assert dict(parse_qsl(arrival().fragment))["state"] == state
+
+        for mode in ("fragment", "form_post"):
+            visit(response_mode=mode, redirect_uri=f"{address}/other", prompt="none")
+            chromium.wait_for_text("redirect_uri is not allowed")
+        visit(f"&redirect_uri={address}/other", response_mode="form_post", prompt="none")
+        chromium.wait_for_text("redirect_uri")
+        assert forms.empty()
+
         visit(response_mode="web_message")
         chromium.wait_for_text("response_mode must be one of")
         visit("&state=other")
