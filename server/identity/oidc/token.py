@@ -150,8 +150,9 @@ class TokenRoutes(AuthorizeRoutes):
         response = await _user_tokens(req, p, provider, client, key, login)
         lifetime = max(response["expires_in"], client.refresh_token_ttl if refresh_token else 0)
         grant_name = refresh_token.grant_name if refresh_token else ""
-        used = replace(code, is_used=True, grant_name=grant_name, source="", expires=self.clock.time() + lifetime)
-        self.store_code(req, p.code, used)
+        # This record can outlast the user's session by weeks, so it drops the nonce, whose size the user chooses.
+        used = replace(code, is_used=True, grant_name=grant_name, source="", nonce="")
+        self.store_code(req, p.code, replace(used, expires=self.clock.time() + lifetime))
         return response
 
     async def _take_code(self, req: OidcRequest, p: TokenParams, client: Client) -> Code:

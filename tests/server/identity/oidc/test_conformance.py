@@ -175,6 +175,14 @@ async def test_a_reused_code_revokes_only_the_tokens_of_that_login(provider, ref
         assert (await provider.refresh(tokens))["error"] == "invalid_grant"
 
 
+async def test_a_used_code_is_stored_without_its_nonce(provider):
+    nonce = "n" * 1000
+    code = await provider.code(nonce=nonce)
+    assert nonce in str(await provider.server.plain())
+    assert unverified_claims((await provider.exchange(code)).data["id_token"])["nonce"] == nonce
+    assert nonce not in str(await provider.server.plain())
+
+
 # Logout, section 2: an expired ID token is a valid hint
 
 
