@@ -83,7 +83,9 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
             names = sorted({client.key for client in clients if client})
         return Response(data={"keys": await self.jwks(req.storage, names)}, bare=True)
 
-    @read("oidc/provider/{name}/.well-known/openid-configuration", auth=False)
+    # The document describes the node that issues codes. During a rolling upgrade, a standby would announce what an
+    # older active node does not do, and clients reject a response that lacks the announced iss parameter.
+    @read("oidc/provider/{name}/.well-known/openid-configuration", auth=False, node="active")
     async def read_oidc_provider_discovery(self, req: OidcRequest, p: Name) -> Response:
         """Read the discovery document of a provider (OpenID Connect Discovery 1.0, RFC 8414)."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))

@@ -191,6 +191,16 @@ async def test_identity_tokens_have_the_same_issuer_on_every_node(two):
             assert (await checker.ask("POST", "identity/oidc/introspect", {"token": token})).json == {"active": True}
 
 
+async def test_the_node_that_issues_codes_also_serves_the_discovery_document(two):
+    active, standby = two.nodes
+    provider = "identity/oidc/provider/default"
+    await active.ask("POST", provider, {"issuer": "https://id.example"})
+    assert (await standby.ask("GET", f"{provider}/.well-known/keys", token="")).status == 200
+    assert standby.link.connections == 0
+    assert (await standby.ask("GET", f"{provider}/.well-known/openid-configuration", token="")).status == 200
+    assert standby.link.connections == 1
+
+
 async def test_a_client_of_a_standby_is_counted_once(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/internal/counters/config", {"enabled": "enable"})
