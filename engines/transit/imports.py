@@ -50,7 +50,9 @@ class ImportedKey(ImportParams):
     )] = False  # fmt: skip
     exportable: Annotated[bool, Field("Allow the key to be exported. Cannot be disabled again.")] = False
     allow_plaintext_backup: Annotated[bool, Field("Allow plaintext backups. Cannot be disabled again.")] = False
-    allow_rotation: Annotated[bool, Field("Allow the key to be rotated. New versions are generated here.")] = False
+    allow_rotation: Annotated[bool, Field(
+        "Allow the key to be rotated. New versions are generated here, and the key then no longer counts as imported.",
+    )] = False  # fmt: skip
     auto_rotate_period: Annotated[int, Field(
         "Automatic rotation period, at least one hour. 0 disables automatic rotation. Requires "
         "allow_rotation.", SECONDS,

@@ -2,7 +2,8 @@
 
 When a body starts to arrive, memory is reserved for all of it. If it arrives slowly while others wait for memory, its
 reservation shrinks to what has arrived, and grows again with each chunk. Each client is limited to a fraction of the
-budget, so it cannot starve the others.
+budget, so it cannot starve the others. At that limit, its requests wait until its earlier ones have been processed. A
+single body may exceed the limit.
 """
 
 from __future__ import annotations
