@@ -78,6 +78,11 @@ class Directory(Folder[T]):
         self.delete(view, record.id)
         await self._unlink(view, record.id, self._index_keys(record))
 
+    def take_over_index(self, view: View, record: T, removed: T) -> None:
+        """Point the index entries that ``removed`` had taken from ``record``, while that was damaged, back to it."""
+        for index_key in self._index_keys(record) & self._index_keys(removed):
+            view.put(index_key, record.id.encode())
+
     async def _unlink(self, view: View, id_: str, index_keys: Iterable[str]) -> None:
         """Delete index entries of a record, except those that another has taken while the record was damaged."""
         for index_key in index_keys:

@@ -216,6 +216,7 @@ class IdentityStore:
         moved = (replace(alias, merged_from=(*alias.merged_from, source.id)) for alias in aliases)
         merged = (*target.merged, source.id, *source.merged)
         await self.entities.save(view, new := replace(target, aliases=(*target.aliases, *moved), merged=merged), target)
+        self.entities.take_over_index(view, target, source)
         for id_ in groups:
             await self.groups.add_member(view, id_, target.id)
         return new

@@ -151,6 +151,21 @@ async def test_a_deletion_keeps_the_alias_that_another_entity_has_taken(server, 
     assert not [key for key in await server.keys_stored() if old in key]
 
 
+@pytest.mark.parametrize("target", ["old", "new"])
+@pytest.mark.parametrize("kept", ["old", "new"])
+async def test_a_user_logs_in_as_the_merged_entity_after_both_had_the_alias(server, target, kept):
+    ids = {"old": await server.login("ann")}
+    await server.tenant.store.remove(await key_ending(server, f"alias-name/{server.accessor()}/{name_key('ann')}"))
+    ids["new"] = await server.login("ann")
+    (alias,) = (await server.read(f"entity/id/{ids[kept]}"))["aliases"]
+
+    merged = ids.pop(target)
+    await server.write(
+        "entity/merge", to_entity_id=merged, from_entity_ids=[*ids.values()], conflicting_alias_ids_to_keep=alias["id"]
+    )
+    assert await server.login("ann") == merged
+
+
 async def test_deleting_an_entity_deletes_its_damaged_index_entries(server):
     id_ = await server.login("ann")
     key = await damage(server, f"alias-name/{server.accessor()}/{name_key('ann')}")
