@@ -1,7 +1,7 @@
 """Lets plugins and tests import modules by the names that they had in earlier releases, with a DeprecationWarning.
 
-Python asks this finder only after an import has failed, so it adds no work to other imports. ``deprecated`` restores
-renamed classes, functions and parameters.
+An old name refers to the same module object as the new one. ``deprecated`` restores renamed classes, functions and
+parameters.
 """
 
 from __future__ import annotations
@@ -11,7 +11,6 @@ import warnings
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
-from typing import Any
 
 _ROOT = __name__.partition(".")[0]
 _REGROUPED = {
@@ -57,15 +56,18 @@ def new_names() -> dict[str, str]:
 
 
 class _Finder:
-    """Provides an old module as an empty package that looks up every name in the new one."""
+    """Registers a moved module, or a module in a moved package, under its old name."""
+
+    def __init__(self) -> None:
+        self._new_names = new_names()
 
     def find_spec(self, name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-        if not name.startswith(f"{_ROOT}."):
+        old = name
+        while old and old not in self._new_names:
+            old = old.rpartition(".")[0]
+        if not old:
             return None
-        for old, new in new_names().items():
-            if f"{name}.".startswith(f"{old}."):
-                return ModuleSpec(name, self, loader_state=new + name.removeprefix(old), is_package=True)  # type: ignore[arg-type]
-        return None
+        return ModuleSpec(name, self, loader_state=self._new_names[old] + name.removeprefix(old))  # type: ignore[arg-type]
 
     def create_module(self, spec: ModuleSpec) -> None:
         return None
@@ -74,11 +76,10 @@ class _Finder:
         assert alias.__spec__ is not None
         module = import_module(alias.__spec__.loader_state)
         warnings.warn(f"{alias.__name__} is deprecated: use {module.__name__}", DeprecationWarning, stacklevel=2)
-
-        def look_up(name: str) -> Any:
-            return getattr(module, name)
-
-        vars(alias)["__getattr__"] = look_up
+        sys.modules[alias.__name__] = module  # the import returns this instead of ``alias``
 
 
-sys.meta_path.append(_Finder())
+FINDER = _Finder()
+# This finder comes first. Python's own would load a second copy of each module in a moved package, and would mistake a
+# directory with a leftover ``__pycache__`` for an empty package.
+sys.meta_path.insert(0, FINDER)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from importlib.util import find_spec
+from pathlib import Path
 
 import pytest
 from caveau.framework import moved
@@ -33,6 +34,30 @@ assert (HttpClient, parser, ACL) == (http_client.HttpClient, current, policy.ACL
     result = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
     assert result.returncode == 0, result.stderr
     assert "caveau.framework.http_client is deprecated: use caveau.framework.clients.http_client" in result.stderr
+
+
+@pytest.mark.parametrize("name", ["server.policy.acl", "storage.unknown"])
+def test_an_old_name_can_be_the_first_import(name):
+    subprocess.run([sys.executable, "-c", f"import caveau.{name}"], check=True)
+
+
+def test_an_old_name_is_the_same_module_even_if_its_directory_is_left_over(tmp_path):
+    """Otherwise ``import *`` would import nothing, and ``mock.patch`` would have no effect on the server."""
+    (tmp_path / "gotemplate/__pycache__").mkdir(parents=True)
+    script = f"""
+import caveau.framework
+caveau.framework.__path__.append({str(tmp_path)!r})
+import caveau.framework.gotemplate.parser as old_module, caveau.framework.gotemplate as old_package
+from caveau.framework.formats import gotemplate
+assert (old_package, old_module) == (gotemplate, gotemplate.parser)
+"""
+    subprocess.run([sys.executable, "-c", script], check=True)
+
+
+def test_no_old_name_hides_a_current_module():
+    root = Path(moved.__file__).parents[1]
+    paths = [root.joinpath(*old.split(".")[1:]) for old in moved.new_names()]
+    assert [path for path in paths if path.with_suffix(".py").exists() or (path / "__init__.py").exists()] == []
 
 
 def test_a_module_that_never_existed_is_still_missing():
