@@ -2,13 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import cache
+
 
 def registrable_domain(name: str) -> str | None:
     """Return the public suffix of a host name with one more label, or None if the name is itself a public suffix.
 
-    As in browsers, an unknown top-level domain counts as a public suffix. This blocks while it reads the list.
+    As in browsers, an unknown top-level domain counts as a public suffix. The first call blocks to read the list.
     """
+    return _load_lookup()(name)
+
+
+@cache
+def _load_lookup() -> Callable[[str], str | None]:
+    """Parse the list only once, because that takes much longer than a request."""
     from publicsuffixlist import PublicSuffixList
 
-    domain: str | None = PublicSuffixList().privatesuffix(name)
-    return domain
+    lookup: Callable[[str], str | None] = PublicSuffixList().privatesuffix
+    return lookup
