@@ -148,17 +148,25 @@ async def _delete_logins(req: OffboardingRequest, entity: Entity) -> Remaining:
         if mount is None:
             reason = "remove the account where it is managed, or it can log in again as a new entity"
             remaining.append(_report_item("login", name, reason))
-        elif "/" not in alias.name:  # otherwise there can be no such user
-            with suppress(NotFound, UnsupportedPath):
-                path = f"users/{alias.name}"
-                token_type += (await mount.call_engine(req.root, "read", path)).data["token_type"]
-                if not await _delete_account(req, mount, path):
-                    reason = "you do not have permission to delete this user, who can still log in"
-                    remaining.append(_report_item("login", name, reason))
+        elif (account := await _read_account(req, mount, alias.name)) is not None:
+            token_type += account["token_type"]
+            if not await _delete_account(req, mount, f"users/{alias.name}"):
+                reason = "you do not have permission to delete this user, who can still log in"
+                remaining.append(_report_item("login", name, reason))
         if "batch" in token_type:
             reason = "its batch tokens are rejected from now on, but their leases last until they expire"
             remaining.append(_report_item("batch_tokens", name, reason))
     return remaining
+
+
+async def _read_account(req: OffboardingRequest, mount: Mount, alias_name: str) -> Any:
+    """Return the userpass user of an alias, or None. An alias can have a name that no user can have."""
+    if "/" in alias_name:
+        return None
+    try:
+        return (await mount.call_engine(req.root, "read", f"users/{alias_name}")).data
+    except (NotFound, InvalidRequest, UnsupportedPath):
+        return None
 
 
 async def _delete_account(req: OffboardingRequest, mount: Mount, path: str) -> bool:

@@ -148,7 +148,8 @@ class EntityAccess:
         policy_sets = {("default",), *(token.policies for token in await tokens_of(req, profile.entity))}
         for mount in tenant.router:
             if (alias := profile.aliases.get(mount.entry.accessor)) is not None and "users" in _role_folders(mount):
-                with suppress(NotFound, UnsupportedPath, UnsupportedOperation):  # an alias can be named "a/password"
+                # An alias can have a name that no user can have, such as "a/password" or a very long one.
+                with suppress(NotFound, InvalidRequest, UnsupportedPath, UnsupportedOperation):
                     policy_sets.add(
                         _role_policies((await mount.call_engine(req.root, "read", f"users/{alias.name}")).data or {})
                     )

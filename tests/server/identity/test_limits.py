@@ -67,7 +67,7 @@ async def test_the_password_of_a_user_with_a_login_at_a_disabled_auth_method_can
     await server.core.stop()
 
 
-@pytest.mark.parametrize("name", ["no-such-user", "ann/password"])
+@pytest.mark.parametrize("name", ["no-such-user", "ann/password", pytest.param("x" * 300, id="too-long")])
 async def test_offboarding_an_alias_without_a_user_deletes_no_user(server, name):
     await add_user(server, "ann")
     await add_alias(server, entity := await server.entity("other"), name, "userpass")
