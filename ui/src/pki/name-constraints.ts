@@ -49,3 +49,10 @@ export async function fetchPermittedDomains(mount: string): Promise<string[]> {
 /** Check a host name against permitted domains. A domain with a leading dot permits only its subdomains. */
 export const isPermitted = (host: string, domains: string[]): boolean =>
   !domains.length || domains.some((domain) => !domain || host === domain || host.endsWith(domain.replace(/^\.?/, ".")));
+
+/**
+ * Return the domain for a new CA that can issue a certificate for `host`: the role's domain that contains it, or else the
+ * host itself. Its parent is not a safe guess, because strangers have names there too if it is a domain like duckdns.org.
+ */
+export const suggestCaDomain = (host: string, roleDomains: string[]): string =>
+  roleDomains.find((domain) => domain && isPermitted(host, [domain])) ?? host.replace(/^\*\./, "");

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, hasStatus, post } from "../api";
+import { encodePath, get, hasStatus, nullOnClientError, post } from "../api";
 import { Button } from "../components/button";
 import { DownloadLink } from "../components/download";
 import { Field } from "../components/field";
@@ -8,8 +8,9 @@ import { Form } from "../components/form";
 import { Select } from "../components/select";
 import { parseNameList } from "../format";
 import { useUnsavedChangesWarning } from "../router";
+import type { PkiRole } from "./ca-api";
 import { ForbiddenDomainNotice } from "./forbidden-domain";
-import { fetchPermittedDomains, isPermitted } from "./name-constraints";
+import { fetchPermittedDomains, isPermitted, suggestCaDomain } from "./name-constraints";
 
 interface IssueResponse {
   certificate: string;
@@ -44,7 +45,8 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
     const permitted = hasStatus(error, 400) ? await fetchPermittedDomains(mount) : [];
     const host = name.trim().toLowerCase();
     if (host.includes(".") && !isPermitted(host, permitted)) {
-      setForbidden({ domain: host.replace(/^[^.]*\.(?=.*\.)/, ""), permitted });
+      const settings = await nullOnClientError(get<PkiRole>(`${encodePath(mount)}roles/${encodeURIComponent(role)}`));
+      setForbidden({ domain: suggestCaDomain(host, settings?.allowed_domains ?? []), permitted });
     }
     throw error;
   };
