@@ -20,7 +20,7 @@ import {
   LEVEL_HINTS,
   setGrant,
 } from "./grants-api";
-import { type Entity, entityDisplayName, type Group } from "./model";
+import { type Entity, entityChoiceName, type Group } from "./model";
 
 const REQUIRED_PATHS = ["identity/entity/id/x", "identity/group/id/x", "sys/policies/acl/grant-x"];
 const WHO_CAN_PATH = "sys/internal/acl/who-can";
@@ -54,7 +54,7 @@ async function listHolders(): Promise<[string, string][]> {
   ]);
   const entityOptions = entities.keys.map((id): [string, string] => {
     const entity = entities.key_info?.[id];
-    return [`identity/entity/id/${id}`, entity ? entityDisplayName(entity) : id];
+    return [`identity/entity/id/${id}`, entity ? entityChoiceName(entity) : id];
   });
   const groupOptions = groups.keys.map((id): [string, string] => [
     `identity/group/id/${id}`,

@@ -9,11 +9,11 @@ import { useQuery } from "../components/use-query";
 import { navigate } from "../router";
 import { GrantsCard } from "./grants";
 import { GroupMembersCard } from "./group-members";
-import { type Entity, entityDisplayName, type Group } from "./model";
+import { type Entity, entityChoiceName, type Group } from "./model";
 
 function entityNameById(entities: Record<string, Entity> | undefined, id: string): string {
   const entity = entities?.[id];
-  return entity ? entityDisplayName(entity) : id;
+  return entity ? entityChoiceName(entity) : id;
 }
 
 /** Shows a group's grants, policies and members. `path` is the group ID. */

@@ -2,7 +2,7 @@ import type { JSX } from "preact";
 import { listWithInfo } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
-import { type Entity, entityDisplayName } from "./model";
+import { type Entity, entityChoiceName } from "./model";
 
 /** An entity or a group. */
 export interface Holder {
@@ -14,7 +14,7 @@ export interface Holder {
 export async function listHolders(kind: "entity" | "group"): Promise<Holder[]> {
   const { key_info: entries = {} } = await listWithInfo<Entity>(`identity/${kind}/id`);
   return Object.entries(entries)
-    .map(([id, entry]) => ({ id, name: entityDisplayName(entry) }))
+    .map(([id, entry]) => ({ id, name: entityChoiceName(entry) }))
     .sort((a, b) => a.name.localeCompare(b.name));
 }
 

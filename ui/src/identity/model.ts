@@ -44,3 +44,12 @@ export const describeAlias = (alias: Alias): string => `${alias.name} at ${alias
 /** Describe a login for readers who do not know auth methods. The usual password login needs no mount name. */
 export const describeLogin = (alias: Alias): string =>
   alias.mount_path === "auth/userpass/" ? alias.name : describeAlias(alias);
+
+/**
+ * Name an entity in a list from which access is given. A user may choose their own name at another system, so that name
+ * is shown with its auth method, and cannot pass for a user whom an administrator has named.
+ */
+export function entityChoiceName(entity: Pick<Entity, "name" | "aliases">): string {
+  const alias = isGeneratedEntityName(entity.name) ? entity.aliases?.[0] : undefined;
+  return alias?.mount_path && alias.mount_type !== "userpass" ? describeAlias(alias) : entityDisplayName(entity);
+}
