@@ -136,9 +136,10 @@ def test_a_group_and_missing_claims_are_added_without_leaving_the_guide(chromium
     page.fill("Name", "Home & garden")
     accessible()
     page.click("Create group")
+    page.wait_for_text("Home & garden")
     page.click("Add application")
-    page.wait_for_text("No email address, which the application needs.")
-    page.wait_for_text(f"would call this user {unnamed['name']}.")
+    page.wait_for_text("bob\nNeeds an email address")
+    page.wait_for_text(f"{unnamed['name']}\nNeeds a username")
     assert "cleo" not in page.text
     assert "outsider" not in page.text
     accessible()
@@ -146,8 +147,8 @@ def test_a_group_and_missing_claims_are_added_without_leaving_the_guide(chromium
     assert client.read("identity/oidc/assignment/app-grafana")["data"]["group_ids"] == [group["id"]]
     page.click("Edit bob")
     page.fill("Email address", "bob@home.example")
-    page.click("Save")
-    until(lambda: "No email address" not in page.text)
+    page.press("Enter")
+    until(lambda: "Needs an email address" not in page.text)
     assert client.read("identity/entity/name/bob")["data"]["metadata"] == {"email": "bob@home.example"}
     page.wait_for_text("root_url = https://grafana.home.lan/")
 

@@ -1,4 +1,4 @@
-import { UserRound } from "lucide-preact";
+import { Pencil, UserRound } from "lucide-preact";
 import type { JSX } from "preact";
 import { get, listWithInfo, nullOnClientError } from "../api";
 import { Card } from "../components/card";
@@ -9,7 +9,7 @@ import { useQuery } from "../components/use-query";
 import { type Entity, entityDisplayName, isGeneratedEntityName } from "../identity/model";
 import { ProfileCard } from "../identity/profile";
 import type { Audience, Client } from "./clients-api";
-import { detectPreset, OTHER, type Preset } from "./presets";
+import { detectPreset, type Preset } from "./presets";
 
 /** The auth methods for machines and CI jobs, which do not log in to applications. */
 const MACHINE_METHODS = ["approle", "aws", "azure", "gcp", "jwt", "kubernetes"];
@@ -32,12 +32,11 @@ async function fetchUsers(audience: Audience): Promise<{ users: Entity[]; isComp
 
 /** Describe what a user lacks for logging in to an application, or return "". */
 function describeMissingClaims({ name, metadata }: Entity, preset: Preset): string {
-  const sentences = [];
-  if (!metadata?.email && !preset.worksWithoutEmail) {
-    sentences.push(`No email address, which ${preset === OTHER ? "most applications need" : "the application needs"}.`);
-  }
-  if (isGeneratedEntityName(name)) sentences.push(`No username, so the application would call this user ${name}.`);
-  return sentences.join(" ");
+  const needs = [
+    ...(isGeneratedEntityName(name) ? ["a username"] : []),
+    ...(metadata?.email || preset.worksWithoutEmail ? [] : ["an email address"]),
+  ];
+  return needs.length ? `Needs ${needs.join(" and ")}` : "";
 }
 
 /** Lists the users who may log in to an application but lack a claim that it needs, and lets the user add it. */
@@ -50,6 +49,7 @@ export function MissingClaims({ client, audience }: { client: Client; audience: 
   if (!incomplete.length && query.value.isComplete) return null;
   return (
     <Card title="Complete these users before they log in">
+      <p>Otherwise, the application may reject their login, or give their account a generated name.</p>
       <ul class="list">
         {incomplete.map((user) => (
           <ListItem
@@ -58,7 +58,7 @@ export function MissingClaims({ client, audience }: { client: Client; audience: 
             name={entityDisplayName(user)}
             subtitle={describeMissingClaims(user, preset)}
           >
-            <DialogButton label={`Edit ${entityDisplayName(user)}`}>
+            <DialogButton label={`Edit ${entityDisplayName(user)}`} icon={Pencil} iconOnly>
               {(close) => (
                 <ProfileCard
                   path={`identity/entity/id/${user.id}`}
