@@ -63,6 +63,7 @@ class Browser:
 
     def __init__(self, session: str) -> None:
         self._session = session
+        self._uses_keyboard = False
 
     def open(self, address: str) -> None:
         _webdriver_request("POST", f"{self._session}/url", {"url": address})
@@ -103,7 +104,7 @@ class Browser:
         # A link in a list also has facts below its name, which is in <strong>.
         quoted = json.dumps(text, ensure_ascii=False)
         named = f"normalize-space(.)={quoted} or normalize-space(.//strong)={quoted} or @aria-label={quoted}"
-        self._send_element_command("click", {}, f"//*[self::button or self::a][{named}]")
+        self._activate(f"//*[self::button or self::a][{named}]", KEYS["Enter"])
 
     def fill(self, label: str, text: str, position: int = 1) -> None:
         """Replace the contents of the field with this label. ``position`` (from 1) chooses among several matches.
@@ -125,7 +126,7 @@ class Browser:
     def toggle(self, label: str) -> None:
         """Select or clear the checkbox with this label."""
         quoted = json.dumps(label, ensure_ascii=False)
-        self._send_element_command("click", {}, f"//label[normalize-space(.)={quoted}]/input")
+        self._activate(f"//label[normalize-space(.)={quoted}]/input", " ")
 
     def press(self, *keys: str) -> None:
         """Press keys in sequence in the focused element. Special keys are named in ``KEYS``."""
@@ -166,6 +167,15 @@ class Browser:
         finally:
             _webdriver_request("DELETE", f"{self._session}/webauthn/authenticator/{id_}")
 
+    @contextlib.contextmanager
+    def using_keyboard(self) -> Iterator[None]:
+        """Make ``click`` and ``toggle`` press a key. A mouse click can miss while content that is loading moves it."""
+        self._uses_keyboard = True
+        try:
+            yield
+        finally:
+            self._uses_keyboard = False
+
     def allow_copying(self) -> None:
         """Grant clipboard access, which non-headless browsers grant after a click."""
         allowed = {"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]}
@@ -183,6 +193,10 @@ class Browser:
     def set_download_directory(self, directory: Path) -> None:
         """Save downloads to this directory."""
         self._send_cdp_command("Browser.setDownloadBehavior", {"behavior": "allow", "downloadPath": str(directory)})
+
+    def _activate(self, xpath: str, key: str) -> None:
+        command, body = ("value", {"text": key}) if self._uses_keyboard else ("click", {})
+        self._send_element_command(command, body, xpath)
 
     def _send_cdp_command(self, name: str, parameters: dict[str, Any]) -> Any:
         """Send a Chrome DevTools Protocol command and return its result."""
