@@ -19,6 +19,8 @@ from urllib.parse import quote
 from caveau.tests.peers import clean_environment, free_port, wait_for_ports, wait_for_start
 
 ROOT, PASSWORD = "admin", "first"
+# An idle Erlang scheduler yields the CPU in a loop. On a busy machine, each yield delays the start by a time slice.
+_NO_BUSY_WAITING = "+S 1 +sbwt none +sbwtdcpu none +sbwtdio none"
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ def rabbitmq_node() -> Iterator[RabbitMq]:
             "RABBITMQ_MNESIA_BASE": str(home / "data"),
             "RABBITMQ_NODENAME": "caveau@localhost",
             "RABBITMQ_PID_FILE": str(home / "pid"),
-            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-kernel inet_dist_use_interface {127,0,0,1} +S 1 +sbwt none",
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": f"-kernel inet_dist_use_interface {{127,0,0,1}} {_NO_BUSY_WAITING}",
             "detached": "true",  # The script then execs the server instead of waiting for it.
         }
         log = home / "out"
