@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from ..access.tokens.tokens import TokenEntry
     from ..mounts.layout import Namespace
     from ..mounts.mounts import Mount
-    from ..namespaces.tenant import Tenant
+    from ..namespaces.tree import TreeScope
     from .channel import WriteGroup
 
 
@@ -66,7 +66,7 @@ class Record:
 
     _broker: Recorder
     request: LogicalRequest
-    _tenant: Tenant
+    _tenant: TreeScope
     op: str
     namespace: Namespace
     _mount_resolved: bool = False  # whether the mount and the namespace have been resolved
@@ -87,7 +87,7 @@ class Record:
     response_groups: list[WriteGroup] | None = None  # the write groups of the response entry
 
     @classmethod
-    def for_first_device(cls, broker: Recorder, req: CoreRequest[Tenant]) -> Record:
+    def for_first_device(cls, broker: Recorder, req: CoreRequest[TreeScope]) -> Record:
         """Create the record for the request that enables the first audit device.
 
         No device existed when the request arrived, so only its response is audited.

@@ -6,7 +6,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import AsyncIterator, Mapping, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
@@ -19,10 +19,25 @@ from ..access.tokens.entry import TokenEntry
 from ..mounts.canonical import resolve_any
 from ..mounts.path_names import PathName
 from ..namespaces.events import Event
-from ..namespaces.request import TenantRequest
 
 if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
+    from ..access.requests.request import CoreRequest, Scope
+    from ..mounts.layout import Namespace
+    from ..namespaces.events import Events
+    from ..namespaces.tree import NamespaceLookup
+
+    class _Namespaces(NamespaceLookup[Scope], Protocol):
+        events: Events
+
+        def locked_ancestor(self, namespace: Namespace) -> Namespace | None: ...
+
+    class SubscriberScope(Scope, Protocol):
+        """For receiving events, which may come from other namespaces."""
+
+        @property
+        def namespaces(self) -> _Namespaces: ...
+        async def acl(self, token: TokenEntry) -> ACL: ...
+
 
 _log = logging.getLogger("caveau.server.events")
 
@@ -61,7 +76,7 @@ class EventSelector:
         )
 
 
-async def path_names(tenant: Tenant, event: Event) -> Sequence[PathName]:
+async def path_names(tenant: SubscriberScope, event: Event) -> Sequence[PathName]:
     """Return the names in an event's path that a policy rule can spell in several ways.
 
     ``tenant`` can belong to any namespace.
@@ -79,7 +94,7 @@ async def path_names(tenant: Tenant, event: Event) -> Sequence[PathName]:
 class Recipient:
     """A token with its current ACL, subscribing to events in the namespace of ``tenant``."""
 
-    def __init__(self, tenant: Tenant, token: TokenEntry, acl: ACL) -> None:
+    def __init__(self, tenant: SubscriberScope, token: TokenEntry, acl: ACL) -> None:
         self._tenant, self._token, self._acl = tenant, token, acl
 
     def may_subscribe(self, request: LogicalRequest) -> bool:
@@ -104,7 +119,7 @@ class Recipient:
 class Subscription:
     """A client's event stream. Call ``offer`` for each new event, and iterate over ``lines`` for the permitted ones."""
 
-    def __init__(self, req: TenantRequest, type_: str, namespaces: Sequence[str], filter: str) -> None:
+    def __init__(self, req: CoreRequest[SubscriberScope], type_: str, namespaces: Sequence[str], filter: str) -> None:
         """Create a subscription. Raises InvalidRequest if ``filter`` is invalid.
 
         ``type_`` and ``namespaces`` are glob patterns. The namespaces are relative to the request's namespace, which is

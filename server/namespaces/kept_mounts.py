@@ -9,7 +9,7 @@ import json
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
 from dataclasses import replace
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 from uuid import uuid4
 
 from ...framework import View
@@ -21,18 +21,15 @@ from ...plugins import Kind
 from ...storage.prefix import PrefixView
 from ...storage.store import MAX_ATTEMPTS, Transaction
 from ..access.expiry.lease_index import unescape
-from ..access.requests.request import Scope
 from ..mounts import catalog, plugins
 from ..mounts.old_entry import OldEntry
-from .mount_table import MountTable
+
+if TYPE_CHECKING:
+    from .mount_table import MountTableScope
 
 T = TypeVar("T")
 
 _log = logging.getLogger("caveau.server.node")
-
-
-class _MountScope(Scope, Protocol):
-    mounts: MountTable
 
 
 @dataclass(slots=True)
@@ -79,7 +76,7 @@ class NewData:
         """Do nothing, because no migration report is produced here."""
 
 
-async def enable(tenant: _MountScope) -> None:
+async def enable(tenant: MountTableScope) -> None:
     """Enable the retained mounts of a namespace that now have an engine.
 
     Failures are logged, and retried after the next unseal and when a plugin is registered.
@@ -102,7 +99,7 @@ async def enable(tenant: _MountScope) -> None:
                 _log.info("enabled the migrated mount %s, because this version has an engine for it", point)
 
 
-async def _enable(txn: Transaction, tenant: _MountScope, folder: str) -> str:
+async def _enable(txn: Transaction, tenant: MountTableScope, folder: str) -> str:
     """Enable the mount retained under ``folder``. Return its path, or an empty string if it has no engine."""
     raw = await txn.get(f"{folder}mount")
     if raw is None:

@@ -8,7 +8,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from ...framework import Context, Engine, View
 from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, StoreUnreachable
@@ -29,6 +29,16 @@ from ..mounts.mounts import SINGLETONS, InFlightCounter, Mount, MountConfig, Mou
 from .deletions import KIND, Deletion
 from .lost_mounts import complete_objects
 from .mount_system import MountSystem, SystemScope
+
+if TYPE_CHECKING:
+    from ..access.requests.request import Scope
+
+    class MountTableScope(Scope, Protocol):
+        """For reading and changing the stored mounts."""
+
+        @property
+        def mounts(self) -> MountTable: ...
+
 
 _T = TypeVar("_T")
 

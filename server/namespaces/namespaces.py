@@ -11,6 +11,7 @@ import logging
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from ...framework import View
 from ...framework.clock import Clock
@@ -44,6 +45,9 @@ from . import deletions
 from .reaper import Reaper
 from .server import CurrentValues, IntentHolder, ServerHooks
 from .tenant import Tenant, Tenants
+
+if TYPE_CHECKING:
+    from .mount_table import MountTableScope
 
 _log = logging.getLogger("caveau.server.namespaces")
 _ID_LENGTH = 6
@@ -237,7 +241,7 @@ class Namespaces(Tenants):
 
     # Changes
 
-    async def create(self, view: View, parent: Tenant, name: str, metadata: dict[str, str],
+    async def create(self, view: View, parent: MountTableScope, name: str, metadata: dict[str, str],
                      uuid: str, id_: str = "") -> Namespace:  # fmt: skip
         """Create a namespace, or return the one that a concurrent request has just created.
 

@@ -1,4 +1,4 @@
-"""The request of the pipeline, and of the ``sys/`` routes that administer a namespace as a whole."""
+"""The request of the pipeline, which sees the whole ``Tenant``. Handlers see only their scopes."""
 
 from __future__ import annotations
 

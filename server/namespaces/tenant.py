@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from ..access.requests.request import LogicalRequest
     from ..identity.mfa.login import LoginMfa
     from ..identity.records import Profile
+    from .mount_table import MountTableScope
 
 T = TypeVar("T")
 
@@ -64,7 +65,7 @@ class Tenants(NamespaceTree, ABC):
     async def revocations(self, id_: str) -> Revocations | None: ...
     @abstractmethod
     async def create(
-        self, view: View, parent: Tenant, name: str, metadata: dict[str, str], uuid: str, id_: str = ""
+        self, view: View, parent: MountTableScope, name: str, metadata: dict[str, str], uuid: str, id_: str = ""
     ) -> Namespace: ...
     @abstractmethod
     async def delete(self, view: View, namespace: Namespace) -> None: ...

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from dataclasses import replace
 from functools import cached_property
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Protocol, Self, TypeVar
 
 from ...framework import View
 from ...framework.clock import Clock
@@ -32,7 +32,34 @@ from .registered_plugins import RegisteredPlugins
 from .server import CurrentValues, IntentHolder, ServerHooks
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from ..access.requests.request import Scope
     from ..identity.mfa.login import LoginMfa
+
+    _Scope_co = TypeVar("_Scope_co", bound=Scope, covariant=True)
+
+    class NamespaceLookup(Protocol[_Scope_co]):
+        """Finds namespaces, and returns their tenants as the caller's own scope. See ``NamespaceTree``."""
+
+        live: dict[str, Namespace]
+
+        def by_path(self, path: str) -> Namespace | None: ...
+        def ancestors(self, namespace: Namespace) -> list[Namespace]: ...
+        def children(self, namespace: Namespace, *, deep: bool = False) -> list[Namespace]: ...
+        def of_token(self, token: TokenEntry) -> Namespace: ...
+        def find(self, header: str, path: str) -> tuple[Namespace, str]: ...
+        def check_lock(self, namespace: Namespace, path: str = "") -> None: ...
+        async def stored(self, view: View, namespace: Namespace) -> Namespace: ...
+        async def tenant(self, namespace: Namespace) -> _Scope_co: ...
+        def tenants(self) -> Sequence[_Scope_co]: ...
+
+    class TreeScope(Scope, Protocol):
+        """For using other namespaces in the same way as that of the request."""
+
+        @property
+        def namespaces(self) -> NamespaceLookup[Self]: ...
+
 
 _NAMESPACES_API_PREFIX = "sys/namespaces/"
 _UNLOCK_API_PREFIX = "sys/namespaces/api-lock/unlock/"

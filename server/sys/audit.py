@@ -11,11 +11,12 @@ from ...framework.wire import ANY_CASE, PAIRS, PATH_NAME, name_wire
 from ..audit.devices import Entry
 from ..audit.record import Record
 from ..mounts.mounts import clean_path
-from ..namespaces.request import TenantRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest
     from ..audit import Broker
+    from ..namespaces.tree import TreeScope
 
 _SECRET_HEADERS = frozenset({"authorization", "cookie", "proxy-authorization", "x-vault-token"})
 """These headers are always hashed."""
@@ -57,13 +58,13 @@ class AuditRoutes(SystemRoutes):
     server: Dependencies
 
     @read("audit", sudo=True, node="any")
-    async def audit_devices(self, req: TenantRequest, p: NoParams) -> Response:
+    async def audit_devices(self, req: CoreRequest, p: NoParams) -> Response:
         """List the audit devices."""
         devices = self.server.audit.devices
         return Response(data={path: device.entry.to_api() for path, device in devices.items()}, flat=True)
 
     @update("audit/{path:some}", sudo=True, writes=False, external=True)
-    async def enable_audit_device(self, req: TenantRequest, p: EnableDevice) -> Response | None:
+    async def enable_audit_device(self, req: CoreRequest[TreeScope], p: EnableDevice) -> Response | None:
         """Enable an audit device. A test entry is written to it first."""
         if not self.server.config.unsafe_allow_api_audit_creation:
             raise InvalidRequest(
@@ -84,14 +85,14 @@ class AuditRoutes(SystemRoutes):
         return Response(warnings=warnings) if warnings else None
 
     @delete("audit/{path:some}", sudo=True, loses="details")
-    async def disable_audit_device(self, req: TenantRequest, p: DevicePath) -> None:
+    async def disable_audit_device(self, req: CoreRequest, p: DevicePath) -> None:
         """Disable an audit device. Its log is not deleted."""
         channel = self.server.audit.disable(req.root, clean_path(p.path))
         if channel is not None:
             req.after_commit.append(channel.close)
 
     @update("audit-hash/{path:some}", writes=False, node="any")
-    async def audit_hash(self, req: TenantRequest, p: HashInput) -> Response:
+    async def audit_hash(self, req: CoreRequest, p: HashInput) -> Response:
         """Hash a value with an audit device's salt, so that you can search for it in the device's log."""
         if not p.input:
             raise InvalidRequest('the "input" parameter is empty')
@@ -102,13 +103,13 @@ class AuditRoutes(SystemRoutes):
         return Response(data={"hash": device.formatter.hash(p.input)}, flat=True)
 
     @read("config/auditing/request-headers", sudo=True, node="any")
-    async def audited_headers(self, req: TenantRequest, p: NoParams) -> Response:
+    async def audited_headers(self, req: CoreRequest, p: NoParams) -> Response:
         """List the request headers that are recorded in audit entries."""
         headers = {name: {"hmac": hashed} for name, hashed in sorted(self.server.audit.headers.items())}
         return Response(data={"headers": headers}, flat=True)
 
     @read("config/auditing/request-headers/{header:some}", sudo=True, node="any")
-    async def audited_header(self, req: TenantRequest, p: CasePreservingHeaderName) -> Response:
+    async def audited_header(self, req: CoreRequest, p: CasePreservingHeaderName) -> Response:
         """Read whether a request header is recorded in audit entries, and whether it is hashed."""
         hashed = self.server.audit.headers.get(p.header.lower())
         if hashed is None:
@@ -116,7 +117,7 @@ class AuditRoutes(SystemRoutes):
         return Response(data={p.header: {"hmac": hashed}}, flat=True)
 
     @update("config/auditing/request-headers/{header:some}", sudo=True)
-    async def audit_header(self, req: TenantRequest, p: HeaderParams) -> None:
+    async def audit_header(self, req: CoreRequest, p: HeaderParams) -> None:
         """Record a request header in audit entries."""
         headers = await self.server.audit.stored_headers(req.root)
         if len(headers) >= 100 or len(p.header) > 256:
@@ -124,7 +125,7 @@ class AuditRoutes(SystemRoutes):
         self.server.audit.set_headers(req.root, {**headers, p.header: p.hmac or p.header in _SECRET_HEADERS})
 
     @delete("config/auditing/request-headers/{header:some}", sudo=True)
-    async def forget_header(self, req: TenantRequest, p: HeaderName) -> None:
+    async def forget_header(self, req: CoreRequest, p: HeaderName) -> None:
         """Stop recording a request header in audit entries."""
         headers = await self.server.audit.stored_headers(req.root)
         remaining = {name: hashed for name, hashed in headers.items() if name != p.header}

@@ -19,13 +19,13 @@ from ..audit.anomalies.access import Access
 from ..audit.anomalies.log import last_requests
 from ..audit.file import FileDevice
 from ..mounts.layout import ROOT
-from ..namespaces.request import TenantRequest
-from ..namespaces.tenant import Tenant
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest, Scope
     from ..audit import Broker
     from ..audit.anomalies.watcher import AnomalyWatcher
+    from ..namespaces.tree import TreeScope
 
 _MAX_READERS: Final = 20
 _MAX_SCAN_BYTES: Final = 128 << 20
@@ -98,7 +98,7 @@ class AuditLogRoutes(SystemRoutes):
     server: Dependencies
 
     @read("internal/audit/readers", sudo=True, in_namespaces=True)
-    async def readers(self, req: TenantRequest, p: SecretPath) -> dict[str, Any]:
+    async def readers(self, req: CoreRequest[TreeScope], p: SecretPath) -> dict[str, Any]:
         """List the most recent readers of a secret, newest first, from this node's audit log.
 
         This needs a file audit device, and searches its last 128 MiB. Child namespaces are included only if the caller
@@ -111,7 +111,7 @@ class AuditLogRoutes(SystemRoutes):
         return {"readers": [_format_access(access) for access in reads]}
 
     @read("internal/audit/requests", sudo=True, in_namespaces=True)
-    async def requests(self, req: TenantRequest, p: RequestFilter) -> dict[str, Any]:
+    async def requests(self, req: CoreRequest[TreeScope], p: RequestFilter) -> dict[str, Any]:
         """List the most recent requests, newest first, from this node's audit log, with the limits of `readers`."""
         is_kind = _KIND_FILTERS.get(p.kind)
         if is_kind is None:
@@ -134,13 +134,13 @@ class AuditLogRoutes(SystemRoutes):
         }
 
     @read("anomalies", sudo=True, node="this")
-    async def list_anomalies(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_anomalies(self, req: CoreRequest[TreeScope], p: NoParams) -> dict[str, Any]:
         """List the last 1,000 anomalies detected since this node started, newest first."""
         if self.server.anomalies is None:
             raise InvalidRequest("anomaly_detection is disabled in the configuration of this server")
         return {"anomalies": [anomaly.to_dict() for anomaly in reversed(self.server.anomalies.recent)]}
 
-    def _audited_requests(self, req: TenantRequest, path: str) -> Iterator[Access]:
+    def _audited_requests(self, req: CoreRequest[TreeScope], path: str) -> Iterator[Access]:
         """Return an iterator over the audited requests for a path in the request's namespace, newest first.
 
         Requests to descendant namespaces are omitted unless the caller's policies allow the same query there. The
@@ -176,7 +176,7 @@ def _format_access(access: Access) -> dict[str, Any]:
     }
 
 
-def _engine_types(tenants: Iterable[Tenant]) -> dict[str, str]:
+def _engine_types(tenants: Iterable[Scope]) -> dict[str, str]:
     """Return the engine type of every mount, by full mount path."""
     mounts = {tenant.namespace.path + mount.point: mount.entry for tenant in tenants for mount in tenant.router}
     is_kv_v2 = {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from ...framework import Field, Params, Response, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
@@ -10,9 +10,11 @@ from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ..access.logins.token_auth import token_by_accessor
 from ..access.tokens.tokens import TokenEntry
 from ..mounts.canonical import resolve_any
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
 from .explain import split_namespace
+
+if TYPE_CHECKING:
+    from .scope import AclRequest
 
 
 class PathsParams(Params):
@@ -29,7 +31,7 @@ class AccessorPathsParams(PathsParams):
 
 class CapabilityRoutes(SystemRoutes):
     @update("capabilities", writes=False, in_namespaces=True, node="any")
-    async def capabilities(self, req: TenantRequest, p: TokenPathsParams) -> Response:
+    async def capabilities(self, req: AclRequest, p: TokenPathsParams) -> Response:
         """Show the capabilities of a token on paths."""
         if not p.token:
             raise MultipleErrors("no token found")
@@ -39,18 +41,18 @@ class CapabilityRoutes(SystemRoutes):
         return await self._capabilities_response(req, token, p)
 
     @update("capabilities-self", writes=False, in_namespaces=True, node="any")
-    async def capabilities_self(self, req: TenantRequest, p: TokenPathsParams) -> Response:
+    async def capabilities_self(self, req: AclRequest, p: TokenPathsParams) -> Response:
         """Show the capabilities of the caller's token on paths."""
         return await self._capabilities_response(req, req.caller, p)
 
     @update("capabilities-accessor", writes=False, in_namespaces=True, node="any")
-    async def capabilities_accessor(self, req: TenantRequest, p: AccessorPathsParams) -> Response:
+    async def capabilities_accessor(self, req: AclRequest, p: AccessorPathsParams) -> Response:
         """Show the capabilities of a token on paths, given its accessor."""
         if not p.accessor:
             raise InvalidRequest("missing accessor")
         return await self._capabilities_response(req, await token_by_accessor(req, p.accessor), p)
 
-    async def _capabilities_response(self, req: TenantRequest, token: TokenEntry, p: PathsParams) -> Response:
+    async def _capabilities_response(self, req: AclRequest, token: TokenEntry, p: PathsParams) -> Response:
         """Build the response with a token's capabilities on each requested path."""
         if not p.paths:
             raise InvalidRequest("paths must be supplied")

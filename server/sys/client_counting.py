@@ -24,11 +24,18 @@ from ..audit.client_counts.report import Report
 from ..identity.records import Entity
 from ..mounts.layout import ROOT, Namespace
 from ..mounts.mounts import MountEntry
-from ..namespaces.request import TenantRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest
     from ..audit.client_counts.counter import ClientCounter
+    from ..identity.scope import IdentityScope
+    from ..namespaces.tree import TreeScope
+
+    class ClientScope(TreeScope, IdentityScope, Protocol):
+        """For naming the mounts and entities of the clients in all visible namespaces."""
+
+    ClientRequest = CoreRequest[ClientScope]
 
 _MAX_RETENTION_MONTHS: Final = 60
 _EARLIEST_MONTH: Final = "0001-01"
@@ -82,7 +89,7 @@ class ClientCountingRoutes(SystemRoutes):
     server: Dependencies
 
     @read("internal/counters/activity", in_namespaces=True)
-    async def count_clients(self, req: TenantRequest, p: ActivityParams) -> Response:
+    async def count_clients(self, req: ClientRequest, p: ActivityParams) -> Response:
         """Count the clients of past months, in this namespace and its descendants.
 
         Each client counts once, regardless of how often and in how many of these months it was active.
@@ -108,7 +115,7 @@ class ClientCountingRoutes(SystemRoutes):
         return Response(data=report.for_period(months) | period, warnings=warnings)
 
     @read("internal/counters/activity/monthly", in_namespaces=True)
-    async def count_clients_of_this_month(self, req: TenantRequest, p: NoParams) -> dict[str, Any] | None:
+    async def count_clients_of_this_month(self, req: ClientRequest, p: NoParams) -> dict[str, Any] | None:
         """Count the clients of the current month, in this namespace and its descendants."""
         if not self.server.client_counting.is_enabled:
             return None
@@ -118,7 +125,7 @@ class ClientCountingRoutes(SystemRoutes):
         return {"by_namespace": report["by_namespace"], "months": report["months"], **report["total"]}
 
     @read("internal/counters/activity/export", sudo=True, in_namespaces=True)
-    async def export_clients(self, req: TenantRequest, p: ExportParams) -> Response | None:
+    async def export_clients(self, req: ClientRequest, p: ExportParams) -> Response | None:
         """Export all clients of a period, with the time at which each was first seen."""
         if p.format not in _FORMATS:
             raise InvalidRequest(f"invalid format: use one of {', '.join(_FORMATS)}")
@@ -136,7 +143,7 @@ class ClientCountingRoutes(SystemRoutes):
         )
 
     @read("internal/counters/config")
-    async def read_client_counting(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def read_client_counting(self, req: ClientRequest, p: NoParams) -> dict[str, Any]:
         """Read whether client counting is enabled, and how long the counts are retained."""
         config, months = self.server.client_counting, await ledger.months(req.root)
         return {
@@ -150,7 +157,7 @@ class ClientCountingRoutes(SystemRoutes):
         }
 
     @update("internal/counters/config")
-    async def configure_client_counting(self, req: TenantRequest, p: CountingParams) -> Response | None:
+    async def configure_client_counting(self, req: ClientRequest, p: CountingParams) -> Response | None:
         """Enable or disable client counting, and set how long the counts are retained. Omitted settings keep their
         values.
         """
@@ -193,7 +200,7 @@ def _check_order(start: float, end: float) -> None:
         raise InvalidRequest("start_time is later than end_time")
 
 
-async def _build_report(req: TenantRequest, months: Iterable[Counter[Group]], limit: int = 0) -> Report:
+async def _build_report(req: ClientRequest, months: Iterable[Counter[Group]], limit: int = 0) -> Report:
     """Prepare a report on the namespaces that the caller may see. ``limit`` caps the number of namespaces; 0 means no
     limit.
     """
@@ -202,7 +209,7 @@ async def _build_report(req: TenantRequest, months: Iterable[Counter[Group]], li
     return Report(namespaces, await _mounts_by_accessor(req, namespaces.values()), limit)
 
 
-def _visible_namespaces(req: TenantRequest, ids: Iterable[str]) -> dict[str, Namespace]:
+def _visible_namespaces(req: ClientRequest, ids: Iterable[str]) -> dict[str, Namespace]:
     """Return the namespaces that the caller may see, by ID.
 
     These are the request's namespace and the descendants in which the token's policies allow the same request. The root
@@ -216,7 +223,7 @@ def _visible_namespaces(req: TenantRequest, ids: Iterable[str]) -> dict[str, Nam
     return visible
 
 
-async def _mounts_by_accessor(req: TenantRequest, namespaces: Iterable[Namespace]) -> dict[str, MountEntry]:
+async def _mounts_by_accessor(req: ClientRequest, namespaces: Iterable[Namespace]) -> dict[str, MountEntry]:
     """Return the mount entries of these namespaces by accessor, to identify the auth and PKI mounts that clients
     used.
     """
@@ -227,11 +234,11 @@ async def _mounts_by_accessor(req: TenantRequest, namespaces: Iterable[Namespace
     return entries
 
 
-def _namespace_exists(req: TenantRequest, namespace: Namespace) -> bool:
+def _namespace_exists(req: ClientRequest, namespace: Namespace) -> bool:
     return namespace.id == ROOT.id or namespace.id in req.tenant.namespaces.live
 
 
-async def _export_rows(req: TenantRequest, first: Month, last: Month) -> AsyncIterator[Row]:
+async def _export_rows(req: ClientRequest, first: Month, last: Month) -> AsyncIterator[Row]:
     """Yield an export row for each client of a period whose namespace the caller may see."""
     namespaces: dict[str, Namespace] = {}
     mounts: Mapping[str, MountEntry] = {}
@@ -245,7 +252,7 @@ async def _export_rows(req: TenantRequest, first: Month, last: Month) -> AsyncIt
             yield await _export_row(req, client, namespaces[client.namespace], mounts.get(client.accessor))
 
 
-async def _export_row(req: TenantRequest, client: Client, namespace: Namespace, mount: MountEntry | None) -> Row:
+async def _export_row(req: ClientRequest, client: Client, namespace: Namespace, mount: MountEntry | None) -> Row:
     """Build the export row of a client, including the details of its entity if it has one."""
     entity: Entity | None = None
     groups: list[str] = []

@@ -2,14 +2,21 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, Params, Response, update
 from ...framework.errors import MultipleErrors
 from ..access.requests import control_group
 from ..access.tokens.tokens import TokenEntry
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest
+
+    class ControlGroupScope(control_group.ApprovalScope, Protocol):
+        def contains_token(self, token: TokenEntry) -> bool: ...
+
+    ControlGroupRequest = CoreRequest[ControlGroupScope]
 
 
 class PendingRequestParams(Params):
@@ -18,14 +25,14 @@ class PendingRequestParams(Params):
 
 class ControlGroupRoutes(SystemRoutes):
     @update("control-group/authorize", in_namespaces=True)
-    async def authorize(self, req: TenantRequest, p: PendingRequestParams) -> Response:
+    async def authorize(self, req: ControlGroupRequest, p: PendingRequestParams) -> Response:
         """Approve a pending request. The caller must be a member of one of the groups that the control group names."""
         pending, problem = await control_group.approve(req, await _wrapping_token(req, p))
         approved = pending.is_approved(req.tenant.clock.time())
         return Response({"approved": approved}, warnings=[problem] if problem else [])
 
     @update("control-group/request", writes=False, in_namespaces=True)
-    async def show_request(self, req: TenantRequest, p: PendingRequestParams) -> dict[str, Any]:
+    async def show_request(self, req: ControlGroupRequest, p: PendingRequestParams) -> dict[str, Any]:
         """Read the status of a pending request, with its requester and approvals.
 
         Only the requester and those who can approve the request see its data.
@@ -49,7 +56,7 @@ class ControlGroupRoutes(SystemRoutes):
         }
 
 
-async def _wrapping_token(req: TenantRequest, p: PendingRequestParams) -> TokenEntry:
+async def _wrapping_token(req: ControlGroupRequest, p: PendingRequestParams) -> TokenEntry:
     """Return the wrapping token of a pending request. Raises InvalidRequest if the accessor is invalid.
 
     The request may belong to a descendant namespace, in which approvers need no permissions.

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Field, NoParams, Params, delete, list_, update
 from ...framework.errors import InvalidRequest, NotFound, existing
@@ -14,7 +14,6 @@ from ..access.requests.subrequests import Subrequests, is_allowed_in_namespace
 from ..mounts.mounts import MountEntry, clean_path, stored_mounts
 from ..namespaces.deletions import Deletion
 from ..namespaces.lost_mounts import FOREVER, stored_kv_version
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
 from .mounts import (
     PROTECTED_PREFIXES,
@@ -24,6 +23,9 @@ from .mounts import (
     enable_request_bodies,
     plugin_version_for_enable,
 )
+
+if TYPE_CHECKING:
+    from .scope import MountRequest
 
 
 class DeletionId(Params):
@@ -38,7 +40,7 @@ class RestoreParams(DeletionId):
 
 class DeletionRoutes(SystemRoutes):
     @list_("deletions", in_namespaces=True)
-    async def list_deletions(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_deletions(self, req: MountRequest, p: NoParams) -> dict[str, Any]:
         """List the disabled mounts that can be restored, and the former mounts and namespaces whose data is being
         deleted in the background.
 
@@ -58,7 +60,7 @@ class DeletionRoutes(SystemRoutes):
         return {"keys": existing(list(info)), "key_info": info}
 
     @update("deletions/{id}/restore", sudo=True, in_namespaces=True)
-    async def restore_mount(self, req: TenantRequest, p: RestoreParams) -> dict[str, Any]:
+    async def restore_mount(self, req: MountRequest, p: RestoreParams) -> dict[str, Any]:
         """Restore a disabled mount with its data and settings.
 
         Its previous leases and tokens are not restored. The caller must also be allowed to enable a mount with these
@@ -84,7 +86,7 @@ class DeletionRoutes(SystemRoutes):
         return {"path": new.point}
 
     @delete("deletions/{id}", sudo=True, in_namespaces=True)
-    async def delete_data(self, req: TenantRequest, p: DeletionId) -> None:
+    async def delete_data(self, req: MountRequest, p: DeletionId) -> None:
         """Permanently delete the data of a disabled mount now, so that it can no longer be restored.
 
         The caller must also be allowed to disable such a mount.
@@ -97,7 +99,7 @@ class DeletionRoutes(SystemRoutes):
         req.after_commit.append(partial(deletions.begin, deletion.id))
 
 
-def _revoke_tokens_of_lost_mount(req: TenantRequest, deletion: Deletion) -> None:
+def _revoke_tokens_of_lost_mount(req: MountRequest, deletion: Deletion) -> None:
     """Revoke the tokens of a lost auth method that will not return to its path, as disabling or moving it would have.
 
     Tokens from after the repair belong to a new mount at that path. Those of the built-in mount never lose their path.
@@ -107,7 +109,7 @@ def _revoke_tokens_of_lost_mount(req: TenantRequest, deletion: Deletion) -> None
         req.after_commit.append(req.tenant.revocations.revoke_mount_tokens(req.root, mount.point, deletion.time))
 
 
-async def _recreate_entry(req: TenantRequest, deletion: Deletion, p: RestoreParams) -> MountEntry:
+async def _recreate_entry(req: MountRequest, deletion: Deletion, p: RestoreParams) -> MountEntry:
     """Return a new entry for the data of a mount whose entry was lost. Raises InvalidRequest."""
     if not p.type:
         raise InvalidRequest("storage damage has destroyed the settings of this mount: specify its type, such as kv-v2")
@@ -133,7 +135,7 @@ async def _recreate_entry(req: TenantRequest, deletion: Deletion, p: RestorePara
     return replace(entry, accessor=p.accessor or entry.accessor)
 
 
-async def _entry_of_type(req: TenantRequest, deletion: Deletion, name: str) -> MountEntry:
+async def _entry_of_type(req: MountRequest, deletion: Deletion, name: str) -> MountEntry:
     """Return an entry with the supplied type, and any settings made since the loss. Raises InvalidRequest."""
     lost, (type_, options) = deletion.mount, TYPE_ALIASES.get(name, (name, {}))
     if type_ in SYSTEM_TYPES:
@@ -151,7 +153,7 @@ async def _entry_of_type(req: TenantRequest, deletion: Deletion, name: str) -> M
     )  # fmt: skip
 
 
-async def _accessors_without_mount(req: TenantRequest) -> set[str]:
+async def _accessors_without_mount(req: MountRequest) -> set[str]:
     """Return the accessors that aliases and MFA enforcements name, but that no mount has, not even a disabled one."""
     view, tenant, identity = req.root, req.tenant, req.tenant.identity
     accessors = {*await identity.entities.alias_accessors(view), *await identity.groups.alias_accessors(view)}
@@ -173,7 +175,7 @@ def _restore_path(mount: MountEntry, path: str) -> str:
     return path
 
 
-async def _restorable_deletion(req: TenantRequest, id_: str) -> Deletion:
+async def _restorable_deletion(req: MountRequest, id_: str) -> Deletion:
     """Return the deletion record of a mount in this namespace. Raises NotFound if the mount cannot be restored."""
     deletion = await req.tenant.namespaces.deletions.restorable(req.root, id_)
     if deletion is None or not deletion.folder.startswith(req.tenant.namespace.prefix):

@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from ...framework import Field, Params, Response, read
 from ...framework.errors import InvalidRequest
 from ...framework.messages import JSON_LINES
 from ...framework.wire import TRIMMED
 from ..events.subscription import Subscription
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest
+    from ..events.subscription import SubscriberScope
 
 
 class SubscriptionOptions(Params):
@@ -32,7 +35,7 @@ class SubscribeToAnomalies(SubscriptionOptions):
 
 class EventRoutes(SystemRoutes):
     @read("events/subscribe/{event_type:path}", in_namespaces=True)
-    async def subscribe(self, req: TenantRequest, p: Subscribe) -> Response:
+    async def subscribe(self, req: CoreRequest[SubscriberScope], p: Subscribe) -> Response:
         """Stream events until the client disconnects, as WebSocket messages or as JSON lines.
 
         To receive an event, the caller also needs the list and subscribe capabilities on its data_path, with its type
@@ -43,12 +46,12 @@ class EventRoutes(SystemRoutes):
         return _event_stream(req, p.event_type, p)
 
     @read("events/subscribe/anomaly/{kind:path}", in_namespaces=True, node="this", hidden=True)
-    async def subscribe_to_anomalies(self, req: TenantRequest, p: SubscribeToAnomalies) -> Response:
+    async def subscribe_to_anomalies(self, req: CoreRequest[SubscriberScope], p: SubscribeToAnomalies) -> Response:
         """Stream the anomalies that this node detects."""
         return _event_stream(req, f"anomaly/{p.kind}", p)
 
 
-def _event_stream(req: TenantRequest, event_type: str, p: SubscriptionOptions) -> Response:
+def _event_stream(req: CoreRequest[SubscriberScope], event_type: str, p: SubscriptionOptions) -> Response:
     """Subscribe to an event type and return the streaming response. Raises InvalidRequest unless JSON is requested."""
     if not p.json:
         raise InvalidRequest("json must be true: this server only sends events as JSON")

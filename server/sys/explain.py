@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
@@ -15,9 +15,10 @@ from ..access.policy import Decision
 from ..access.policy.merged_rule import OPERATIONS
 from ..access.tokens.tokens import TokenEntry
 from ..mounts.canonical import resolve
-from ..namespaces.request import TenantRequest
-from ..namespaces.tenant import Tenant
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from .scope import AclRequest, AclScope
 
 _ANY_PATH = "{path:path}"
 """The catch-all route with which KV version 2 responds to clients that use the paths of version 1."""
@@ -41,7 +42,7 @@ class ExplainRoutes(SystemRoutes):
     """Explains policy decisions to operators. A client whose request is denied never gets such an explanation."""
 
     @update("internal/acl/explain", writes=False, sudo=True, in_namespaces=True, node="any")
-    async def explain(self, req: TenantRequest, p: ExplainParams) -> Response:
+    async def explain(self, req: AclRequest, p: ExplainParams) -> Response:
         """Check whether a token may perform an operation, and which policy rule decides.
 
         The response contains the path of the rule, and what each policy contributes to it.
@@ -58,7 +59,7 @@ class ExplainRoutes(SystemRoutes):
 
 
 async def explain_decision(
-    req: TenantRequest,
+    req: AclRequest,
     token: TokenEntry,
     path: str,
     operation: str,
@@ -109,7 +110,7 @@ def _allow_reason(decision: Decision, operation: str, *, sudo: bool) -> str:
     return f"the rule grants {operation}" + (f", after approval by: {names}" if names else "")
 
 
-async def _requested_token(req: TenantRequest, p: ExplainParams) -> TokenEntry:
+async def _requested_token(req: AclRequest, p: ExplainParams) -> TokenEntry:
     """Return the token that the request names by value or by accessor. Raises InvalidRequest if it is invalid."""
     if bool(p.token) == bool(p.accessor):
         raise InvalidRequest("provide either a token or an accessor")
@@ -121,14 +122,14 @@ async def _requested_token(req: TenantRequest, p: ExplainParams) -> TokenEntry:
     return token
 
 
-async def _missing_policies(req: TenantRequest, token: TokenEntry) -> list[str]:
+async def _missing_policies(req: AclRequest, token: TokenEntry) -> list[str]:
     """Return the names of the token's and its entity's policies that do not exist."""
     token_tenant = await req.tenant.token_tenant(token)
     names = dict.fromkeys(token.policies + await identity_policies(req, token))
     return [name for name in names if await token_tenant.policies.get(req.root, name) is None]
 
 
-async def split_namespace(req: TenantRequest, path: str) -> tuple[Tenant, str]:
+async def split_namespace(req: AclRequest, path: str) -> tuple[AclScope, str]:
     """Split a path that may begin with a child namespace, and return that namespace's tenant and the remaining path."""
     namespaces = req.tenant.namespaces
     namespace, relative_path = namespaces.find(req.tenant.namespace.path, path)

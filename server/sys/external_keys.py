@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, Params, delete, list_, patch, read, update
 from ...framework.errors import InvalidRequest, existing
@@ -12,8 +12,16 @@ from ...framework.params import PageParams
 from ...framework.wire import PATH_NAME
 from ..mounts.external_keys.external_keys import StoredKey
 from ..mounts.external_keys.plugin import PLUGIN_NAMES, check_address_change
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest, Scope
+    from ..mounts.external_keys.external_keys import ExternalKeys
+
+    class ExternalKeyScope(Scope, Protocol):
+        external_keys: ExternalKeys
+
+    ExternalKeyRequest = CoreRequest[ExternalKeyScope]
 
 _REDACTED_SETTINGS = ("client_secret", "credentials", "pin", "secret_key", "session_token", "token")
 _TRANSIENT_SETTINGS = ("verify",)
@@ -53,23 +61,23 @@ class Grant(KeyName):
 
 class ExternalKeyRoutes(SystemRoutes):
     @list_("external-keys/configs", in_namespaces=True)
-    async def list_key_configs(self, req: TenantRequest, p: PageParams) -> dict[str, Any]:
+    async def list_key_configs(self, req: ExternalKeyRequest, p: PageParams) -> dict[str, Any]:
         """List the external key configurations."""
         return {"keys": existing(await req.tenant.external_keys.configs(req.root, p.after, max(p.limit, 0)))}
 
     @read("external-keys/configs/{config}", in_namespaces=True)
-    async def read_key_config(self, req: TenantRequest, p: ConfigName) -> dict[str, Any]:
+    async def read_key_config(self, req: ExternalKeyRequest, p: ConfigName) -> dict[str, Any]:
         """Read an external key configuration, with its secrets redacted."""
         settings = await self._require_key_config(req, p.config)
         return {name: "(redacted)" if name in _REDACTED_SETTINGS else value for name, value in settings.items()}
 
     @update("external-keys/configs/{config}", in_namespaces=True)
-    async def write_key_config(self, req: TenantRequest, p: ConfigParams) -> None:
+    async def write_key_config(self, req: ExternalKeyRequest, p: ConfigParams) -> None:
         """Configure the connection to an HSM or a key management service."""
         await req.tenant.external_keys.put_config(req.root, p.config, _merge_settings({}, p.extra), verify=p.verify)
 
     @patch("external-keys/configs/{config}", in_namespaces=True)
-    async def patch_key_config(self, req: TenantRequest, p: ConfigParams) -> None:
+    async def patch_key_config(self, req: ExternalKeyRequest, p: ConfigParams) -> None:
         """Update some settings of a configuration. Changing the address requires supplying the credentials for it
         again.
         """
@@ -78,22 +86,22 @@ class ExternalKeyRoutes(SystemRoutes):
         await req.tenant.external_keys.put_config(req.root, p.config, _merge_settings(old, p.extra), verify=p.verify)
 
     @delete("external-keys/configs/{config}", in_namespaces=True)
-    async def delete_key_config(self, req: TenantRequest, p: ConfigName) -> None:
+    async def delete_key_config(self, req: ExternalKeyRequest, p: ConfigName) -> None:
         """Delete a configuration and its key registrations. The keys themselves are not deleted."""
         await req.tenant.external_keys.delete_config(req.root, p.config)
 
     @list_("external-keys/configs/{config}/keys", in_namespaces=True)
-    async def list_external_keys(self, req: TenantRequest, p: ConfigPage) -> dict[str, Any]:
+    async def list_external_keys(self, req: ExternalKeyRequest, p: ConfigPage) -> dict[str, Any]:
         """List the keys that are registered for a configuration."""
         return {"keys": existing(await req.tenant.external_keys.keys(req.root, p.config, p.after, max(p.limit, 0)))}
 
     @read("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
-    async def read_external_key(self, req: TenantRequest, p: KeyName) -> Mapping[str, Any]:
+    async def read_external_key(self, req: ExternalKeyRequest, p: KeyName) -> Mapping[str, Any]:
         """Read the settings that identify an external key."""
         return (await self._require_external_key(req, p)).settings
 
     @update("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
-    async def write_external_key(self, req: TenantRequest, p: KeyParams) -> None:
+    async def write_external_key(self, req: ExternalKeyRequest, p: KeyParams) -> None:
         """Register an external key under a name. Mounts that were already granted access keep it."""
         keys = req.tenant.external_keys
         old = await keys.key(req.root, p.config, p.key) or StoredKey({})
@@ -101,7 +109,7 @@ class ExternalKeyRoutes(SystemRoutes):
         await keys.put_key(req.root, p.config, p.key, key, verify=p.verify)
 
     @patch("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
-    async def patch_external_key(self, req: TenantRequest, p: KeyParams) -> None:
+    async def patch_external_key(self, req: ExternalKeyRequest, p: KeyParams) -> None:
         """Update some settings of an external key."""
         if await req.tenant.external_keys.config(req.root, p.config) is None:
             raise InvalidRequest(f'config "{p.config}" does not exist')
@@ -110,31 +118,31 @@ class ExternalKeyRoutes(SystemRoutes):
         await req.tenant.external_keys.put_key(req.root, p.config, p.key, key, verify=p.verify)
 
     @delete("external-keys/configs/{config}/keys/{key}", in_namespaces=True)
-    async def delete_external_key(self, req: TenantRequest, p: KeyName) -> None:
+    async def delete_external_key(self, req: ExternalKeyRequest, p: KeyName) -> None:
         """Delete a key's registration and all grants for it. The key itself is not deleted."""
         req.tenant.external_keys.delete_key(req.root, p.config, p.key)
 
     @list_("external-keys/configs/{config}/keys/{key}/grants", in_namespaces=True)
-    async def list_key_grants(self, req: TenantRequest, p: KeyName) -> dict[str, Any]:
+    async def list_key_grants(self, req: ExternalKeyRequest, p: KeyName) -> dict[str, Any]:
         """List the mounts that may use a key."""
         return {"keys": existing(sorted((await self._require_external_key(req, p)).mounts))}
 
     @update("external-keys/configs/{config}/keys/{key}/grants/{mount:some}", in_namespaces=True)
     @delete("external-keys/configs/{config}/keys/{key}/grants/{mount:some}", in_namespaces=True)
-    async def change_key_grant(self, req: TenantRequest, p: Grant) -> None:
+    async def change_key_grant(self, req: ExternalKeyRequest, p: Grant) -> None:
         """Grant a mount access to a key. Delete the grant to revoke the access."""
         key, mount = await self._require_external_key(req, p), f"{p.mount}/"
         mounts = [*(other for other in key.mounts if other != mount), *([mount] if req.op != "delete" else [])]
         await req.tenant.external_keys.put_key(req.root, p.config, p.key, replace(key, mounts=mounts), verify=False)
 
-    async def _require_key_config(self, req: TenantRequest, name: str) -> Mapping[str, Any]:
+    async def _require_key_config(self, req: ExternalKeyRequest, name: str) -> Mapping[str, Any]:
         """Return the settings of an external key configuration. Raises InvalidRequest if it does not exist."""
         settings = await req.tenant.external_keys.config(req.root, name)
         if settings is None:
             raise InvalidRequest(f'config "{name}" not found')
         return settings
 
-    async def _require_external_key(self, req: TenantRequest, p: KeyName) -> StoredKey:
+    async def _require_external_key(self, req: ExternalKeyRequest, p: KeyName) -> StoredKey:
         """Return a registered external key. Raises InvalidRequest if it does not exist."""
         key = await req.tenant.external_keys.key(req.root, p.config, p.key)
         if key is None:

@@ -13,10 +13,9 @@ from ..telemetry import runtime
 if TYPE_CHECKING:
     from ..access.logins.lockout import Lockout
     from ..access.requests.quotas import Quotas
-    from ..access.requests.request import InFlightRequest
+    from ..access.requests.request import InFlightRequest, Scope
     from ..audit import Broker
     from ..namespaces.namespaces import Namespaces
-    from ..namespaces.tenant import Tenant
     from ..seal.unseal import SealCore
 
 _TABLE_LABELS = {"auth": "auth", "mounts": "logical"}
@@ -85,7 +84,7 @@ def register(metrics: Metrics, server: _Server, seal: SealCore, audit: Broker) -
     runtime.register(metrics)
 
 
-def _mount_table_gauges(tenants: Iterable[Tenant], cluster: str) -> Iterator[Value]:
+def _mount_table_gauges(tenants: Iterable[Scope], cluster: str) -> Iterator[Value]:
     """Yield the number of entries and the size in bytes of each mount table, summed over all namespaces."""
     entries = collections.Counter[tuple[str, bool]]()
     sizes = collections.Counter[tuple[str, bool]]()

@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, delete, list_, update
 from ...framework.errors import existing
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest, Scope
+    from ..namespaces.intents import Intents
+
+    class RecoveryScope(Scope, Protocol):
+        intents: Intents
+
+    RecoveryRequest = CoreRequest[RecoveryScope]
 
 
 class IntentId(Params):
@@ -21,7 +29,7 @@ class IntentRoutes(SystemRoutes):
     """
 
     @list_("intents", sudo=True, in_namespaces=True)
-    async def list_intents(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_intents(self, req: RecoveryRequest, p: NoParams) -> dict[str, Any]:
         """List the unfinished operations, each with the error of its last recovery attempt."""
         intents = existing(await req.tenant.intents.all())
         return {
@@ -30,12 +38,12 @@ class IntentRoutes(SystemRoutes):
         }
 
     @update("intents/{id}/recover", sudo=True, writes=False, in_namespaces=True)
-    async def recover_intent(self, req: TenantRequest, p: IntentId) -> None:
+    async def recover_intent(self, req: RecoveryRequest, p: IntentId) -> None:
         """Roll back or complete an unfinished operation now."""
         await req.tenant.intents.recover(p.id)
 
     @delete("intents/{id}", sudo=True, in_namespaces=True)
-    async def forget_intent(self, req: TenantRequest, p: IntentId) -> None:
+    async def forget_intent(self, req: RecoveryRequest, p: IntentId) -> None:
         """Delete an intent without recovering it. Its effects in the external system may remain, and you must clean
         them up yourself.
         """

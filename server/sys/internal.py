@@ -6,7 +6,7 @@ import asyncio
 import logging
 import re
 from collections.abc import Iterable, Mapping
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import orjson
 
@@ -21,11 +21,13 @@ from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.tokens import TokenEntry
 from ..mounts.mounts import Mount
 from ..mounts.operation_names import operation_names
-from ..namespaces.request import TenantRequest
-from ..namespaces.tenant import Tenant
 from .base import SystemRoutes
 from .explain import explain_decision
 from .mounts import MountPath, describe
+
+if TYPE_CHECKING:
+    from ..access.requests.request import Scope
+    from .scope import AclRequest, AclScope
 
 _log = logging.getLogger(__name__)
 
@@ -44,7 +46,7 @@ class ResultantParams(Params):
 
 class InternalRoutes(SystemRoutes):
     @read("internal/ui/mounts", auth=False, in_namespaces=True, node="any")
-    async def ui_mounts(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def ui_mounts(self, req: AclRequest, p: NoParams) -> dict[str, Any]:
         """List the mounts that the caller may see. Without a token, these are the public ones."""
         token = _optional_token(req)
         data: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
@@ -59,7 +61,7 @@ class InternalRoutes(SystemRoutes):
         return data
 
     @read("internal/ui/mounts/{path:some}", auth=False, in_namespaces=True, node="any")
-    async def ui_mount(self, req: TenantRequest, p: MountPath) -> dict[str, Any]:
+    async def ui_mount(self, req: AclRequest, p: MountPath) -> dict[str, Any]:
         """Show which mount serves a path, and for how many seconds it can be restored after it was disabled."""
         token = req.token
         if token is None:
@@ -81,7 +83,7 @@ class InternalRoutes(SystemRoutes):
         return data | {"keep_deleted_for": seconds} if seconds else data
 
     @read("internal/ui/resultant-acl", in_namespaces=True, node="any")
-    async def resultant_acl(self, req: TenantRequest, p: ResultantParams) -> dict[str, Any]:
+    async def resultant_acl(self, req: AclRequest, p: ResultantParams) -> dict[str, Any]:
         """Read the combined ACL of the caller's token. With a path, return only the rule that decides access to it."""
         if p.path:
             explanation = await explain_decision(req, req.caller, p.path, p.operation)
@@ -90,7 +92,7 @@ class InternalRoutes(SystemRoutes):
         return {"chroot_namespace": "", **await asyncio.to_thread(req.permissions.resultant)}
 
     @read("internal/ui/namespaces", auth=False, in_namespaces=True, node="any")
-    async def ui_namespaces(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def ui_namespaces(self, req: AclRequest, p: NoParams) -> dict[str, Any]:
         """List the namespaces that the token may use."""
         if req.token is None:
             raise invalid_token_error(req.logical_request)
@@ -102,19 +104,19 @@ class InternalRoutes(SystemRoutes):
         return {"keys": keys} if keys else {}
 
     @read("internal/ui/feature-flags", auth=False, node="any")
-    async def ui_feature_flags(self, req: TenantRequest, p: NoParams) -> Response:
+    async def ui_feature_flags(self, req: AclRequest, p: NoParams) -> Response:
         """List the feature flags that Vault's UI queries. There are none."""
         return Response(data={"feature_flags": None}, bare=True)
 
     @read("internal/ui/authenticated-messages", in_namespaces=True, node="any")
     @read("internal/ui/unauthenticated-messages", auth=False, in_namespaces=True, node="any")
-    async def ui_messages(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def ui_messages(self, req: AclRequest, p: NoParams) -> dict[str, Any]:
         """List the custom messages that the UI displays to users. Only Vault Enterprise has any."""
         return {}
 
     @read("internal/specs/openapi", auth=False, in_namespaces=True, node="any")
     @update("internal/specs/openapi", auth=False, writes=False, in_namespaces=True, node="any")
-    async def openapi(self, req: TenantRequest, p: OpenApiParams) -> Response:
+    async def openapi(self, req: AclRequest, p: OpenApiParams) -> Response:
         """Generate an OpenAPI 3 document for the paths that the caller may use."""
         token = _optional_token(req)
         mounts = [
@@ -130,20 +132,20 @@ class InternalRoutes(SystemRoutes):
         document = await asyncio.to_thread(_build_openapi, mounts, plugin_documents, generic=p.generic_mount_paths)
         return Response(data=document, bare=True)
 
-    async def _has_mount_access(self, tenant: Tenant, token: TokenEntry, mount: Mount) -> bool:
+    async def _has_mount_access(self, tenant: AclScope, token: TokenEntry, mount: Mount) -> bool:
         """Return whether a token's policies grant access to any path under a mount."""
         acl = await tenant.acl(token)
         return acl.grants_under(tenant.acl_path(token, mount.point))
 
 
-def _describe_with_ttls(tenant: Tenant, mount: Mount) -> dict[str, Any]:
+def _describe_with_ttls(tenant: Scope, mount: Mount) -> dict[str, Any]:
     """Describe a mount with its effective TTLs, where ``sys/mounts`` reports 0 for the server's default."""
     data = describe(mount)
     default, maximum = tenant.ttls(mount.point)
     return data | {"config": data["config"] | {"default_lease_ttl": default, "max_lease_ttl": maximum}}
 
 
-def _optional_token(req: TenantRequest) -> TokenEntry | None:
+def _optional_token(req: AclRequest) -> TokenEntry | None:
     """Return the token of a request that does not require one, or None. Raises PermissionDenied if an invalid token was
     sent.
     """

@@ -3,15 +3,27 @@
 from __future__ import annotations
 
 from collections import Counter
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Literal, Protocol
 
 from ...framework import Field, NoParams, Params, Response, list_, read, update
 from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import tidying
 from ...framework.wire import SECONDS
 from ..mounts.canonical import LEASE_ID, LEASE_PREFIX, resolve_lease_path
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes, measured
+
+if TYPE_CHECKING:
+    from ..access.leases.leases import Leases
+    from ..access.leases.revocations import Revocations
+    from ..access.requests.request import CoreRequest, Scope
+
+    class LeaseScope(Scope, Protocol):
+        leases: Leases
+        revocations: Revocations
+
+        def tidy(self, target: Literal["leases"]) -> bool: ...
+
+    LeaseRequest = CoreRequest[LeaseScope]
 
 _DEFAULT_LIMIT = 10_000  # irrevocable leases per response
 
@@ -68,7 +80,7 @@ class LeaseRoutes(SystemRoutes):
 
     @update("leases/lookup", writes=False, in_namespaces=True, node="any")
     @measured("expire.fetch-lease-times")
-    async def lookup_lease(self, req: TenantRequest, p: LookupParams) -> dict[str, Any]:
+    async def lookup_lease(self, req: LeaseRequest, p: LookupParams) -> dict[str, Any]:
         """Read a lease's metadata."""
         if not p.lease_id:
             raise InvalidRequest("lease_id must be specified")
@@ -80,7 +92,7 @@ class LeaseRoutes(SystemRoutes):
         return data
 
     @list_("leases/lookup[/{prefix:path}]", sudo=True, in_namespaces=True, node="any")
-    async def list_leases(self, req: TenantRequest, p: ListParams) -> dict[str, Any]:
+    async def list_leases(self, req: LeaseRequest, p: ListParams) -> dict[str, Any]:
         """List the IDs of the leases under a path."""
         children = req.tenant.leases.index.children
         keys = [key for prefix in await _stored_prefixes(req, p.prefix) for key in await children(prefix)]
@@ -88,7 +100,7 @@ class LeaseRoutes(SystemRoutes):
 
     @update("leases/renew[/{url_lease_id:some}]", "renew[/{url_lease_id:some}]", writes=False, in_namespaces=True)
     @measured("expire.renew")
-    async def renew_lease(self, req: TenantRequest, p: RenewParams) -> Response:
+    async def renew_lease(self, req: LeaseRequest, p: RenewParams) -> Response:
         """Renew a lease."""
         entry, renewal = await req.tenant.leases.renew(await _stored_id(req, p.id()), p.increment)
         return Response(
@@ -100,7 +112,7 @@ class LeaseRoutes(SystemRoutes):
         )
 
     @update("leases/revoke[/{url_lease_id:some}]", "revoke[/{url_lease_id:some}]", writes=False, in_namespaces=True)
-    async def revoke_lease(self, req: TenantRequest, p: RevokeParams) -> Response | None:
+    async def revoke_lease(self, req: LeaseRequest, p: RevokeParams) -> Response | None:
         """Revoke a lease."""
         id_ = await _stored_id(req, p.id())
         if p.sync:
@@ -112,7 +124,7 @@ class LeaseRoutes(SystemRoutes):
     @update("leases/revoke-prefix/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
     @update("revoke-prefix/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
     @measured("expire.revoke-prefix")
-    async def revoke_prefix(self, req: TenantRequest, p: PrefixParams) -> Response | None:
+    async def revoke_prefix(self, req: LeaseRequest, p: PrefixParams) -> Response | None:
         """Revoke all leases under a path."""
         revocations = req.tenant.revocations
         for prefix in await _stored_prefixes(req, p.prefix):
@@ -122,18 +134,18 @@ class LeaseRoutes(SystemRoutes):
     @update("leases/revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
     @update("revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
     @measured("expire.revoke-force")
-    async def revoke_force(self, req: TenantRequest, p: ForcedParams) -> None:
+    async def revoke_force(self, req: LeaseRequest, p: ForcedParams) -> None:
         """Delete all leases under a path, even if their revocation fails."""
         for prefix in await _stored_prefixes(req, p.prefix):
             await req.tenant.revocations.revoke_prefix(prefix, force=True)
 
     @update("leases/tidy", writes=False, in_namespaces=True)
-    async def tidy_leases(self, req: TenantRequest, p: NoParams) -> Response:
+    async def tidy_leases(self, req: LeaseRequest, p: NoParams) -> Response:
         """Revoke leases whose token no longer exists, in the background."""
         return tidying(req.tenant.tidy("leases"))
 
     @read("leases", sudo=True, in_namespaces=True)
-    async def irrevocable_leases(self, req: TenantRequest, p: IrrevocableParams) -> Response:
+    async def irrevocable_leases(self, req: LeaseRequest, p: IrrevocableParams) -> Response:
         """List irrevocable leases, each with the error that prevented its revocation."""
         if p.type != "irrevocable":
             raise NotFound
@@ -150,7 +162,7 @@ class LeaseRoutes(SystemRoutes):
         return Response(data={"lease_count": len(items), "leases": items}, warnings=warnings)
 
     @read("leases/count", in_namespaces=True)
-    async def count_leases(self, req: TenantRequest, p: CountParams) -> dict[str, Any]:
+    async def count_leases(self, req: LeaseRequest, p: CountParams) -> dict[str, Any]:
         """Count irrevocable leases by mount accessor."""
         if p.type != "irrevocable":
             raise NotFound
@@ -159,7 +171,7 @@ class LeaseRoutes(SystemRoutes):
         return {"lease_count": counts.total(), "counts": dict(counts)}
 
 
-async def _stored_prefixes(req: TenantRequest, prefix: str) -> list[str]:
+async def _stored_prefixes(req: LeaseRequest, prefix: str) -> list[str]:
     """Return the prefixes under which the leases of a path may be stored.
 
     These are the canonical prefix, which was authorized, and the one that the client sent, because earlier releases
@@ -168,7 +180,7 @@ async def _stored_prefixes(req: TenantRequest, prefix: str) -> list[str]:
     return list(dict.fromkeys((await resolve_lease_path(req.tenant.router, req.root, prefix), prefix)))
 
 
-async def _stored_id(req: TenantRequest, id_: str) -> str:
+async def _stored_id(req: LeaseRequest, id_: str) -> str:
     """Return the ID under which a lease is stored. A client may append a listed key to any spelling of a path."""
     path, slash, key = id_.rpartition("/")
     canonical = await resolve_lease_path(req.tenant.router, req.root, path) + slash + key

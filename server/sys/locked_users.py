@@ -3,15 +3,25 @@
 from __future__ import annotations
 
 import contextlib
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, Params, read, update
 from ...framework.errors import NotFound, PermissionDenied
 from ...framework.wire import name_wire
 from ..access.logins.lockout import lockout_name, namespaces_with_lockouts
 from ..access.requests.subrequests import is_allowed_in_namespace
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..access.logins.lockout import Lockout
+    from ..access.requests.request import CoreRequest
+    from ..namespaces.tree import TreeScope
+
+    class LockoutScope(TreeScope, Protocol):
+        @property
+        def lockout(self) -> Lockout: ...
+
+    LockoutRequest = CoreRequest[LockoutScope]
 
 
 class LockedParams(Params):
@@ -25,7 +35,7 @@ class LockedUser(Params):
 
 class LockedUserRoutes(SystemRoutes):
     @read("locked-users", in_namespaces=True)
-    async def list_locked_users(self, req: TenantRequest, p: LockedParams) -> dict[str, Any]:
+    async def list_locked_users(self, req: LockoutRequest, p: LockedParams) -> dict[str, Any]:
         """Show locked users, by namespace and auth mount."""
         current, namespaces = req.tenant.namespace, req.tenant.namespaces
         for namespace in await namespaces_with_lockouts(req.root, namespaces.children(current, deep=True)):
@@ -52,7 +62,7 @@ class LockedUserRoutes(SystemRoutes):
         return {"by_namespace": by_namespace, "total": sum(entry["counts"] for entry in by_namespace)}
 
     @update("locked-users/{mount_accessor:segment}/unlock/{alias_identifier:some}", writes=False, in_namespaces=True)
-    async def unlock_user(self, req: TenantRequest, p: LockedUser) -> None:
+    async def unlock_user(self, req: LockoutRequest, p: LockedUser) -> None:
         """Unlock a user."""
         for namespace in req.tenant.lockout.namespaces_of(p.mount_accessor, p.alias_identifier):
             if namespace.startswith(req.tenant.namespace.path) and not is_allowed_in_namespace(req, namespace):

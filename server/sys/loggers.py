@@ -14,7 +14,7 @@ from ..telemetry.monitor import Monitor
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
+    from ..access.requests.request import Scope
 
 _FORMATS = {"": "standard", "standard": "standard", "json": "json"}
 
@@ -35,7 +35,9 @@ class MonitorParams(Params):
 
 class Dependencies(CommonDependencies, Protocol):
     stopping: bool
-    tenant: Tenant | None
+
+    @property
+    def tenant(self) -> Scope | None: ...
 
 
 class LoggerRoutes(SystemRoutes):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.clock import rfc3339
@@ -20,8 +20,10 @@ from ..mounts import catalog
 from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, clean_path
 from ..mounts.plugin_versions import normalize_version
 from ..namespaces.mount_table import has_leases
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from .scope import MountRequest
 
 SYSTEM_TYPES = frozenset(
     prefix + name for prefix in ("", "ns_") for name in ("system", "token", "cubbyhole", "identity")
@@ -82,7 +84,7 @@ class TuneParams(ConfigFields, MountPath):
     plugin_version: Annotated[str, Field("Version of the plugin to use. Defaults to the installed version.")] = ""
 
 
-def _table_and_point(req: TenantRequest, p: MountPath) -> tuple[str, str]:
+def _table_and_point(req: MountRequest, p: MountPath) -> tuple[str, str]:
     """Return the mount table and mount point that a request addresses. Auth methods are at both ``sys/auth/PATH`` and
     ``sys/mounts/auth/PATH``.
     """
@@ -92,14 +94,14 @@ def _table_and_point(req: TenantRequest, p: MountPath) -> tuple[str, str]:
 
 class MountRoutes(SystemRoutes):
     @read("mounts", "auth", in_namespaces=True, node="any")
-    async def list_mounts(self, req: TenantRequest, p: NoParams) -> Response:
+    async def list_mounts(self, req: MountRequest, p: NoParams) -> Response:
         """List the mounted secrets engines. At ``sys/auth``, list the enabled auth methods."""
         mounts = [mount for mount in req.tenant.router if mount.entry.table == req.path.strip("/")]
         return Response(data={mount.entry.path: describe(mount) for mount in mounts}, flat=True)
 
     @read("mounts/{path:some}", in_namespaces=True, node="any")
     @read("auth/{path:some}", sudo=True, in_namespaces=True, node="any")
-    async def read_mount(self, req: TenantRequest, p: MountPath) -> Response:
+    async def read_mount(self, req: MountRequest, p: MountPath) -> Response:
         """Read the configuration of a mount."""
         table, point = _table_and_point(req, p)
         mount = req.tenant.router.get(point)
@@ -110,7 +112,7 @@ class MountRoutes(SystemRoutes):
 
     @update("mounts/{path:some}", in_namespaces=True)
     @update("auth/{path:some}", sudo=True, in_namespaces=True)
-    async def enable_mount(self, req: TenantRequest, p: EnableParams) -> Response | None:
+    async def enable_mount(self, req: MountRequest, p: EnableParams) -> Response | None:
         """Mount a secrets engine or an auth method at a path."""
         is_auth = _table_and_point(req, p)[0] == "auth"
         type_ = (p.plugin_name or str(p.config.get("plugin_name") or "")) if p.type == "plugin" else p.type
@@ -155,7 +157,7 @@ class MountRoutes(SystemRoutes):
 
     @delete("mounts/{path:some}", in_namespaces=True)
     @delete("auth/{path:some}", sudo=True, in_namespaces=True)
-    async def disable_mount(self, req: TenantRequest, p: MountPath) -> Response | None:
+    async def disable_mount(self, req: MountRequest, p: MountPath) -> Response | None:
         """Disable a secrets engine or an auth method, and delete all of its data. Large amounts of data are deleted in
         the background.
 
@@ -201,7 +203,7 @@ class MountRoutes(SystemRoutes):
 
     @read("mounts/{path:some}/tune", in_namespaces=True, node="any")
     @read("auth/{path:some}/tune", sudo=True, in_namespaces=True, node="any")
-    async def read_tuning(self, req: TenantRequest, p: MountPath) -> Response:
+    async def read_tuning(self, req: MountRequest, p: MountPath) -> Response:
         """Read the tunable settings of a mount."""
         _, point = _table_and_point(req, p)
         mount = req.tenant.router.get(point)
@@ -221,7 +223,7 @@ class MountRoutes(SystemRoutes):
 
     @update("mounts/{path:some}/tune", in_namespaces=True)
     @update("auth/{path:some}/tune", sudo=True, in_namespaces=True)
-    async def tune(self, req: TenantRequest, p: TuneParams) -> Response | None:
+    async def tune(self, req: MountRequest, p: TuneParams) -> Response | None:
         """Update the given settings of a mount."""
         table, point = _table_and_point(req, p)
         # Terraform changes the description of auth/gcp through auth/gcp/config, so that path is accepted. Vault accepts
@@ -324,7 +326,7 @@ def default_config(table: str) -> MountConfig:
     return MountConfig(token_type="default-service" if table == "auth" else None)
 
 
-def _require_tunable(req: TenantRequest, p: TuneParams, point: str) -> Mount:
+def _require_tunable(req: MountRequest, p: TuneParams, point: str) -> Mount:
     """Return the mount at ``point``. Raises InvalidRequest if there is none, or if a requested setting cannot be tuned
     on it.
     """

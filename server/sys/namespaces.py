@@ -6,7 +6,7 @@ import hmac
 import uuid
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, scan, update
 from ...framework.errors import InvalidRequest, existing
@@ -14,8 +14,29 @@ from ...framework.wire import MAP, PATH_NAME
 from ..access.requests.handler_checks import uses_sudo
 from ..access.tokens.tokens import random_id
 from ..mounts.layout import REPAIR_LOCK, Namespace, hash_unlock_key
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes, measured
+
+if TYPE_CHECKING:
+    from ...framework import View
+    from ..access.requests.request import CoreRequest
+    from ..namespaces.mount_table import MountTableScope
+
+    class _Namespaces(Protocol):
+        def by_path(self, path: str) -> Namespace | None: ...
+        def children(self, namespace: Namespace, *, deep: bool = False) -> list[Namespace]: ...
+        def locked_ancestor(self, namespace: Namespace) -> Namespace | None: ...
+        async def stored(self, view: View, namespace: Namespace) -> Namespace: ...
+        async def create(
+            self, view: View, parent: MountTableScope, name: str, metadata: dict[str, str], uuid: str
+        ) -> Namespace: ...
+        async def update(self, view: View, namespace: Namespace, **changes: object) -> Namespace: ...
+        async def delete(self, view: View, namespace: Namespace) -> None: ...
+
+    class NamespaceScope(MountTableScope, Protocol):
+        @property
+        def namespaces(self) -> _Namespaces: ...
+
+    NamespaceRequest = CoreRequest[NamespaceScope]
 
 _RESERVED_NAMES = frozenset({"root", "sys", "audit", "auth", "cubbyhole", "identity"})
 _MAX_NAME_LENGTH, _MAX_PATH_LENGTH = 128, 1024
@@ -53,7 +74,7 @@ class NamespaceRoutes(SystemRoutes):
     @scan("namespaces", in_namespaces=True, node="any")
     @list_("namespaces", in_namespaces=True, node="any")
     @measured("namespace.list_namespaces")
-    async def list_namespaces(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_namespaces(self, req: NamespaceRequest, p: NoParams) -> dict[str, Any]:
         """List the direct children of this namespace. A scan lists all its descendants."""
         current = req.tenant.namespace
         children = req.tenant.namespaces.children(current, deep=req.op == "scan")
@@ -62,13 +83,13 @@ class NamespaceRoutes(SystemRoutes):
 
     @read("namespaces/{path:some}", in_namespaces=True, node="any")
     @measured("namespace.get_namespace_by_path")
-    async def read_namespace(self, req: TenantRequest, p: NamespacePath) -> dict[str, Any]:
+    async def read_namespace(self, req: NamespaceRequest, p: NamespacePath) -> dict[str, Any]:
         """Show a namespace."""
         return _format_namespace(existing(_find_child(req, p.path)))
 
     @update("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.modify_namespace")
-    async def write_namespace(self, req: TenantRequest, p: NamespaceParams) -> dict[str, Any]:
+    async def write_namespace(self, req: NamespaceRequest, p: NamespaceParams) -> dict[str, Any]:
         """Create a namespace, or set the custom metadata of an existing one."""
         if p.seal or p.pgp_keys:
             raise InvalidRequest("separate seals for namespaces are not supported")
@@ -81,7 +102,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @patch("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.modify_namespace")
-    async def patch_namespace(self, req: TenantRequest, p: NamespaceParams) -> dict[str, Any]:
+    async def patch_namespace(self, req: NamespaceRequest, p: NamespaceParams) -> dict[str, Any]:
         """Change the custom metadata of a namespace with a JSON merge patch (RFC 7396)."""
         namespaces, child = req.tenant.namespaces, _find_child(req, p.path)
         if p.seal or p.pgp_keys:
@@ -97,7 +118,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @delete("namespaces/{path:some}", in_namespaces=True)
     @measured("namespace.delete_namespace")
-    async def delete_namespace(self, req: TenantRequest, p: NamespacePath) -> Response:
+    async def delete_namespace(self, req: NamespaceRequest, p: NamespacePath) -> Response:
         """Delete a namespace and everything in it, in the background."""
         child = _find_child(req, p.path)
         if child is None:
@@ -109,7 +130,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @update("namespaces/api-lock/lock[/{path:some}]", in_namespaces=True)
     @measured("namespace.lock_namespace")
-    async def lock(self, req: TenantRequest, p: LockParams) -> dict[str, Any]:
+    async def lock(self, req: NamespaceRequest, p: LockParams) -> dict[str, Any]:
         """Lock a namespace and its descendants. They reject requests until the namespace is unlocked."""
         namespaces, target = req.tenant.namespaces, _lock_target(req, p.path)
         if target.unlock_key:
@@ -120,7 +141,7 @@ class NamespaceRoutes(SystemRoutes):
 
     @update("namespaces/api-lock/unlock[/{path:some}]", in_namespaces=True)
     @measured("namespace.unlock_namespace")
-    async def unlock(self, req: TenantRequest, p: UnlockParams) -> Response | None:
+    async def unlock(self, req: NamespaceRequest, p: UnlockParams) -> Response | None:
         """Unlock a namespace, with the key that was returned when it was locked, or with the sudo capability."""
         namespaces, target = req.tenant.namespaces, _lock_target(req, p.path)
         if not target.unlock_key:
@@ -139,7 +160,7 @@ class NamespaceRoutes(SystemRoutes):
         return None if p.unlock_key else Response(warnings=["Namespace unlocked using sudo capabilities"])
 
 
-def _find_child(req: TenantRequest, name: str) -> Namespace | None:
+def _find_child(req: NamespaceRequest, name: str) -> Namespace | None:
     """Return the child namespace with this name, or None. Raises InvalidRequest if the name is reserved or contains a
     slash.
     """
@@ -150,7 +171,7 @@ def _find_child(req: TenantRequest, name: str) -> Namespace | None:
     return req.tenant.namespaces.by_path(f"{req.tenant.namespace.path}{name}/")
 
 
-def _validate_name(req: TenantRequest, name: str) -> str:
+def _validate_name(req: NamespaceRequest, name: str) -> str:
     """Return ``name`` if it is valid for a new child namespace, or raise InvalidRequest."""
     truncated = name[:_MAX_NAME_LENGTH]
     if any(character.isspace() for character in name):
@@ -184,7 +205,7 @@ def _validate_metadata(raw: Mapping[str, Any]) -> dict[str, str]:
     return dict(raw)
 
 
-def _lock_target(req: TenantRequest, path: str) -> Namespace:
+def _lock_target(req: NamespaceRequest, path: str) -> Namespace:
     """Return the namespace to lock or unlock: the request's, or the descendant at ``path``. Raises InvalidRequest if it
     is the root or does not exist.
     """

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import uuid
 from importlib.metadata import EntryPoint
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, UnsupportedOperation, existing
@@ -15,9 +15,26 @@ from ..mounts import catalog, plugins
 from ..mounts.mounts import Mount
 from ..mounts.plugin_versions import normalize_version, version_sort_key
 from ..namespaces import kept_mounts
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes, unsupported_path
 from .plugin_registration import RegisterParams, detect_type_and_version, parse_registration
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from ..access.requests.request import CoreRequest
+    from ..namespaces.mount_table import MountTableScope
+    from ..namespaces.registered_plugins import RegisteredPlugins
+
+    class _Namespaces(Protocol):
+        plugins: RegisteredPlugins
+
+        def tenants(self) -> Sequence[MountTableScope]: ...
+
+    class PluginScope(MountTableScope, Protocol):
+        @property
+        def namespaces(self) -> _Namespaces: ...
+
+    PluginRequest = CoreRequest[PluginScope]
 
 _INTERNAL_PLUGINS = frozenset({"cubbyhole", "identity"})
 
@@ -114,7 +131,7 @@ class PluginRoutes(SystemRoutes):
     """The plugin catalog: built-in plugins, installed Python packages, and registered external plugins."""
 
     @read("plugins/catalog[/]", in_namespaces=True, node="any")
-    async def list_catalog(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_catalog(self, req: PluginRequest, p: NoParams) -> dict[str, Any]:
         """List all plugins that can be mounted."""
         available = {kind: await _python_plugins(kind) for kind in catalog.KINDS}
         detailed = await asyncio.to_thread(
@@ -133,7 +150,7 @@ class PluginRoutes(SystemRoutes):
         return {**{kind: values for kind, values in names.items() if values}, "detailed": detailed}
 
     @list_("plugins/catalog/{type}", sudo=True, in_namespaces=True, node="any")
-    async def list_type(self, req: TenantRequest, p: PluginType) -> dict[str, Any]:
+    async def list_type(self, req: PluginRequest, p: PluginType) -> dict[str, Any]:
         """List the plugins of one type."""
         if p.type not in catalog.KINDS:
             raise _unsupported_operation()
@@ -141,7 +158,7 @@ class PluginRoutes(SystemRoutes):
         return {"keys": sorted(registered | (await _python_plugins(p.type)).keys())}
 
     @read("plugins/catalog/{type}/{name:some}", sudo=True, in_namespaces=True, node="any")
-    async def read_plugin(self, req: TenantRequest, p: PluginVersion) -> Response | dict[str, Any]:
+    async def read_plugin(self, req: PluginRequest, p: PluginVersion) -> Response | dict[str, Any]:
         """Read a plugin's catalog entry.
 
         Without a version, this returns the unversioned external plugin, or else the built-in or installed one, or else
@@ -174,12 +191,12 @@ class PluginRoutes(SystemRoutes):
         return {"oci": False, **data}
 
     @read("plugins/catalog/{name}", sudo=True, in_namespaces=True, node="any")
-    async def read_untyped(self, req: TenantRequest, p: UntypedName) -> Response:
+    async def read_untyped(self, req: PluginRequest, p: UntypedName) -> Response:
         """Return a deprecation warning only, because plugins are identified by type and name."""
         return _untyped_response(p.name, "read plugin information from")
 
     @update("plugins/catalog/{type}/{name:some}", "plugins/catalog/{name}", sudo=True)
-    async def register(self, req: TenantRequest, p: RegisterParams) -> Response | None:
+    async def register(self, req: PluginRequest, p: RegisterParams) -> Response | None:
         """Register an external Vault plugin whose binary is in the server's plugin directory. If the path has no type,
         the plugin is queried for it.
 
@@ -204,7 +221,7 @@ class PluginRoutes(SystemRoutes):
         return Response(warnings=warnings) if warnings else None
 
     @delete("plugins/catalog/{type}/{name:some}", sudo=True, loses="details")
-    async def deregister(self, req: TenantRequest, p: PluginVersion) -> Response | None:
+    async def deregister(self, req: PluginRequest, p: PluginVersion) -> Response | None:
         """Deregister one version of an external plugin, or the unversioned one. Mounts can keep using it until their
         next start.
 
@@ -222,20 +239,20 @@ class PluginRoutes(SystemRoutes):
         return None
 
     @delete("plugins/catalog/{name}", sudo=True, writes=False, in_namespaces=True)
-    async def deregister_untyped(self, req: TenantRequest, p: UntypedName) -> Response:
+    async def deregister_untyped(self, req: PluginRequest, p: UntypedName) -> Response:
         """Return a deprecation warning only, because plugins are identified by type and name."""
         return _untyped_response(p.name, "deregister plugin from")
 
     # Pinned versions
 
     @read("plugins/pins", node="any")
-    async def list_pins(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_pins(self, req: PluginRequest, p: NoParams) -> dict[str, Any]:
         """List the plugins with a pinned version."""
         registered = await catalog.list_all(req.root)
         return {"pinned_versions": [_format_pin(plugin) for plugin in registered if plugin.pinned is not None]}
 
     @read("plugins/pins/{type}/{name:some}", node="any")
-    async def read_pin(self, req: TenantRequest, p: PluginName) -> dict[str, Any]:
+    async def read_pin(self, req: PluginRequest, p: PluginName) -> dict[str, Any]:
         """Show the pinned version of a plugin."""
         listed = await catalog.find(req.root, _require_kind(p), p.name)
         if listed is None or listed.pinned is None:
@@ -243,7 +260,7 @@ class PluginRoutes(SystemRoutes):
         return _format_pin(listed)
 
     @update("plugins/pins/{type}/{name:some}")
-    async def pin(self, req: TenantRequest, p: PluginVersion) -> Response:
+    async def pin(self, req: PluginRequest, p: PluginVersion) -> Response:
         """Pin all mounts of a plugin to one version. Mounts that run another version switch when the plugin is
         reloaded.
         """
@@ -256,7 +273,7 @@ class PluginRoutes(SystemRoutes):
         return Response(status=200)
 
     @delete("plugins/pins/{type}/{name:some}", loses="nothing")
-    async def unpin(self, req: TenantRequest, p: PluginName) -> Response:
+    async def unpin(self, req: PluginRequest, p: PluginName) -> Response:
         """Remove the pin of a plugin, if it has one. Each mount then uses its own version again, when the plugin is
         reloaded."""
         await catalog.pin(req.root, _require_kind(p), p.name, None)
@@ -265,7 +282,7 @@ class PluginRoutes(SystemRoutes):
     # Reloading
 
     @update("plugins/reload/unknown", "plugins/reload/backend", in_namespaces=True)
-    async def reload(self, req: TenantRequest, p: ReloadParams) -> Response:
+    async def reload(self, req: PluginRequest, p: ReloadParams) -> Response:
         """Reload the engines of a plugin, or of certain mounts."""
         if not p.plugin and not p.mounts:
             raise InvalidRequest("plugin or mounts must be provided")
@@ -280,14 +297,14 @@ class PluginRoutes(SystemRoutes):
         return await _reload_mounts(req, mounts, p.plugin)
 
     @read("plugins/reload/backend/status", in_namespaces=True, node="any")
-    async def reload_status(self, req: TenantRequest, p: ReloadId) -> None:
+    async def reload_status(self, req: PluginRequest, p: ReloadId) -> None:
         """Read the status of a reload. This always returns 404, because a reload completes before its response is
         sent.
         """
         raise NotFound("reloads complete before the response is sent, so there is no status to report")
 
     @update("plugins/reload/{type}/{name:some}", in_namespaces=True)
-    async def reload_type(self, req: TenantRequest, p: ReloadTypeParams) -> Response:
+    async def reload_type(self, req: PluginRequest, p: ReloadTypeParams) -> Response:
         """Reload the secrets engines, auth methods or database connections that use a plugin."""
         if p.type not in (*catalog.KINDS, "unknown"):
             raise unsupported_path()
@@ -296,7 +313,7 @@ class PluginRoutes(SystemRoutes):
         return await _reload_mounts(req, mounts, p.name if p.type in ("database", "unknown") else "")
 
 
-async def _reload_mounts(req: TenantRequest, mounts: list[Mount], database: str) -> Response:
+async def _reload_mounts(req: PluginRequest, mounts: list[Mount], database: str) -> Response:
     """Rebuild the engines of ``mounts``, and reset the database connections that use the plugin ``database``, if one is
     named.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
 from ...framework.clock import rfc3339
@@ -15,8 +15,18 @@ from ...framework.wire import INT, MOMENT, SECONDS, name_wire
 from ..access.policy import Policy
 from ..access.policy.policies import StoredPolicy
 from ..mounts.mounts import Mount, Router
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes, measured
+
+if TYPE_CHECKING:
+    from ..access.policy.passwords import PasswordPolicies
+    from ..access.policy.policies import PolicyStore
+    from ..access.requests.request import CoreRequest, Scope
+
+    class PolicyScope(Scope, Protocol):
+        policies: PolicyStore
+        passwords: PasswordPolicies
+
+    PolicyRequest = CoreRequest[PolicyScope]
 
 _MAX_NAME_LENGTH = 512
 _ENTROPY_SOURCES = ("", "platform", "seal")
@@ -46,7 +56,7 @@ class PolicyFolder(Params):
         Field("Lists only policies whose names begin with this prefix followed by a slash.", _STORED_NAME, path=True),
     ] = ""
 
-    async def names(self, req: TenantRequest) -> list[str]:
+    async def names(self, req: PolicyRequest) -> list[str]:
         return await req.tenant.policies.names(req.root, self.name + "/" if self.name else "")
 
 
@@ -84,12 +94,12 @@ class OldPolicyParams(PolicyParams):
 class PolicyRoutes(SystemRoutes):
     @list_("policies/acl[/{name:some}]", in_namespaces=True, node="any")
     @measured("policy.list_policies")
-    async def list_policies(self, req: TenantRequest, p: PolicyFolder) -> dict[str, Any]:
+    async def list_policies(self, req: PolicyRequest, p: PolicyFolder) -> dict[str, Any]:
         """List the ACL policies."""
         return {"keys": existing(await p.names(req))}
 
     @list_("policies/detailed/acl[/{name:some}]", in_namespaces=True, node="any")
-    async def list_detailed_policies(self, req: TenantRequest, p: PolicyFolder) -> dict[str, Any]:
+    async def list_detailed_policies(self, req: PolicyRequest, p: PolicyFolder) -> dict[str, Any]:
         """List the ACL policies with their contents."""
         info: dict[str, Any] = {}
         yielder = CooperativeYield()
@@ -102,38 +112,38 @@ class PolicyRoutes(SystemRoutes):
     @read("policy[/]", in_namespaces=True, node="any")
     @list_("policy[/{name:some}]", in_namespaces=True, node="any")
     @measured("policy.list_policies")
-    async def list_old_policies(self, req: TenantRequest, p: PolicyFolder) -> Response:
+    async def list_old_policies(self, req: PolicyRequest, p: PolicyFolder) -> Response:
         """List the ACL policies, in the older format."""
         names = await p.names(req)
         return Response(data={"keys": names, "policies": names}, flat=True)
 
     @read("policies/acl/{name:some}", in_namespaces=True, node="any")
-    async def read_policy(self, req: TenantRequest, p: PolicyName) -> dict[str, Any]:
+    async def read_policy(self, req: PolicyRequest, p: PolicyName) -> dict[str, Any]:
         """Show an ACL policy."""
         return _format_policy(p.name, existing(await req.tenant.policies.get(req.root, p.name)))
 
     @read("policy/{name:some}", in_namespaces=True, node="any")
-    async def read_old_policy(self, req: TenantRequest, p: PolicyName) -> Response:
+    async def read_old_policy(self, req: PolicyRequest, p: PolicyName) -> Response:
         """Show an ACL policy, in the older format."""
         stored = existing(await req.tenant.policies.get(req.root, p.name))
         return Response(data={"name": p.name, "rules": stored.text}, flat=True)
 
     @update("policies/acl/{name:some}", in_namespaces=True)
     @measured("policy.set_policy")
-    async def write_policy(self, req: TenantRequest, p: PolicyParams) -> Response | None:
+    async def write_policy(self, req: PolicyRequest, p: PolicyParams) -> Response | None:
         """Create or replace an ACL policy."""
         return await self._store_policy(req, p, decode_text(p.policy), [])
 
     @update("policy/{name:some}", in_namespaces=True)
     @measured("policy.set_policy")
-    async def write_old_policy(self, req: TenantRequest, p: OldPolicyParams) -> Response | None:
+    async def write_old_policy(self, req: PolicyRequest, p: OldPolicyParams) -> Response | None:
         """Create or replace an ACL policy, in the older format."""
         warnings = ["'rules' is deprecated, please use 'policy' instead"] if p.rules and not p.policy else []
         return await self._store_policy(req, p, p.policy or p.rules, warnings)
 
     @patch("policies/acl/{name:some}", in_namespaces=True)
     @measured("policy.set_policy")
-    async def patch_policy(self, req: TenantRequest, p: PolicyParams) -> Response:
+    async def patch_policy(self, req: PolicyRequest, p: PolicyParams) -> Response:
         """Update an ACL policy. Omitted fields keep their values."""
         if "policy" in p.given and not p.policy:
             raise InvalidRequest(_MISSING_POLICY_MESSAGE)
@@ -146,7 +156,7 @@ class PolicyRoutes(SystemRoutes):
         return Response(status=200, warnings=warnings)
 
     async def _store_policy(
-        self, req: TenantRequest, p: PolicyParams, text: str, warnings: list[str]
+        self, req: PolicyRequest, p: PolicyParams, text: str, warnings: list[str]
     ) -> Response | None:
         """Validate and store an ACL policy, and return a response with ``warnings`` and the policy's own, if there are
         any.
@@ -162,26 +172,26 @@ class PolicyRoutes(SystemRoutes):
     @delete("policies/acl/{name:some}", in_namespaces=True, loses="nothing")
     @delete("policy/{name:some}", in_namespaces=True)
     @measured("policy.delete_policy")
-    async def delete_policy(self, req: TenantRequest, p: PolicyName) -> None:
+    async def delete_policy(self, req: PolicyRequest, p: PolicyName) -> None:
         """Delete an ACL policy. Tokens with it lose its permissions immediately."""
         await req.tenant.policies.delete(req.root, p.name)
 
     # Password policies
 
     @list_("policies/password", in_namespaces=True, node="any")
-    async def list_password_policies(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_password_policies(self, req: PolicyRequest, p: NoParams) -> dict[str, Any]:
         """List the password policies."""
         return {"keys": existing(await req.tenant.passwords.names(req.root))}
 
     @read("policies/password/{name}", in_namespaces=True, node="any")
-    async def read_password_policy(self, req: TenantRequest, p: PasswordPolicyName) -> dict[str, Any]:
+    async def read_password_policy(self, req: PolicyRequest, p: PasswordPolicyName) -> dict[str, Any]:
         """Show a password policy."""
         data = {"policy": await req.tenant.passwords.text(req.root, p.name)}
         source = await req.tenant.passwords.source(req.root, p.name)
         return data | {"entropy_source": source} if source else data
 
     @update("policies/password/{name}", in_namespaces=True)
-    async def write_password_policy(self, req: TenantRequest, p: PasswordPolicyParams) -> Response | None:
+    async def write_password_policy(self, req: PolicyRequest, p: PasswordPolicyParams) -> Response | None:
         """Create or replace a password policy."""
         if not p.policy:
             raise MultipleErrors("missing policy")
@@ -195,12 +205,12 @@ class PolicyRoutes(SystemRoutes):
         return None
 
     @delete("policies/password/{name}", in_namespaces=True, loses="nothing")
-    async def delete_password_policy(self, req: TenantRequest, p: PasswordPolicyName) -> None:
+    async def delete_password_policy(self, req: PolicyRequest, p: PasswordPolicyName) -> None:
         """Delete a password policy."""
         req.tenant.passwords.delete(req.root, p.name)
 
     @read("policies/password/{name}/generate", in_namespaces=True, node="any")
-    async def generate_password(self, req: TenantRequest, p: PasswordPolicyName) -> dict[str, Any]:
+    async def generate_password(self, req: PolicyRequest, p: PasswordPolicyName) -> dict[str, Any]:
         """Generate a password with a password policy."""
         return {"password": await req.tenant.passwords.generate(req.root, p.name)}
 
@@ -223,7 +233,7 @@ def _format_policy(name: str, stored: StoredPolicy) -> dict[str, Any]:
     return data
 
 
-def _policy_settings(req: TenantRequest, p: PolicyParams, old: StoredPolicy | None = None) -> dict[str, Any]:
+def _policy_settings(req: PolicyRequest, p: PolicyParams, old: StoredPolicy | None = None) -> dict[str, Any]:
     """Return the policy settings that result from a request. Omitted settings keep their values from ``old``.
 
     Raises InvalidRequest if both ``expiration`` and ``ttl`` are given.

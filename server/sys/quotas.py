@@ -3,14 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import asdict, replace
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Engine, Field, NoParams, Params, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import STRINGS
 from ..access.requests.quotas import CONFIG_KEY, FOLDER, LeaseCount, Quota, QuotaConfig, RateLimit, stored_quotas
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..access.requests.quota_enforcement import QuotaScope
+    from ..access.requests.request import CoreRequest
+    from ..namespaces.mount_table import MountTableScope
+    from ..namespaces.tree import TreeScope
+
+    class QuotaAdminScope(QuotaScope, MountTableScope, TreeScope, Protocol):
+        """For managing quotas, which can name a mount in any namespace."""
+
+    QuotaAdminRequest = CoreRequest[QuotaAdminScope]
 
 _MAX_EXEMPT_PATHS = 1000
 
@@ -62,7 +72,7 @@ class QuotaConfigParams(Params):
 
 class QuotaRoutes(SystemRoutes):
     @read("quotas/config", node="any")
-    async def read_quota_config(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def read_quota_config(self, req: QuotaAdminRequest, p: NoParams) -> dict[str, Any]:
         """Read the settings that apply to all rate limit quotas."""
         config = req.tenant.quotas.config
         return {
@@ -73,7 +83,7 @@ class QuotaRoutes(SystemRoutes):
         }
 
     @update("quotas/config")
-    async def write_quota_config(self, req: TenantRequest, p: QuotaConfigParams) -> None:
+    async def write_quota_config(self, req: QuotaAdminRequest, p: QuotaConfigParams) -> None:
         """Replace the settings that apply to all rate limit quotas. Omitted settings are reset to their defaults."""
         if len(p.rate_limit_exempt_paths) + len(p.absolute_rate_limit_exempt_paths) > _MAX_EXEMPT_PATHS:
             raise InvalidRequest(
@@ -90,24 +100,24 @@ class QuotaRoutes(SystemRoutes):
 
     @list_("quotas/rate-limit", node="any")
     @list_("quotas/lease-count")
-    async def list_quotas(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def list_quotas(self, req: QuotaAdminRequest, p: NoParams) -> dict[str, Any]:
         """List the quotas of this type."""
         return {"keys": existing(await req.root.list(f"{FOLDER}{_quota_kind(req)}/"))}
 
     @delete("quotas/rate-limit/{name}", "quotas/lease-count/{name}", loses="nothing")
-    async def delete_quota(self, req: TenantRequest, p: QuotaName) -> None:
+    async def delete_quota(self, req: QuotaAdminRequest, p: QuotaName) -> None:
         """Delete a quota."""
         kind = _quota_kind(req)
         req.root.delete(f"{FOLDER}{kind}/{p.name}")
         req.on_commit(lambda: req.tenant.quotas.remove(kind, p.name))
 
     @read("quotas/rate-limit/{name}", node="any")
-    async def read_rate_limit(self, req: TenantRequest, p: QuotaName) -> dict[str, Any]:
+    async def read_rate_limit(self, req: QuotaAdminRequest, p: QuotaName) -> dict[str, Any]:
         """Read a rate limit quota."""
         return _format_quota(existing(req.tenant.quotas.rates.get(p.name)))
 
     @update("quotas/rate-limit/{name}")
-    async def write_rate_limit(self, req: TenantRequest, p: RateLimitParams) -> None:
+    async def write_rate_limit(self, req: QuotaAdminRequest, p: RateLimitParams) -> None:
         """Create or replace a rate limit quota, which limits the number of requests per client and interval."""
         quota = RateLimit.given(p)
         secondary = quota.secondary_rate or (quota.rate if quota.group_by.startswith("entity") else 0.0)
@@ -116,7 +126,7 @@ class QuotaRoutes(SystemRoutes):
         await self._put_quota(req, quota, p)
 
     @read("quotas/lease-count/{name}")
-    async def read_lease_count(self, req: TenantRequest, p: QuotaName) -> dict[str, Any]:
+    async def read_lease_count(self, req: QuotaAdminRequest, p: QuotaName) -> dict[str, Any]:
         """Read a lease count quota, including the current number of leases."""
         quota = existing(req.tenant.quotas.leases.get(p.name))
         if quota.is_watched:
@@ -126,11 +136,11 @@ class QuotaRoutes(SystemRoutes):
         return _format_quota(quota) | {"counter": req.tenant.lease_count(quota)}
 
     @update("quotas/lease-count/{name}")
-    async def write_lease_count(self, req: TenantRequest, p: LeaseCountParams) -> None:
+    async def write_lease_count(self, req: QuotaAdminRequest, p: LeaseCountParams) -> None:
         """Create or replace a lease count quota, which limits the number of concurrent leases and tokens."""
         await self._put_quota(req, LeaseCount.given(p), p)
 
-    async def _put_quota(self, req: TenantRequest, quota: Quota, p: ScopeParams) -> None:
+    async def _put_quota(self, req: QuotaAdminRequest, quota: Quota, p: ScopeParams) -> None:
         """Resolve a quota's scope, store the quota, and activate it on commit. Raises InvalidRequest if another quota
         has the same scope.
         """
@@ -142,7 +152,7 @@ class QuotaRoutes(SystemRoutes):
         req.on_commit(lambda: req.tenant.quotas.put(quota))
 
 
-def _quota_kind(req: TenantRequest) -> str:
+def _quota_kind(req: QuotaAdminRequest) -> str:
     """Return the quota type in the request path: ``rate-limit`` or ``lease-count``."""
     return req.path.split("/")[1]
 
@@ -159,7 +169,7 @@ def _format_quota(quota: Quota) -> dict[str, Any]:
     return data | {"type": quota.kind, "path": quota.path}
 
 
-async def _resolve_scope(req: TenantRequest, quota: Quota, p: ScopeParams) -> Quota:
+async def _resolve_scope(req: QuotaAdminRequest, quota: Quota, p: ScopeParams) -> Quota:
     """Return ``quota`` with the namespace, mount and path suffix that the request names.
 
     Raises InvalidRequest if that scope does not exist, or does not support the quota's role.

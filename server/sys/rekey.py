@@ -18,7 +18,7 @@ from .base import CommonDependencies, SystemRoutes
 from .seal import PGP_KEYS, ShareParams, supplied_params
 
 if TYPE_CHECKING:
-    from ..namespaces.tenant import Tenant
+    from ..access.requests.request import Scope
 
 _SHARE_AUTH_OPTIONS: Final[Mapping[str, Any]] = {
     "auth": False, "sealed": True, "by_shares": "rekey", "setting": "disable_unauthed_rekey_endpoints",
@@ -42,7 +42,7 @@ class Dependencies(CommonDependencies, Protocol):
     rekey: Rekey
     rekey_recovery: Rekey
 
-    def unsealed(self) -> Tenant: ...
+    def unsealed(self) -> Scope: ...
 
 
 class RekeyRoutes(SystemRoutes):

@@ -6,16 +6,18 @@ import uuid
 from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Context, Field, Params, Response, read, update
 from ...framework.errors import InvalidRequest, existing
 from ..identity.grants.following import check_mount_change
 from ..mounts.mounts import SINGLETONS, Mount, clean_path
 from ..namespaces.mount_table import has_leases
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
 from .mounts import PROTECTED_PREFIXES
+
+if TYPE_CHECKING:
+    from .scope import MountRequest
 
 _MAX_MOVE_HISTORY = 1000
 
@@ -35,7 +37,7 @@ class RemountRoutes(SystemRoutes):
         self._moves: dict[str, dict[str, Any]] = {}
 
     @update("remount", sudo=True, in_namespaces=True)
-    async def remount(self, req: TenantRequest, p: RemountParams) -> Response:
+    async def remount(self, req: MountRequest, p: RemountParams) -> Response:
         """Move a mount and its data to another path."""
         source, target = _parse_paths(p)
         mount = await _require_movable(req, source, target)
@@ -69,7 +71,7 @@ class RemountRoutes(SystemRoutes):
         self._moves[migration_id] = {"source_mount": source, "target_mount": target, "status": "success"}
 
     @read("remount/status/{migration_id:segment}", in_namespaces=True)
-    async def remount_status(self, req: TenantRequest, p: MoveId) -> Mapping[str, Any]:
+    async def remount_status(self, req: MountRequest, p: MoveId) -> Mapping[str, Any]:
         """Show the status of a move."""
         return {"migration_id": p.migration_id, "migration_info": existing(self._moves.get(p.migration_id))}
 
@@ -84,7 +86,7 @@ def _parse_paths(p: RemountParams) -> tuple[str, str]:
     return clean_path(p.from_), clean_path(p.to)
 
 
-async def _require_movable(req: TenantRequest, source: str, target: str) -> Mount:
+async def _require_movable(req: MountRequest, source: str, target: str) -> Mount:
     """Return the mount at ``source``. Raises InvalidRequest if it cannot be moved to ``target``."""
     if source.startswith(SINGLETONS) or source == "auth/token/":
         raise InvalidRequest(f'cannot remount "{source}"')

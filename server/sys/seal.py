@@ -19,9 +19,9 @@ from ..seal.rotation import configure_rotation, key_status, rotate, rotation_con
 from .base import CommonDependencies, SystemRoutes, measured
 
 if TYPE_CHECKING:
+    from ..access.requests.request import Scope
     from ..cluster.role import Role
     from ..maintenance.integrity.monitor import StorageMonitor
-    from ..namespaces.tenant import Tenant
     from ..seal.generate_root import GenerateRoot
     from ..seal.unseal import SealCore
 
@@ -85,7 +85,7 @@ class Dependencies(CommonDependencies, Protocol):
     @property
     def sealed(self) -> bool: ...
 
-    def unsealed(self) -> Tenant: ...
+    def unsealed(self) -> Scope: ...
 
 
 class SealRoutes(SystemRoutes):

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import replace
 from math import inf
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Field, Params, Response, read
 from ...framework.clock import rfc3339
@@ -24,9 +24,12 @@ from ...storage.prefix import PrefixView
 from ..access.policy import Decision
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..mounts.canonical import path_problem
-from ..namespaces.request import TenantRequest
 from .base import SystemRoutes
 from .who_can import EntityAccess
+
+if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest
+    from .scope import HolderRequest
 
 _MAX_RESULTS = 1000
 _MAX_QUERY_LENGTH = 1000
@@ -68,7 +71,7 @@ class _SearchResult:
 
 class SearchRoutes(SystemRoutes):
     @read("search", in_namespaces=True, any_token=True, node="any")
-    async def search(self, req: TenantRequest, p: SearchParams) -> Response:
+    async def search(self, req: HolderRequest, p: SearchParams) -> Response:
         """Find secrets by name and custom metadata, in all mounts. Secrets that the caller may not see are left out.
 
         A caller sees the secrets in folders that it may list, and those whose exact path a rule lets it read. The audit
@@ -112,7 +115,7 @@ class SearchRoutes(SystemRoutes):
         return Response({"keys": list(info), "key_info": info}, warnings=warnings)
 
 
-async def _visible_secrets(req: TenantRequest, folder: str) -> AsyncIterator[_SearchResult]:
+async def _visible_secrets(req: CoreRequest, folder: str) -> AsyncIterator[_SearchResult]:
     """Yield all secrets under a folder that the caller may see, with their custom metadata if the caller may read
     it.
     """
@@ -142,7 +145,7 @@ async def _visible_secrets(req: TenantRequest, folder: str) -> AsyncIterator[_Se
 class _MountAccess:
     """Decides what the caller may see in one KV mount, and caches the decisions per folder."""
 
-    def __init__(self, req: TenantRequest, point: str, engine: KvBackend, storage: PrefixView) -> None:
+    def __init__(self, req: CoreRequest, point: str, engine: KvBackend, storage: PrefixView) -> None:
         self._req = req
         self._acl = req.permissions
         self.point = point

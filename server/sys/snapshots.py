@@ -15,9 +15,8 @@ from ..maintenance.snapshots.target import INCOMPLETE_SUFFIX
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..access.requests.request import LogicalRequest
+    from ..access.requests.request import LogicalRequest, Scope
     from ..maintenance.snapshots.server_snapshots import ServerSnapshots
-    from ..namespaces.tenant import Tenant
 
 
 class RestoreParams(Params):
@@ -27,7 +26,7 @@ class RestoreParams(Params):
 class Dependencies(CommonDependencies, Protocol):
     snapshots: ServerSnapshots
 
-    def unsealed(self) -> Tenant: ...
+    def unsealed(self) -> Scope: ...
 
     async def check_sender(self, request: LogicalRequest) -> str: ...
 

@@ -12,14 +12,21 @@ from ...framework.errors import InvalidRequest, Sealed
 from ...framework.wire import PAIRS
 from ..maintenance.integrity.repair import repair_entries
 from ..mounts.entry_names import EntryNames
-from ..namespaces.request import TenantRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest, Scope
     from ..maintenance.integrity.lost_writes import LostWrites
     from ..maintenance.integrity.monitor import StorageMonitor
     from ..namespaces.namespaces import Namespaces
+    from ..namespaces.tree import NamespaceTree
     from ..seal.unseal import SealCore
+
+    class RepairScope(Scope, Protocol):
+        @property
+        def namespaces(self) -> NamespaceTree: ...
+
+    RepairRequest = CoreRequest[RepairScope]
 
 
 class RepairParams(Params):
@@ -47,12 +54,12 @@ class StorageHealthRoutes(SystemRoutes):
     server: Dependencies
 
     @update("storage/verify", sudo=True, writes=False, node="this")
-    async def start_verification(self, req: TenantRequest, p: NoParams) -> None:
+    async def start_verification(self, req: CoreRequest, p: NoParams) -> None:
         """Start verifying all stored data of this node. Read the same path for the progress and the result."""
         self.server.storage_monitor.verify()
 
     @read("storage/verify", sudo=True, node="this")
-    async def verification_status(self, req: TenantRequest, p: NoParams) -> dict[str, Any]:
+    async def verification_status(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the storage problems that this node knows of, and the progress of its verification."""
         monitor = self.server.storage_monitor
         names = await EntryNames.load(req.root) if monitor.health.count("entry") or monitor.incomplete else EntryNames()
@@ -76,7 +83,7 @@ class StorageHealthRoutes(SystemRoutes):
         }
 
     @update("storage/repair", sudo=True, writes=False, node="this")
-    async def repair_storage(self, req: TenantRequest, p: RepairParams) -> dict[str, Any]:
+    async def repair_storage(self, req: RepairRequest, p: RepairParams) -> dict[str, Any]:
         """Repair the damaged entries that this node has found. Damaged tokens are revoked.
 
         If anything has changed, the server then reloads its data, and briefly responds as if it were sealed.

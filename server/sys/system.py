@@ -5,7 +5,7 @@ from __future__ import annotations
 from importlib import import_module
 from pathlib import Path
 from pkgutil import iter_modules
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from ...framework import Context
 from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
@@ -32,6 +32,29 @@ from . import (
     webhooks,
 )
 from .base import SystemRoutes
+
+if TYPE_CHECKING:
+    from ..events.webhooks.authorization import OwnerScope
+    from ..namespaces.tenant import Tenant
+    from .client_counting import ClientScope
+    from .control_group import ControlGroupScope
+    from .external_keys import ExternalKeyScope
+    from .intents import RecoveryScope
+    from .leases import LeaseScope
+    from .locked_users import LockoutScope
+    from .namespaces import NamespaceScope
+    from .plugins import PluginScope
+    from .policies import PolicyScope
+    from .quotas import QuotaAdminScope
+    from .scope import HolderScope, MountScope
+    from .storage_health import RepairScope
+
+    def _as_scopes(tenant: Tenant) -> tuple[
+        ClientScope, ControlGroupScope, ExternalKeyScope, HolderScope, LeaseScope, LockoutScope, MountScope,
+        NamespaceScope, OwnerScope, PluginScope, PolicyScope, QuotaAdminScope, RecoveryScope, RepairScope,
+    ]:  # fmt: skip
+        """Make mypy check that ``Tenant`` implements the routes' scopes. The pipeline calls handlers by name."""
+        return (tenant,) * 14
 
 
 class AllDependencies(

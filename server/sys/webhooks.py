@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 from functools import partial
-from typing import Annotated, Any, Final, Protocol
+from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotActive, PermissionDenied, existing
@@ -15,8 +15,11 @@ from ..access.tokens.tokens import random_id
 from ..events.webhooks.authorization import Owner, authorization_problem, describe_owner, is_owner
 from ..events.webhooks.webhook import Webhook
 from ..events.webhooks.webhooks import Webhooks, stored_webhooks
-from ..namespaces.request import TenantRequest
 from .base import CommonDependencies, SystemRoutes
+
+if TYPE_CHECKING:
+    from ..access.requests.request import CoreRequest
+    from ..events.webhooks.authorization import OwnerScope
 
 _MAX_WEBHOOKS: Final = 100  # per namespace
 _ID_LENGTH: Final = 12
@@ -48,14 +51,14 @@ class WebhookRoutes(SystemRoutes):
         return self.server.webhooks
 
     @list_("events/webhooks", in_namespaces=True)
-    async def list_webhooks(self, req: TenantRequest, p: PageParams) -> dict[str, Any]:
+    async def list_webhooks(self, req: CoreRequest[OwnerScope], p: PageParams) -> dict[str, Any]:
         """List the webhooks."""
         return {
             "keys": existing(await req.root.list(stored_webhooks(req.tenant.namespace).path, p.after, max(p.limit, 0)))
         }
 
     @read("events/webhooks/{name}", in_namespaces=True)
-    async def read_webhook(self, req: TenantRequest, p: WebhookName) -> Response:
+    async def read_webhook(self, req: CoreRequest[OwnerScope], p: WebhookName) -> Response:
         """Read a webhook's settings (without its secret), its owner and its delivery status."""
         delivery = self._webhooks.delivery(req.tenant.namespace, p.name)
         webhook = delivery.webhook
@@ -63,11 +66,11 @@ class WebhookRoutes(SystemRoutes):
         problem = await authorization_problem(req.tenant, webhook)
         return Response(data, warnings=[problem] if problem else [])
 
-    async def webhook_exists(self, req: TenantRequest, p: WebhookName) -> Webhook | None:
+    async def webhook_exists(self, req: CoreRequest[OwnerScope], p: WebhookName) -> Webhook | None:
         return await stored_webhooks(req.tenant.namespace).get(req.root, p.name)
 
     @update("events/webhooks/{name}", exists="webhook_exists", in_namespaces=True)
-    async def write_webhook(self, req: TenantRequest, p: WebhookParams) -> Response:
+    async def write_webhook(self, req: CoreRequest[OwnerScope], p: WebhookParams) -> Response:
         """Create or update a webhook. Omitted settings keep their values.
 
         A webhook receives the events that its owner may see, even after the owner's token has expired or been revoked.
@@ -115,7 +118,7 @@ class WebhookRoutes(SystemRoutes):
         return Response(data, warnings=warnings)
 
     @delete("events/webhooks/{name}", in_namespaces=True, loses="details")
-    async def delete_webhook(self, req: TenantRequest, p: WebhookName) -> None:
+    async def delete_webhook(self, req: CoreRequest[OwnerScope], p: WebhookName) -> None:
         """Delete a webhook, and the events that it has not posted yet."""
         namespace = req.tenant.namespace
         if await stored_webhooks(namespace).get(req.root, p.name) is not None:
@@ -123,7 +126,7 @@ class WebhookRoutes(SystemRoutes):
             req.on_commit(partial(self._webhooks.deactivate, namespace, p.name))
 
 
-async def _require_owner_or_sudo(req: TenantRequest, webhook: Webhook) -> None:
+async def _require_owner_or_sudo(req: CoreRequest[OwnerScope], webhook: Webhook) -> None:
     """Raise PermissionDenied unless the caller owns the webhook or has sudo.
 
     Otherwise, anyone who may write webhooks could redirect another user's events to their own server.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import AsyncIterator, Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from ...framework import Field, Params, Response, read
 from ...framework.concurrency.cooperative_yield import CooperativeYield
@@ -28,10 +28,12 @@ from ..access.requests.subrequests import Subrequests, constant_handler
 from ..identity.sessions import tokens_of
 from ..mounts.canonical import ResolvedPath, resolve, resolve_by_route
 from ..mounts.mounts import Mount
-from ..namespaces.request import TenantRequest
-from ..namespaces.tenant import Tenant
 from .base import SystemRoutes
 from .explain import split_namespace
+
+if TYPE_CHECKING:
+    from ..access.requests.request import Scope
+    from .scope import HolderRequest, HolderScope
 
 _LIST_PATHS: Final[Mapping[str, str]] = {
     "entity": "identity/entity/name", "group": "identity/group/name", "token": "auth/token/accessors",
@@ -52,7 +54,7 @@ class WhoCanParams(Params):
 
 class WhoCanRoutes(SystemRoutes):
     @read("internal/acl/who-can", sudo=True, in_namespaces=True, node="any")
-    async def who_can(self, req: TenantRequest, p: WhoCanParams) -> Response:
+    async def who_can(self, req: HolderRequest, p: WhoCanParams) -> Response:
         """List who may perform an operation on a path, and through which policies.
 
         The response contains entities, auth method roles, and tokens that were not issued by a login. When querying by
@@ -85,7 +87,7 @@ class WhoCanRoutes(SystemRoutes):
         return await _holders_response(req, data, granted, "can do this")
 
 
-async def _policy_holders_response(req: TenantRequest, p: WhoCanParams) -> Response:
+async def _policy_holders_response(req: HolderRequest, p: WhoCanParams) -> Response:
     """Build the response that lists the holders of a policy."""
     if p.path:
         raise InvalidRequest("supply either path or policy")
@@ -99,7 +101,7 @@ async def _policy_holders_response(req: TenantRequest, p: WhoCanParams) -> Respo
 
 
 async def _holders_response(
-    req: TenantRequest, data: Mapping[str, Any], holders: AsyncIterator[dict[str, Any]], phrase: str
+    req: HolderRequest, data: Mapping[str, Any], holders: AsyncIterator[dict[str, Any]], phrase: str
 ) -> Response:
     """Build a response from ``data`` and those ``holders`` that the caller may list.
 
@@ -130,11 +132,11 @@ class EntityAccess:
     have.
     """
 
-    tenant: Tenant
+    tenant: HolderScope
     acls: tuple[ACL, ...]
 
     @classmethod
-    async def of(cls, req: TenantRequest, entity_id: str) -> EntityAccess:
+    async def of(cls, req: HolderRequest, entity_id: str) -> EntityAccess:
         """Collect the ACLs of an entity, even if it is disabled. Raises PermissionDenied unless the caller may use
         who-can and read the entity."""
         tenant, subrequests = req.tenant, Subrequests(req)
@@ -183,7 +185,7 @@ class _Holder:
     acl: ACL
 
 
-async def _entity_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _entity_holders(tenant: HolderScope) -> AsyncIterator[_Holder]:
     """Yield the enabled entities of a namespace, with the ACL that the default policy and their identity policies
     give.
     """
@@ -194,13 +196,13 @@ async def _entity_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
             yield _Holder("entity", entity.name, ("default", *profile.policies), acl)
 
 
-async def _group_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _group_holders(tenant: HolderScope) -> AsyncIterator[_Holder]:
     """Yield the groups of a namespace. Their members are reported separately, as entities."""
     async for _, group in tenant.identity.groups.items(tenant.store):
         yield _Holder("group", group.name, group.policies, await tenant.policies.acl(tenant.store, group.policies))
 
 
-async def _role_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _role_holders(tenant: HolderScope) -> AsyncIterator[_Holder]:
     """Yield the roles, users and groups of all auth methods, whose policies a login receives.
 
     Users who have logged in before have an entity, which provides the values for policy templates.
@@ -228,7 +230,7 @@ async def _role_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
                 await yielder.maybe_yield()
 
 
-async def _token_holders(tenant: Tenant) -> AsyncIterator[_Holder]:
+async def _token_holders(tenant: HolderScope) -> AsyncIterator[_Holder]:
     """Yield the tokens that were not issued by a login and have no entity."""
     yielder = CooperativeYield()
     for accessor in await tenant.tokens.accessors(tenant.store, tenant.namespace):
@@ -263,7 +265,7 @@ def _role_policies(role: Mapping[str, Any]) -> tuple[str, ...]:
 
 
 async def _all_holders(
-    tenant: Tenant, *extra_sources: Callable[[Tenant], AsyncIterator[_Holder]]
+    tenant: HolderScope, *extra_sources: Callable[[HolderScope], AsyncIterator[_Holder]]
 ) -> AsyncIterator[_Holder]:
     """Yield the entities, roles and tokens of a namespace, and the holders from ``extra_sources``."""
     for source in (_entity_holders, *extra_sources, _role_holders, _token_holders):
@@ -271,12 +273,12 @@ async def _all_holders(
             yield holder
 
 
-def _format_holder(tenant: Tenant, holder: _Holder) -> dict[str, Any]:
+def _format_holder(tenant: Scope, holder: _Holder) -> dict[str, Any]:
     return {"kind": holder.kind, "name": holder.name, "namespace": tenant.namespace.path}
 
 
 async def _holders_with_access(
-    tenants: list[Tenant], full_path: str, operation: str, resolved: ResolvedPath
+    tenants: list[HolderScope], full_path: str, operation: str, resolved: ResolvedPath
 ) -> AsyncIterator[dict[str, Any]]:
     """Yield the holders in these namespaces whose policies allow an operation on ``full_path``, which includes its
     namespace.
@@ -294,7 +296,7 @@ async def _holders_with_access(
                 yield _format_holder(tenant, holder) | {"policies": [], "why": barred.explain()}
 
 
-async def _filter_listable(req: TenantRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
+async def _filter_listable(req: HolderRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the entries that the caller could also find by listing their folders."""
     subrequests, current_path = Subrequests(req), req.tenant.namespace.path
     folders: dict[str, list[dict[str, Any]]] = {}
@@ -310,7 +312,7 @@ async def _filter_listable(req: TenantRequest, entries: list[dict[str, Any]]) ->
     return visible
 
 
-def _api_path(tenant: Tenant, operation: str, path: str) -> str:
+def _api_path(tenant: Scope, operation: str, path: str) -> str:
     """Convert a KV path, as ``caveau kv get`` takes it, to the API path for an operation. Other paths are returned
     unchanged.
     """

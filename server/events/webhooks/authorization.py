@@ -6,7 +6,7 @@ The owner is the user who created the webhook, or who last took ownership of it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Self
+from typing import TYPE_CHECKING, Any, Protocol, Self
 
 from ....framework.errors import NotFound, PermissionDenied
 from ....framework.formats.globs import matches
@@ -14,9 +14,18 @@ from ...access.tokens.tokens import TokenEntry
 from ...identity.records import Profile
 from ...mounts.path_names import PathName
 from ...namespaces.events import Event
-from ...namespaces.tenant import Tenant
 from ..subscription import Recipient
 from .webhook import Webhook
+
+if TYPE_CHECKING:
+    from ...identity.scope import IdentityScope
+    from ..subscription import SubscriberScope
+
+    class OwnerScope(SubscriberScope, Protocol):
+        """For also looking up the owner of a webhook, who may belong to another namespace."""
+
+        def contains_token(self, token: TokenEntry) -> bool: ...
+        async def token_tenant(self, token: TokenEntry) -> IdentityScope: ...
 
 
 class Owner:
@@ -31,7 +40,7 @@ class Owner:
         ]
 
     @classmethod
-    async def load(cls, tenant: Tenant, webhook: Webhook) -> Self | None:
+    async def load(cls, tenant: OwnerScope, webhook: Webhook) -> Self | None:
         """Load the owner of a webhook in the namespace of ``tenant``. Return None if the owner is disabled or
         deleted.
         """
@@ -50,7 +59,7 @@ class Owner:
         return next(matching, "") if self._recipient.may_receive(event, names) else ""
 
 
-async def is_owner(tenant: Tenant, webhook: Webhook, token: TokenEntry) -> bool:
+async def is_owner(tenant: OwnerScope, webhook: Webhook, token: TokenEntry) -> bool:
     """Return whether a token has the same namespace, entity and policies as the webhook's owner."""
     if (token.namespace, set(token.policies)) != (webhook.home, set(webhook.policies)):
         return False
@@ -61,7 +70,7 @@ async def is_owner(tenant: Tenant, webhook: Webhook, token: TokenEntry) -> bool:
     return caller_profile is not None and owner_profile is not None and caller_profile.id == owner_profile.id
 
 
-async def describe_owner(tenant: Tenant, webhook: Webhook) -> dict[str, Any]:
+async def describe_owner(tenant: OwnerScope, webhook: Webhook) -> dict[str, Any]:
     """Describe a webhook's owner for the API. For an owner in a parent namespace, only the namespace is revealed."""
     owner = webhook.owner()
     try:
@@ -79,7 +88,7 @@ async def describe_owner(tenant: Tenant, webhook: Webhook) -> dict[str, Any]:
     }
 
 
-async def authorization_problem(tenant: Tenant, webhook: Webhook) -> str:
+async def authorization_problem(tenant: OwnerScope, webhook: Webhook) -> str:
     """Return why the webhook does not get some or all of its events, or an empty string if it gets all."""
     owner = await Owner.load(tenant, webhook)
     if owner is None:
@@ -89,7 +98,7 @@ async def authorization_problem(tenant: Tenant, webhook: Webhook) -> str:
     return ""
 
 
-async def _profile(tenant: Tenant, token: TokenEntry) -> Profile | None:
+async def _profile(tenant: OwnerScope, token: TokenEntry) -> Profile | None:
     """Return the identity profile of the token's entity, from the token's own namespace, or None if it has no
     entity.
     """

@@ -29,7 +29,7 @@ from .monitor import StorageMonitor
 from .objects import Objects, UncachedView
 
 if TYPE_CHECKING:
-    from ...namespaces.tenant import Tenants
+    from ...namespaces.tree import NamespaceTree
     from .lost_writes import LostWrites
 
 _log = logging.getLogger("caveau.server.integrity.repair")
@@ -52,7 +52,7 @@ class _RunningServer:
 
     has_keys = True
 
-    def __init__(self, namespaces: Tenants, lost_writes: LostWrites, copies: Mapping[str, list[Copy]]) -> None:
+    def __init__(self, namespaces: NamespaceTree, lost_writes: LostWrites, copies: Mapping[str, list[Copy]]) -> None:
         self._namespaces, self._barrier, self._copies = namespaces, namespaces.barrier, copies
         self._lost_writes, self._has_raised_alarm = lost_writes, False
         self.view = UncachedView(self._barrier.physical, self._barrier.decrypt)
@@ -106,7 +106,7 @@ class _RunningServer:
 async def repair_entries(
     seal: SealCore,
     monitor: StorageMonitor,
-    namespaces: Tenants,
+    namespaces: NamespaceTree,
     lost_writes: LostWrites,
     older_entries: Mapping[str, bytes],
     *,
