@@ -58,7 +58,7 @@ def test_the_released_version_honours_newer_token_fields(released: list[str]) ->
     entry = TokenEntry("", ("default",), "auth/token/create", 5.0, num_uses=3)
     lines = [entry._replace(extensions=later).dump() for later in ({}, {"colour?": "red"}, {"only_on": "mondays"})]
     load = "[TokenEntry.load('', line).num_uses for line in sys.stdin.buffer]"
-    script = f"import sys; from caveau.server.access.tokens.entry import TokenEntry; print({load})"
+    script = f"import sys; from caveau.server.tokens.entry import TokenEntry; print({load})"
     result = subprocess.run([*released[:-2], "-c", script], input=b"\n".join(lines), capture_output=True, check=True)
     assert result.stdout == b"[3, 3, -1]\n"
 
