@@ -6,7 +6,7 @@ import json
 
 import hvac
 import pytest
-from caveau.tests.clients.conftest import log_in
+from caveau.tests.clients.conftest import log_in, log_out
 from caveau.tests.clients.passkeys import add_user_with_passkey, log_in_with_passkey, turn_on_passkeys
 from caveau.tests.databases import run_process
 from caveau.tests.peers import caveau_server, free_port
@@ -151,6 +151,18 @@ def test_a_group_and_missing_claims_are_added_without_leaving_the_guide(chromium
     until(lambda: "Needs an email address" not in page.text)
     assert client.read("identity/entity/name/bob")["data"]["metadata"] == {"email": "bob@home.example"}
     page.wait_for_text("root_url = https://grafana.home.lan/")
+
+
+def test_the_login_test_tells_an_administrator_outside_the_groups_what_to_do(page, server, client):
+    client.sys.create_or_update_policy("admin", 'path "*" { capabilities = ["read", "list", "update"] }')
+    client.write("identity/oidc/client/wiki", redirect_uris=["https://wiki.home.lan/callback"])
+    client.sys.enable_auth_method("userpass")
+    client.auth.userpass.create_or_update_user("bob", "p", policies=["admin"])
+    token = client.auth.userpass.login("bob", "p", use_token=False)["auth"]["client_token"]
+    log_out(page, server, "sessionStorage.setItem('caveau-token', arguments[0])", token)
+    page.open(f"{server.address}/ui/#/applications/wiki")
+    page.click("Test with my account")
+    page.wait_for_text("open one of its groups under Users, and add yourself")
 
 
 def test_the_openid_client_library(page, accessible, server, client, ada, node, tmp_path):

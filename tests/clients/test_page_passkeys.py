@@ -71,6 +71,8 @@ def test_an_invitation_at_an_ip_address_leads_to_the_address_of_the_passkeys(pag
     invitation = client.write_data("identity/user", data={"name": "ada"})["data"]["invitation"]
     page.open(f"{server.address}/ui/#/invitation/{invitation['token']}")
     page.click(f"open this invitation at {address}")
+    page.wait_for_text("Create a passkey")
+    assert page.text.index("Create a passkey") < page.text.index("Choose a password")
     page.click("Create a passkey")
     page.wait_for_text("Your passkey is ready")
 
@@ -167,6 +169,6 @@ def test_turning_on_2fa_and_resetting_a_password_offer_to_remove_passkeys(page, 
     page.click("Reset password")
     choose_removal()
     page.click("Reset and log out")
-    page.wait_for_text("can set the password for bob")
+    page.wait_for_text("can log in as bob")
     for entity_id in entity_ids.values():
         assert "passkeys" not in client.read(f"identity/mfa/status/{entity_id}")["data"]

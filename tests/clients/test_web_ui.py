@@ -867,7 +867,7 @@ def test_ldap_user_who_lost_their_phone_gets_a_new_totp_key(chromium, accessible
     chromium.click("Done")
     chromium.click("Lost phone")
     chromium.click("Remove and log out")
-    chromium.wait_for_text("bob has been logged out, and their authenticator has been removed.")
+    chromium.wait_for_text("bob has been logged out, and their authenticator and passkeys have been removed.")
     assert people.auth.ldap.login("bob", "bobs", mount_point="house")["auth"]["client_token"]
     people.adapter.close()
     client.delete("identity/mfa/login-enforcement/house")

@@ -96,6 +96,13 @@ export async function deleteApplication(name: string, { assignments }: Client): 
 /** Delete a client's own assignment. The server keeps it if another client uses it, which is not an error here. */
 const removeAssignment = (name: string): Promise<unknown> => nullOnClientError(remove(assignmentPath(name)));
 
+async function explainDenial(): Promise<string> {
+  const token = await nullOnClientError(get<{ entity_id: string }>("auth/token/lookup-self"));
+  return token?.entity_id
+    ? "Your account is not allowed to log in to this application. To test it, open one of its groups under Users, and add yourself."
+    : "Log in to Caveau as a user who may use the application. A root token does not belong to any user.";
+}
+
 /** Log in to a confidential client as the current user, as the application would, and return the ID token's claims. */
 export async function testLogin(client: Client): Promise<Record<string, unknown>> {
   const {
@@ -112,10 +119,7 @@ export async function testLogin(client: Client): Promise<Record<string, unknown>
     return JSON.parse(new TextDecoder().decode(Uint8Array.from(payload, (byte) => byte.charCodeAt(0))));
   } catch (error) {
     if (!(error instanceof ApiError) || !error.data.error) throw error;
-    const advice =
-      error.data.error === "access_denied"
-        ? " Log in to Caveau as a user who may use the application. A root token does not belong to any user."
-        : "";
-    throw new Error(`The login failed: ${String(error.data.error_description)}.${advice}`);
+    const denied = error.data.error === "access_denied";
+    throw new Error(denied ? await explainDenial() : `The login failed: ${String(error.data.error_description)}.`);
   }
 }

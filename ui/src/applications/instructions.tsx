@@ -162,7 +162,8 @@ function LoginTest({ client }: { client: Client }): JSX.Element {
           <a href={address} target="_blank" rel="noreferrer">
             open it
           </a>{" "}
-          and log in with Caveau.
+          and log in with Caveau. Logging out of the application may leave you logged in to Caveau, and the other way
+          around, so log out of both on a shared device.
         </p>
       ) : null}
     </Card>

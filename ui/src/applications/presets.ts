@@ -204,7 +204,7 @@ const GITEA: Preset = {
         scopes: "profile,email,groups",
         "group-claim-name": "groups",
       }),
-      note: `Run this command as the user that runs Gitea. ${caFile && `Set SSL_CERT_FILE to the full path of ${caFile} in Gitea's own environment too. `}Then restart Gitea. For Forgejo, replace the command gitea with forgejo.`,
+      note: `Run this command as the user that runs Gitea${caFile && `, in the directory that contains ${caFile}`}. ${caFile && `Set SSL_CERT_FILE to the full path of ${caFile} in Gitea's own environment too. `}Then restart Gitea, and select “Sign in with caveau” on its login page. For Forgejo, replace the command gitea with forgejo.`,
     },
   ],
 };

@@ -49,7 +49,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
   const isAdministrator = useAdministratorCheck([loaded && JSON.stringify(loaded)]);
   return (
     <>
-      <Breadcrumbs links={[["#/people", "Users and applications"]]} />
+      <Breadcrumbs links={[["#/people", "Users"]]} />
       <QueryResult query={query}>
         {({ entity, groups, may, isSelf }) => (
           <>
@@ -58,7 +58,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               description={[entity.metadata?.name, entity.metadata?.email].filter(Boolean).join(", ")}
             >
               {isAdministrator(entity) ? <AdministratorBadge /> : null}
-              {entity.aliases?.length ? <EntityMfaBadge entity={entity} /> : null}
+              {entity.aliases?.length ? <EntityMfaBadge key={reloadCount} entity={entity} /> : null}
               {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
             </PageTitle>
             <p>
@@ -143,7 +143,7 @@ function DisableButton({
   ) : (
     <ConfirmButton
       label="Disable"
-      question={`Disable ${entityDisplayName(entity)}? They lose access immediately, and cannot log in until you enable them again.`}
+      question={`Disable ${entityDisplayName(entity)}? They lose access to Caveau immediately, and cannot log in until you enable them again. They may stay logged in to applications that keep their own sessions, such as Gitea.`}
       action={() => setDisabled(true)}
     />
   );

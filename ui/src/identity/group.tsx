@@ -37,7 +37,7 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
   };
   return (
     <>
-      <Breadcrumbs links={[["#/people", "Users and applications"]]} />
+      <Breadcrumbs links={[["#/people", "Users"]]} />
       <QueryResult query={query}>
         {({ group, entities, may }) => (
           <>

@@ -1,6 +1,7 @@
 import { Smartphone } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { fetchMfaStatus } from "../account/mfa-api";
 import { post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Button } from "../components/button";
@@ -9,6 +10,7 @@ import { Form } from "../components/form";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { useUnsavedChangesWarning } from "../router";
+import { ApplicationSessionsNotice } from "./application-sessions";
 import { type Entity, entityDisplayName } from "./model";
 import { type TotpKey, TotpKeyDisplay } from "./totp-key";
 import { entityOperationPath } from "./users-api";
@@ -33,20 +35,27 @@ export function LostPhoneButton(props: Props): JSX.Element | null {
 function LostPhoneForm({ entity, onSessionsRevoked, onClose }: Props & { onClose: () => void }): JSX.Element {
   const [keys, setKeys] = useState<TotpKey[]>([]);
   const name = entityDisplayName(entity);
+  const hasNoPassword = useQuery(() => fetchMfaStatus(entity.id), [entity.id]).value?.passkey_only;
+  const nextStep = hasNoPassword
+    ? `Afterwards, select Reset password to get a new invitation link, because ${name} has no password.`
+    : "If they have no password, or it is saved on the phone, select Reset password afterwards.";
   const reset = async (): Promise<void> => {
     const { new_keys: created } = await post<{ new_keys: TotpKey[] }>(entityOperationPath(entity.id, "lost-phone"));
     onSessionsRevoked();
     if (created.length) return setKeys(created);
-    showToast(`${name} has been logged out, and their authenticator has been removed.`);
+    showToast(
+      hasNoPassword
+        ? `${name} has been logged out. Now select Reset password.`
+        : `${name} has been logged out, and their authenticator and passkeys have been removed.`,
+    );
     onClose();
   };
   if (keys.length) return <ReplacementKeys name={name} keys={keys} onClose={onClose} />;
   return (
     <Form action={reset} submitLabel="Remove and log out" onCancel={onClose}>
-      <p>
-        This removes the authenticator and all passkeys of {name}, and logs them out on all devices. If their password
-        is saved on the phone, or if they have no password, reset the password too.
-      </p>
+      <p>This removes the authenticator and all passkeys of {name}, and logs them out of Caveau on all devices.</p>
+      <p>{nextStep}</p>
+      <ApplicationSessionsNotice name={name} />
     </Form>
   );
 }

@@ -50,14 +50,10 @@ export function NewCredentialsDisplay({
   if (link) {
     return (
       <>
-        <OneTimeLinkDetails
-          link={link}
-          operations={invitationOperations(user)}
-          effectText={`can set the password for ${name}`}
-        >
+        <TrustCaNotice />
+        <OneTimeLinkDetails link={link} operations={invitationOperations(user)} effectText={`can log in as ${name}`}>
           {doneButton}
         </OneTimeLinkDetails>
-        <TrustCaNotice />
       </>
     );
   }

@@ -7,6 +7,7 @@ import { Dialog } from "../components/dialog";
 import { Form } from "../components/form";
 import { showToast } from "../components/toast";
 import { navigate } from "../router";
+import { ApplicationSessionsNotice } from "./application-sessions";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
 import { entityOperationPath, isUserpassAlias } from "./users-api";
 
@@ -68,6 +69,7 @@ export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
               ? `${external.map(describeAlias).join(" and ")} can still log in and would get a new entity. To prevent this, remove the account from the external system, or disable this entity instead.`
               : `${name} will no longer be able to log in.`}
           </p>
+          <ApplicationSessionsNotice name={name} />
           <Form submitLabel="Delete" danger action={offboard} onCancel={() => setConfirming(false)} />
         </Dialog>
       ) : null}

@@ -54,7 +54,7 @@ export function PeoplePage(): JSX.Element {
   );
   return (
     <>
-      <PageTitle text="Users and applications" description="Manage who can log in and what they can access.">
+      <PageTitle text="Users" description="Manage the users and machines that can log in, and what they can access.">
         {may?.("identity/entity", "update") ? (
           <Button label="New entity" icon={Plus} onClick={() => setAdding("entity")} />
         ) : null}
@@ -64,7 +64,7 @@ export function PeoplePage(): JSX.Element {
         {({ entities, groups, may, twoFactor }) => (
           <>
             {entities.keys.length ? (
-              <VirtualList label="Users and applications" items={entities.keys}>
+              <VirtualList label="Users" items={entities.keys}>
                 {(id, attributes) => {
                   const entity = entities.key_info?.[id];
                   const logins = entity?.aliases?.map(describeLogin).join(", ");
@@ -86,7 +86,7 @@ export function PeoplePage(): JSX.Element {
               <EmptyState
                 icon={Users}
                 title="No users yet"
-                text="Users and applications appear here after their first login."
+                text="Users and machines appear here after their first login."
               >
                 {addButton}
               </EmptyState>

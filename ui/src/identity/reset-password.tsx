@@ -24,7 +24,7 @@ export function InitialPasswordField({
       label="Password"
       value={value}
       onValueChange={onValueChange}
-      hint="Leave empty to get an invitation link that lets the user choose their own password. If you enter a password, the user must change it when they first log in to the UI."
+      hint="Leave empty to get an invitation link that lets the user choose a password, or a passkey if passkeys are on. If you enter a password, the user must change it when they first log in to the UI."
     />
   );
 }

@@ -26,8 +26,8 @@ export function TrustCaNotice(): JSX.Element | null {
   const url = trustPageUrl(origin, mount);
   return (
     <p>
-      The user's browser will show a certificate warning until their device trusts this server's CA. Ask them to open{" "}
-      <a href={url}>{url}</a> first, continue past the warning and follow the instructions.
+      <strong>The user's device must trust this server's CA first.</strong> Ask them to open <a href={url}>{url}</a>,
+      continue past the browser's warning and follow the instructions.
     </p>
   );
 }

@@ -12,6 +12,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { changePasswordPath, type UserpassAccount } from "../identity/userpass";
 import { logInWithPasskey } from "../passkeys/api";
+import { fetchPasskeyStatus, unavailableReason } from "../passkeys/availability";
 import { InvitationPasskey } from "../passkeys/invitation-passkey";
 import { navigate } from "../router";
 import { session } from "../session";
@@ -25,7 +26,10 @@ import { MfaForm } from "./mfa-form";
 /** Lets an invited user choose a password or create a passkey, and logs them in. `path` is `TOKEN/NAMESPACE`. */
 export function InvitationPage({ path }: { path: string }): JSX.Element {
   const invitation = parseInvitation(path);
-  const account = useQuery(() => lookUpInvitation(invitation), []);
+  const query = useQuery(
+    () => Promise.all([lookUpInvitation(invitation), fetchPasskeyStatus(invitation.namespace)]),
+    [],
+  );
   const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
   const finish = async (): Promise<void> => navigate("start");
   const [hasPasskey, setHasPasskey] = useState(false);
@@ -43,12 +47,13 @@ export function InvitationPage({ path }: { path: string }): JSX.Element {
           />
         </>
       ) : (
-        <QueryResult query={account}>
-          {(invited) =>
+        <QueryResult query={query}>
+          {([invited, passkeys]) =>
             invited ? (
               <ChoosePassword
                 name={invited.username}
                 namespace={invited.namespace}
+                secondary={!unavailableReason(passkeys)}
                 onSubmit={async (password) => {
                   await acceptInvitation(invitation, password);
                   const mfa = await logInWithUserpass(
@@ -59,7 +64,7 @@ export function InvitationPage({ path }: { path: string }): JSX.Element {
                   await continueLogin(mfa);
                 }}
               >
-                <InvitationPasskey invitation={invitation} onCreated={() => setHasPasskey(true)} />
+                <InvitationPasskey invitation={invitation} status={passkeys} onCreated={() => setHasPasskey(true)} />
               </ChoosePassword>
             ) : (
               <InvalidInvitation />
@@ -174,22 +179,37 @@ interface ChoosePasswordProps {
   name: string;
   namespace: string;
   onSubmit: (password: string) => Promise<void>;
-  /** An alternative to the password. */
+  /** Whether the alternative is usable, and therefore the main action. */
+  secondary?: boolean;
+  /** An alternative to the password, which is shown above it. */
   children?: ComponentChildren;
 }
 
-function ChoosePassword({ name, namespace, onSubmit, children }: ChoosePasswordProps): JSX.Element {
+function ChoosePassword({ name, namespace, onSubmit, secondary, children }: ChoosePasswordProps): JSX.Element {
   const [password, setPassword] = useState("");
   return (
     <>
       <PageTitle text="Welcome" />
-      <p>Check that this is your username. Choose a password that only you know.</p>
-      <Form action={() => onSubmit(password)} submitLabel="Log in">
-        <Field label="Username" autocomplete="username" readOnly value={name} onValueChange={() => {}} />
-        {namespace ? <Field label="Namespace" readOnly value={namespace} onValueChange={() => {}} /> : null}
-        <NewPasswordField label="Password" autofocus value={password} onValueChange={setPassword} />
-      </Form>
-      {children}
+      <p>Check that this is your username.</p>
+      <Field label="Username" readOnly value={name} onValueChange={() => {}} />
+      {namespace ? <Field label="Namespace" readOnly value={namespace} onValueChange={() => {}} /> : null}
+      <div class="login-options">
+        {children}
+        <Form action={() => onSubmit(password)} submitLabel="Log in" secondary={secondary}>
+          <p>Choose a password that only you know.</p>
+          {/* Password managers look for the username in the password's form. */}
+          <input
+            type="text"
+            class="unseen"
+            autocomplete="username"
+            readOnly
+            tabIndex={-1}
+            aria-hidden="true"
+            value={name}
+          />
+          <NewPasswordField label="Password" autofocus={!secondary} value={password} onValueChange={setPassword} />
+        </Form>
+      </div>
     </>
   );
 }

@@ -1,21 +1,20 @@
 import type { JSX } from "preact";
 import { apiRequest } from "../api";
 import { Form } from "../components/form";
-import { useQuery } from "../components/use-query";
 import type { Invitation } from "../login/invitation";
-import { fetchPasskeyStatus, unavailableReason } from "./availability";
+import { type PasskeyStatus, unavailableReason } from "./availability";
 import { createPasskey, type CreationOptions } from "./webauthn";
 
 interface Props {
   invitation: Invitation;
+  status: PasskeyStatus;
   /** Called when the invitation has been accepted. The user has not logged in yet. */
   onCreated: () => void;
 }
 
 /** Lets an invited user create a passkey instead of a password. Renders nothing if passkeys are off. */
-export function InvitationPasskey({ invitation: { token, namespace }, onCreated }: Props): JSX.Element | null {
-  const status = useQuery(() => fetchPasskeyStatus(namespace), [namespace]).value;
-  if (!status?.enabled) return null;
+export function InvitationPasskey({ invitation: { token, namespace }, status, onCreated }: Props): JSX.Element | null {
+  if (!status.enabled) return null;
   const reason = unavailableReason(status);
   const [origin] = status.origins;
   if (origin && !status.origins.includes(location.origin)) {
@@ -34,8 +33,8 @@ export function InvitationPasskey({ invitation: { token, namespace }, onCreated 
     onCreated();
   };
   return (
-    <Form action={create} submitLabel="Create a passkey" secondary>
-      <p>Or skip the password, and log in with your fingerprint, face or device PIN.</p>
+    <Form action={create} submitLabel="Create a passkey">
+      <p>With a passkey, you log in with your fingerprint, face or device PIN, and need no password.</p>
     </Form>
   );
 }

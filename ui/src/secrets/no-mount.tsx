@@ -26,7 +26,7 @@ export function NoAccess(): JSX.Element {
     <EmptyState
       icon={KeyRound}
       title="You do not have access to any secrets"
-      text="Ask an administrator for access. They can grant it on your page under Users, and the secrets will then appear here."
+      text="You do not need any to log in to applications. To see secrets here, ask an administrator to grant access on your page under Users."
     >
       <OtherNamespaceButtons />
     </EmptyState>

@@ -63,7 +63,7 @@ export function OneTimeLinkDetails({
   return (
     <>
       <p>
-        Send this link to one person. <strong>It works only once</strong> and expires on{" "}
+        Send the link below to one person. <strong>It works only once</strong> and expires on{" "}
         {formatDateTime(new Date(link.expiresAt * 1000))}. The first person to open it {effectText}.
       </p>
       <Field
