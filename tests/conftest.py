@@ -144,9 +144,7 @@ def _blocking_calls() -> BlockBuster:
         # asyncpg reads the same files as libpq when it connects.
         function.can_block_in("asyncpg/connect_utils.py", {"_parse_connect_arguments"})
         function.can_block_in("pymongo/pool_options.py", {"get_container_env_info"})  # looks for one file
-        function.can_block_in(
-            "framework/formats/cron.py", {"_time_zone"}
-        )  # reads one small file, once for each time zone
+        function.can_block_in("framework/formats/cron.py", {"_time_zone"})  # reads one small file for each zone
         function.can_block_in("framework/adoption.py", {"find_adopt_function"})  # runs before serving
         function.can_block_in("storage/raft/log/wal.py", {"flush"})  # only if the disk is fast
         function.can_block_in("server/audit/file.py", {"write_at_once"})  # likewise

@@ -65,7 +65,14 @@ def children() -> set[int]:
 
 
 async def wait_for_exit(pid: int) -> None:
-    await eventually(lambda: not psutil.pid_exists(pid))
+    def has_exited() -> bool:
+        try:
+            os.kill(pid, 0)  # psutil.pid_exists makes a blocking call if the process exits during its check
+        except ProcessLookupError:
+            return True
+        return False
+
+    await eventually(has_exited)
 
 
 @pytest.mark.parametrize(
