@@ -105,7 +105,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         login = await login_token(req, req.caller)
         required = parse_claims(p.claims)
         # Checked first, so that the user can switch to an assigned account.
-        _check_interaction(req, p, login, _is_expected_user(p, required.subject, identity))
+        _check_interaction(req, p, login, _is_expected_user(p, required.subjects, identity))
         if not await self.is_assigned(req.storage, client, identity):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
         self._check_challenge(client, p)
@@ -175,11 +175,11 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         req.tenant.expiry.remove(req.root, code.expires, CODE_KIND, name)
 
 
-def _is_expected_user(p: AuthorizeParams, subject: object, identity: Profile) -> bool:
+def _is_expected_user(p: AuthorizeParams, subjects: list[object], identity: Profile) -> bool:
     """Return whether the user is the one whom ``id_token_hint`` and ``claims`` name, if any (section 3.1.2.2)."""
     # The hint can only prevent a login, so its signature does not matter.
     hinted = signing.unverified_claim(p.id_token_hint, "sub") if p.id_token_hint else None
-    return all(expected in (None, identity.id) for expected in (subject, hinted))
+    return hinted in (None, identity.id) and (not subjects or identity.id in subjects)
 
 
 def _check_interaction(req: OidcRequest, p: AuthorizeParams, login: TokenEntry, is_expected_user: bool) -> None:

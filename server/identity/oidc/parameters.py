@@ -5,10 +5,12 @@ Every parameter that the specification defines is declared here. Others are igno
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Annotated, Any, Final, NamedTuple
 
 from ....framework import Field
 from ....framework.formats import jsontext
+from ....framework.wire import ANY
 from .base import Name, OAuthError
 
 RESPONSE_MODES: Final = ("query", "fragment", "form_post")
@@ -37,10 +39,10 @@ class AuthorizeParams(Name):
     request: Annotated[str, Field("Not supported.")] = ""
     request_uri: Annotated[str, Field("Not supported.")] = ""
     registration: Annotated[str, Field("Not supported.")] = ""
-    claims: Annotated[str, Field(
-        "Requirements for the ID token, as JSON: a value for sub, or auth_time. An essential acr is rejected. All "
-        "other claims are selected by scope.",
-    )] = ""  # fmt: skip
+    claims: Annotated[Any, Field(
+        "Requirements for the ID token, as JSON: values for sub, or auth_time. An essential acr is rejected. All "
+        "other claims are selected by scope.", ANY,
+    )] = None  # fmt: skip
     login_hint: Annotated[str, Field("Username that the login page suggests.")] = ""
     display: Annotated[str, Field("Preferred layout. The login page adapts to every window and device.")] = ""
     ui_locales: Annotated[str, Field("Preferred languages of the login page, which is always in English.")] = ""
@@ -62,24 +64,31 @@ class AuthorizeParams(Name):
 class Requirements(NamedTuple):
     """What the client demands of the ID token in the ``claims`` parameter."""
 
-    subject: object  # None if any user may log in
+    subjects: list[object]  # empty if any user may log in
     needs_auth_time: bool
 
 
-def parse_claims(text: str) -> Requirements:
-    """Parse the ``claims`` parameter. Raises OAuthError if it is malformed or cannot be satisfied.
+def parse_claims(request: object) -> Requirements:
+    """Parse ``claims``, an object or its JSON text. Raises OAuthError if it is malformed or cannot be satisfied.
 
     The user's own claims are not selected here: the client receives those of its scopes, which section 5.5.1 allows.
     """
-    try:
-        request = jsontext.loads(text.encode() or b"{}") if len(text) <= _MAX_CLAIMS_LENGTH else ""
-    except ValueError:
-        request = ""
+    if isinstance(request, str) and len(request) <= _MAX_CLAIMS_LENGTH:
+        with suppress(ValueError):  # the text is rejected below
+            request = jsontext.loads(request.encode() or b"{}")
     claims = _json_object(_json_object(request).get("id_token"))
     acr = _json_object(claims.get("acr"))
     if acr.get("essential") and (acr.get("values") or acr.get("value")):  # section 5.5.1.1
         raise OAuthError("unmet_authentication_requirements", "the provider does not issue the acr claim")
-    return Requirements(_json_object(claims.get("sub")).get("value"), "auth_time" in claims)
+    return Requirements(_requested_values(claims.get("sub")), "auth_time" in claims)
+
+
+def _requested_values(claim: object) -> list[object]:
+    """Return the values that a client accepts for a claim, from its members ``value`` and ``values``."""
+    members = _json_object(claim)
+    values = members.get("values")
+    accepted = [members.get("value"), *(values if isinstance(values, list) else [values])]
+    return [value for value in accepted if value is not None]
 
 
 def _json_object(value: object) -> dict[str, Any]:

@@ -128,6 +128,7 @@ async def test_only_the_user_in_the_hint_can_log_in(provider):
         ({"id_token": {"acr": {"essential": True}}}, None),
         ({"id_token": {"acr": {"essential": True, "values": ["gold"]}}}, "unmet_authentication_requirements"),
         ({"id_token": {"sub": {"value": "someone else"}}}, "login_required"),
+        ({"id_token": {"sub": {"values": ["someone", "else"]}}}, "login_required"),
         ({"id_token": {"sub": "someone else"}}, "invalid_request"),
         ({"id_token": {"x" * 9000: None}}, "invalid_request"),
         ("{", "invalid_request"),
@@ -135,6 +136,11 @@ async def test_only_the_user_in_the_hint_can_log_in(provider):
 )
 async def test_a_requirement_that_cannot_be_met_fails_the_login(provider, claims, error):
     assert await error_of(provider, claims=claims if isinstance(claims, str) else json.dumps(claims)) == error
+
+
+async def test_claims_can_be_an_object_that_accepts_several_subjects(provider):
+    assert await error_of(provider, claims={"id_token": {"sub": {"values": ["someone", provider.id]}}}) is None
+    assert await error_of(provider, claims={"id_token": {"sub": {"values": ["someone"]}}}) == "login_required"
 
 
 async def test_the_subject_and_the_login_time_can_be_requested(provider):
