@@ -175,11 +175,11 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         req.tenant.expiry.remove(req.root, code.expires, CODE_KIND, name)
 
 
-def _is_expected_user(p: AuthorizeParams, subjects: list[object], identity: Profile) -> bool:
+def _is_expected_user(p: AuthorizeParams, subjects: list[list[object]], identity: Profile) -> bool:
     """Return whether the user is the one whom ``id_token_hint`` and ``claims`` name, if any (section 3.1.2.2)."""
     # The hint can only prevent a login, so its signature does not matter.
     hinted = signing.unverified_claim(p.id_token_hint, "sub") if p.id_token_hint else None
-    return hinted in (None, identity.id) and (not subjects or identity.id in subjects)
+    return hinted in (None, identity.id) and all(identity.id in accepted for accepted in subjects)
 
 
 def _check_interaction(req: OidcRequest, p: AuthorizeParams, login: TokenEntry, is_expected_user: bool) -> None:

@@ -64,7 +64,7 @@ class AuthorizeParams(Name):
 class Requirements(NamedTuple):
     """What the client demands of the ID token in the ``claims`` parameter."""
 
-    subjects: list[object]  # empty if any user may log in
+    subjects: list[list[object]]  # the user must be in each list
     needs_auth_time: bool
 
 
@@ -83,12 +83,12 @@ def parse_claims(request: object) -> Requirements:
     return Requirements(_requested_values(claims.get("sub")), "auth_time" in claims)
 
 
-def _requested_values(claim: object) -> list[object]:
-    """Return the values that a client accepts for a claim, from its members ``value`` and ``values``."""
+def _requested_values(claim: object) -> list[list[object]]:
+    """Return a list of accepted values for each of the members ``value`` and ``values`` that a claim has."""
     members = _json_object(claim)
-    values = members.get("values")
-    accepted = [members.get("value"), *(values if isinstance(values, list) else [values])]
-    return [value for value in accepted if value is not None]
+    value, values = members.get("value"), members.get("values")
+    accepted = [] if value is None else [[value]]
+    return accepted if values is None else [*accepted, values if isinstance(values, list) else [values]]
 
 
 def _json_object(value: object) -> dict[str, Any]:

@@ -140,7 +140,9 @@ async def test_a_requirement_that_cannot_be_met_fails_the_login(provider, claims
 
 async def test_claims_can_be_an_object_that_accepts_several_subjects(provider):
     assert await error_of(provider, claims={"id_token": {"sub": {"values": ["someone", provider.id]}}}) is None
-    assert await error_of(provider, claims={"id_token": {"sub": {"values": ["someone"]}}}) == "login_required"
+    own = provider.id
+    for sub in ({"values": []}, {"values": [None]}, {"value": "x", "values": [own]}, {"value": own, "values": ["x"]}):
+        assert await error_of(provider, claims={"id_token": {"sub": sub}}) == "login_required"
 
 
 async def test_the_subject_and_the_login_time_can_be_requested(provider):
