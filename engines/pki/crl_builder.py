@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Sequence
 
 import orjson
@@ -23,6 +24,9 @@ REASONS = {
     5: x509.ReasonFlags.cessation_of_operation, 9: x509.ReasonFlags.privilege_withdrawn,
 }  # fmt: skip
 """Reasons for revoking a certificate by their codes (RFC 5280, section 5.3.1). 0 means unspecified, and is left out."""
+
+INDEX_NAME = re.compile(rf"[0-9a-f-]+\.[0-9]+(?:\.[{''.join(map(str, REASONS))}])?")
+"""The last segment of ``Revocation.index_key``. Listing does not authenticate names, so one may be damaged."""
 
 _ENTRIES_PER_CHUNK = 1000
 """The builder holds the GIL while it encodes a CRL: 72 ms for 100,000 entries. Larger CRLs are encoded in chunks."""

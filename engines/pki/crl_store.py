@@ -15,6 +15,7 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from functools import partial
+from itertools import filterfalse
 from typing import Any
 
 import orjson
@@ -199,7 +200,11 @@ class CrlStore(IssuanceBase):
 
     async def _list_revocations(self, storage: ReadView, issuer: Issuer) -> Sequence[str]:
         """Return the index names of a CA's revoked certificates, as input for ``crl_builder.build_entry``."""
-        return await storage.list(f"{REVOKED_BY}{issuer.authority}/")
+        prefix = f"{REVOKED_BY}{issuer.authority}/"
+        names = await storage.list(prefix)
+        for name in filterfalse(crl_builder.INDEX_NAME.fullmatch, names):
+            await storage.get(prefix + name)  # raises CorruptEntry, because a CRL must not omit a revocation
+        return names
 
 
 async def _build_entries(revoked: Sequence[str]) -> list[x509.RevokedCertificate]:

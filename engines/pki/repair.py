@@ -12,7 +12,7 @@ from ...framework.repair import Fate, LostEntry, RepairRules
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored
 from ...framework.toolkit.intact_reads import get_intact
-from .crl_builder import Revocation
+from .crl_builder import INDEX_NAME, Revocation
 from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_BY
 
 
@@ -66,7 +66,7 @@ async def _find_in_index(storage: ReadView, serial: str) -> Revocation | None:
     """Return the revocation that the CRL of any authority lists for a certificate."""
     for folder in await storage.list(REVOKED_BY):
         for name in await storage.list(REVOKED_BY + folder, f"{serial}.", 1):
-            if name.startswith(f"{serial}."):
+            if name.startswith(f"{serial}.") and INDEX_NAME.fullmatch(name):
                 _, time, *reason = name.split(".")
                 return Revocation(int(time), folder.rstrip("/"), *map(int, reason))
     return None

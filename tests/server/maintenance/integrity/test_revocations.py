@@ -1,8 +1,10 @@
 """What was revoked, disabled or restricted stays so after a repair, even one that discards entries."""
 
 import pytest
+from caveau.framework.errors import CorruptEntry
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
+from cryptography import x509
 
 from .test_damaged_entries import data, repair, verify
 from .test_older_versions import snapshot_entry
@@ -15,18 +17,52 @@ async def server():
     await server.seal()
 
 
-@pytest.mark.parametrize("discard", [False, True])
-async def test_a_revocation_is_rebuilt_although_both_of_its_entries_are_damaged(server, discard):
+async def revoked_serial(server):
     await server.call("update", "pki/root/generate/internal", {"common_name": "CA", "key_type": "ec", "ttl": "9h"})
     await server.call("update", "pki/roles/lan", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
     serial = (await server.call("update", "pki/issue/lan", {"common_name": "a.lan"})).data["serial_number"]
     await server.call("update", "pki/revoke", {"serial_number": serial})
+    return serial
+
+
+@pytest.mark.parametrize("discard", [False, True])
+async def test_a_revocation_is_rebuilt_although_both_of_its_entries_are_damaged(server, discard):
+    serial = await revoked_serial(server)
     for key in [key for key in await server.keys_stored() if "/revoked" in key]:
         await damage(server, key)
     await verify(server)
     assert list((await repair(server, discard=discard)).values()) == ["repaired", "repaired"]
     assert (await data(server, f"pki/cert/{serial}"))["revocation_time"]
     assert await verify(server) == []
+
+
+async def zero_end_of_index_key(server, length):
+    (key,) = [key for key in await server.keys_stored() if "/revoked-by/" in key]
+    await server.store.commit({key: None, key[:-length] + "\0" * length: bytes(34)})
+    server.tenant.store.invalidate()
+
+
+@pytest.mark.parametrize("length", [3, 30], ids=["in the time", "in the serial number"])
+async def test_no_crl_is_built_until_an_index_entry_with_a_damaged_name_is_discarded(server, length):
+    serial = await revoked_serial(server)
+    await zero_end_of_index_key(server, length)
+    with pytest.raises(CorruptEntry, match="verify -repair"):
+        await server.call("read", "pki/crl/rotate")
+    await verify(server)
+    await repair(server, discard=True)
+    assert await verify(server) == []
+    crl = x509.load_pem_x509_crl((await data(server, "pki/cert/crl"))["certificate"].encode())
+    assert [revoked.serial_number for revoked in crl] == [int(serial.replace(":", ""), 16)]
+
+
+async def test_a_revocation_is_not_rebuilt_from_a_damaged_name(server):
+    serial = await revoked_serial(server)
+    await zero_end_of_index_key(server, 3)
+    await damage(server, "/revoked/" + serial.replace(":", "-"))
+    await verify(server)
+    assert await repair(server) == {}
+    with pytest.raises(CorruptEntry):
+        await data(server, f"pki/cert/{serial}")
 
 
 async def test_a_disabled_mount_does_not_come_back_because_its_deletion_is_damaged(server):

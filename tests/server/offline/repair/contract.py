@@ -91,6 +91,8 @@ async def _inspect(model, server, is_reported):
 
 def check(model, result, lost_keys, *, are_keys_known=True):
     """Check lines 1, 2 and 4. Unless a destroyed page has taken ``lost_keys`` with it, the repair knows them."""
+    # The damage can start in the middle of a key, and the verification then names what is left of it.
+    garbled_keys = set() if are_keys_known else result.damaged - {*model.history.entries, *model.older}
     for name, expected in model.expected.items():
         observed, is_secret = result.observed[name], "/" in name
         if expected == DENIED and observed not in (DENIED, DAMAGED):
@@ -102,7 +104,8 @@ def check(model, result, lost_keys, *, are_keys_known=True):
         if is_secret and expected != DENIED and not any(key.endswith(f"/versions/{name}") for key in lost_keys):
             assert name in result.versions, f"1. {name} was intact, and is hidden"
         if observed == DAMAGED:
-            assert not result.damaged.isdisjoint({*model.needs[name], *lost_keys}), f"4. {name} is unreadable"
+            causes = {*model.needs[name], *lost_keys, *garbled_keys}
+            assert not result.damaged.isdisjoint(causes), f"4. {name} is unreadable"
         elif observed != expected:
             assert result.has_alarm or result.damaged or result.is_reported, f"4. {name} has changed silently"
 

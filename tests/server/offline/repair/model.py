@@ -2,10 +2,15 @@
 
 import asyncio
 import base64
+import os
+import random
 from dataclasses import dataclass
+from unittest.mock import patch
 
 import bcrypt
 import orjson
+from caveau.engines.pki import certificate_builder
+from caveau.framework.clock import FakeClock
 from caveau.framework.errors import CaveauError
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server
@@ -104,8 +109,9 @@ async def _record(directory):
 
     for number in range(SECRETS):
         await put(number, 1)
-    await write("pki/root/generate/internal", common_name="CA", key_type="ec", ttl="100h")
-    await write("pki/roles/lan", allow_any_name=True, key_type="ec", ttl="1h")
+    # Unlike those of ECDSA, the signatures of Ed25519 have a fixed length.
+    await write("pki/root/generate/internal", common_name="CA", key_type="ed25519", ttl="100h")
+    await write("pki/roles/lan", allow_any_name=True, key_type="ed25519", ttl="1h")
     serials = [(await write("pki/issue/lan", common_name="a.lan")).data["serial_number"] for _ in range(3)]
     await write("pki/revoke", serial_number=serials[0])
     await write("transit/keys/key")
@@ -164,7 +170,14 @@ async def _record(directory):
     return model
 
 
-def record_model(directory):
-    model = asyncio.run(_record(directory))
+def record_model(directory, seed=0):
+    """The seed determines the order and the sizes of the entries, and so which entries share a sector."""
+    random_bytes = random.Random(seed).randbytes
+    with (
+        patch.object(os, "urandom", random_bytes),
+        patch.object(random, "_urandom", random_bytes),
+        patch.object(certificate_builder, "time", FakeClock().time),  # serial numbers start with the time
+    ):
+        model = asyncio.run(_record(directory))
     write_snapshot(model.history.snapshot, sorted((key.encode(), value) for key, value in model.older.items()))
     return model
