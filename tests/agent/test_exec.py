@@ -89,6 +89,7 @@ time.sleep(60)
 
 
 @pytest.mark.parametrize("stops", [True, False])
+@pytest.mark.subprocess
 def test_updates_that_arrive_while_the_child_exits_apply_before_the_restart(
     home: Home, caplog: pytest.LogCaptureFixture, stops: bool
 ) -> None:

@@ -26,6 +26,7 @@ async def login(server, path="login", **data):
     return (await server.call("update", f"auth/jwt/{path}", {"jwt": token()} | data, token="")).auth
 
 
+@pytest.mark.subprocess
 async def test_tokens_log_in_as_before(server):
     entries = {"config": CONFIG, "role/ci": ROLE, "cel/role/ci": CEL}
     report = await adopt_mount(server, "jwt", entries, table="auth")
@@ -39,6 +40,7 @@ async def test_tokens_log_in_as_before(server):
     assert (await server.call("read", "auth/jwt/cel/role/ci")).data["clock_skew_leeway"] == 60
 
 
+@pytest.mark.subprocess
 async def test_tokens_are_renewable_while_their_role_exists(server):
     await adopt_mount(server, "jwt", {"role/ci": ROLE, "cel/role/program": CEL | {"name": "program"}}, table="auth")
     assert (await renew(server, "jwt", {"role": "ci"}, {})).ttl == 60
@@ -54,6 +56,7 @@ async def test_a_role_does_not_lose_a_restriction(server):
         await server.call("read", "auth/jwt/role/ci")
 
 
+@pytest.mark.subprocess
 async def test_invalid_entries_are_migrated_and_reported(server):
     old = {key: value for key, value in ROLE.items() if key != "role_type"}  # predates OIDC logins
     entries = {

@@ -40,6 +40,7 @@ async def test_the_kernel_shapes_all_links_alike():
 
 
 @pytest.mark.parametrize("policy", ["ACCEPT", "DROP"])
+@pytest.mark.subprocess
 def test_a_firewall_on_bridges_forces_relays(tmp_path, monkeypatch, policy):
     (tmp_path / "bridged").write_text("1\n")
     for tool, output in (("iptables", f"-P FORWARD {policy}"), ("ip", ""), ("tc", "")):

@@ -88,6 +88,7 @@ async def verify_server(server: Server, generated: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("kind", [sqlite, raft, member, postgresql])
+@pytest.mark.subprocess
 def test_an_old_store_is_fully_readable(
     kind: Callable[..., Options],
     stored: Path,
@@ -110,6 +111,7 @@ def test_an_old_store_is_fully_readable(
     asyncio.run(run())
 
 
+@pytest.mark.subprocess
 async def test_an_old_snapshot_is_fully_restored(
     stored: Path, generated_values: dict[str, dict[str, str]], tmp_path: Path
 ) -> None:

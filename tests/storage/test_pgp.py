@@ -65,6 +65,7 @@ def test_gnupg_decrypts(gpg_home: Path, name: str) -> None:
         assert gpg(gpg_home, "--decrypt", stdin=message) == b"share"
 
 
+@pytest.mark.subprocess
 async def test_a_key_that_takes_too_long_is_rejected() -> None:
     key = bytes(Tsk.generate("a@x.y").extract_certificate())
     user_ids = b"".join(b"\xcd\x05%05d" % number for number in range(100_000))

@@ -64,6 +64,7 @@ def test_only_the_root_token_controls_the_server(caveau):
     assert send(caveau.address, "POST", "issuer/../auth/jwt").status_code == 403
 
 
+@pytest.mark.subprocess
 def test_the_environment_of_a_real_server_is_hidden(request, monkeypatch):
     for name in ("VAULT_TOKEN", "VAULT_NAMESPACE", "BAO_TOKEN"):
         monkeypatch.setenv(name, "other")

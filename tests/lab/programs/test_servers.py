@@ -131,6 +131,7 @@ def test_a_server_that_does_not_recover_is_restarted(capsys, monkeypatch, tmp_pa
     assert capsys.readouterr().err == "n3 did not recover automatically; restarting it\n"
 
 
+@pytest.mark.subprocess
 def test_a_server_that_cannot_start(monkeypatch, tmp_path):
     monkeypatch.setattr(FakeProgram, "command", lambda self, node: ["sh", "-c", "echo no such flag >&2"])
     monkeypatch.setattr(FakeProgram, "form_cluster", lambda self: asyncio.Event().wait())

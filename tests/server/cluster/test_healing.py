@@ -135,6 +135,7 @@ async def test_a_damaged_leader_does_not_replace_an_entry_that_its_peers_have(re
     assert (await poll(role))["orphan"] is True
 
 
+@pytest.mark.subprocess
 async def test_a_node_whose_log_is_damaged_while_it_runs_recovers_at_its_restart(cluster):
     await wait_until_healthy(cluster)
     node = cluster.nodes[leader := await cluster.leader()]

@@ -336,6 +336,7 @@ async def log_in_with(server, prepare):
 
 
 @pytest.mark.parametrize(("method", "prepare"), LOGINS)
+@pytest.mark.subprocess
 async def test_a_refresh_token_does_not_outlive_its_user_or_role(app, method, prepare):
     await app.server.call("update", "sys/auth/method", {"type": method})
     path, session = await log_in_with(app.server, prepare)
