@@ -185,9 +185,6 @@ LISTED = {
     "`operator verify` reports missing entries, and its repair reports lost writes": CorrectedResult(
         "incomplete objects and unreachable data were reported as intact"
     ),
-    "`sys/storage/repair` returns `repaired` instead of `restored` for an exact copy": Unjustified(
-        "both repair commands now use the same words, but a client may compare the old one"
-    ),
     "A single node does not start on a backup that is mixed with a newer write-ahead log": CorrectedResult(
         "the server served a mixture of old and new pages"
     ),

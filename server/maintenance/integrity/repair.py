@@ -57,6 +57,8 @@ class _RunningServer:
         self._lost_writes, self._has_raised_alarm = lost_writes, False
         self.view = UncachedView(self._barrier.physical, self._barrier.decrypt)
         self._saved_in: Path | None = None
+        self.restored: set[tuple[str, bytes]] = set()
+        """The keys and ciphertexts of the copies that were used. An index entry has no value, so it needs none."""
 
     def copies(self, key: str) -> list[Copy]:
         if key == TOKEN_SALT_KEY:  # like the keyring, it is still in memory
@@ -69,7 +71,9 @@ class _RunningServer:
             self._has_raised_alarm = True
 
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None:
-        storage.put(key, self._barrier.decrypt(key, ciphertext))
+        storage.put(key, value := self._barrier.decrypt(key, ciphertext))
+        if value:
+            self.restored.add((key, ciphertext))
 
     async def run(self, key: str, step: Step) -> Fate | None:
         async def attempt(txn: Transaction) -> Fate | None:
@@ -145,10 +149,13 @@ async def repair_entries(
         async with seal.lock:
             await seal.root_key.replace()
         fates[STORED_ROOT] = Fate.REPAIRED
+    actions = {key: _ACTIONS[fate] for key, fate in fates.items()}
+    # Clients expect this action for every value that they have passed, even if it is an exact copy.
+    actions |= {key: "restored" for key, _ in target.restored & older_entries.items() if key in actions}
     for key, fate in fates.items():
         if fate not in UNCHANGED:
-            _log.warning("the damaged entry at %r was %s", key, _ACTIONS[fate])
-    return {key: _ACTIONS[fate] for key, fate in fates.items()}
+            _log.warning("the damaged entry at %r was %s", key, actions[key])
+    return actions
 
 
 async def _is_current_unseal_key(barrier: Barrier, entry: bytes) -> bool:

@@ -255,7 +255,7 @@ async def test_repair_restores_or_discards_only_on_request(server):
     assert await verify(server) == ["kv/wifi", "policy deny", "the keyring"]
     assert await repair(server) == {"the keyring": "repaired"}
     wrong_entry = {await key_ending(server, "v1/wifi"): older}
-    assert await repair(server, entries={key: older} | wrong_entry) == {"policy deny": "repaired"}
+    assert await repair(server, entries={key: older} | wrong_entry) == {"policy deny": "restored"}
     assert (await data(server, "sys/policies/acl/deny"))["policy"] == DENY
     assert await repair(server, discard=True) == {"kv/wifi": "discarded"}
     await server.call("delete", "sys/storage/lost-writes")  # at first, nothing confirmed the key of the policy

@@ -144,9 +144,12 @@ def repair_running(model, location, damage, has_snapshot):
                 is_revoked = stored is None and "revoked" in actions.values()  # with the token that it belongs to
                 is_kept = stored == value or base64.b64encode(value) in saved
                 assert is_kept or is_revoked or key == ROOT, f"1. no copy of {key} was kept"
+            has_alarm = server.core.storage_health.has("lost_writes")
             await server.seal()  # so that nothing comes from a cache
             await server.unseal()
-            return await _inspect(model, server, bool(damaged or set(actions.values()) - {"repaired"}))
+            # An entry that was restored without an alarm is an exact copy.
+            lossless = {"repaired"} if has_alarm else {"repaired", "restored"}
+            return await _inspect(model, server, bool(damaged or set(actions.values()) - lossless))
         finally:
             await server.core.stop()
             await store.close()
