@@ -24,7 +24,7 @@ from cryptography import x509
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.offload import run_in_thread
 from ...framework.engine import Context
-from ...framework.errors import CaveauError, InvalidRequest
+from ...framework.errors import CaveauError, CorruptEntry, InvalidRequest
 from ...framework.storage import ReadView, View
 from ...framework.wire import parse_duration
 from . import crl_builder
@@ -199,11 +199,15 @@ class CrlStore(IssuanceBase):
         )
 
     async def _list_revocations(self, storage: ReadView, issuer: Issuer) -> Sequence[str]:
-        """Return the index names of a CA's revoked certificates, as input for ``crl_builder.build_entry``."""
+        """Return the index names of a CA's revoked certificates, as input for ``crl_builder.build_entry``.
+
+        Raises CorruptEntry for a name that is visibly damaged, because a CRL must not omit a revocation.
+        """
         prefix = f"{REVOKED_BY}{issuer.authority}/"
         names = await storage.list(prefix)
         for name in filterfalse(crl_builder.INDEX_NAME.fullmatch, names):
-            await storage.get(prefix + name)  # raises CorruptEntry, because a CRL must not omit a revocation
+            if await storage.get(prefix + name) is None:  # a damaged name can also look like a folder
+                raise CorruptEntry(prefix + name)
         return names
 
 

@@ -15,6 +15,9 @@ from ...framework.toolkit.intact_reads import get_intact
 from .crl_builder import INDEX_NAME, Revocation
 from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_BY
 
+_NAMES_PER_SERIAL = 8
+"""A certificate has one name in the index, but damaged ones may precede it."""
+
 
 class PkiRules(RepairRules):
     async def missing(self, storage: ReadView, key: str) -> list[str]:
@@ -29,9 +32,13 @@ class PkiRules(RepairRules):
     async def rebuild(self, lost: LostEntry) -> Fate | None:
         storage, key = lost.storage, lost.key
         if key.startswith(REVOKED):
-            if (revocation := await _find_in_index(storage, key.removeprefix(REVOKED))) is None:
+            if revocation := await _find_in_index(storage, key.removeprefix(REVOKED)):
+                storage.put(key, revocation.encode())
+            elif lost.older is None:
                 return None
-            storage.put(key, revocation.encode())
+            else:  # a revocation never changes, so an older copy of one cannot grant anything
+                storage.put(key, lost.older)
+                return Fate.FROM_SNAPSHOT
         elif key.startswith(REVOKED_BY):
             authority, _, name = key.removeprefix(REVOKED_BY).partition("/")
             serial = name.partition(".")[0]
@@ -65,12 +72,11 @@ async def _load_revocation(storage: ReadView, serial: str) -> Revocation | None:
 async def _find_in_index(storage: ReadView, serial: str) -> Revocation | None:
     """Return the revocation that the CRL of any authority lists for a certificate."""
     for folder in await storage.list(REVOKED_BY):
-        for name in await storage.list(REVOKED_BY + folder, f"{serial}.", 1):
+        for name in await storage.list(REVOKED_BY + folder, f"{serial}.", _NAMES_PER_SERIAL):
             if name.startswith(f"{serial}.") and INDEX_NAME.fullmatch(name):
                 _, time, *reason = name.split(".")
                 return Revocation(int(time), folder.rstrip("/"), *map(int, reason))
     return None
 
 
-# A revocation never changes, so an older copy of one cannot grant anything.
-RULES = PkiRules(grants=("acme/eab/",), data=(CERTIFICATES, REVOKED, REVOKED_BY))
+RULES = PkiRules(grants=("acme/eab/",), data=(CERTIFICATES, REVOKED_BY))

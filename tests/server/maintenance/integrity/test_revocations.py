@@ -2,7 +2,7 @@
 
 import pytest
 from caveau.framework.errors import CorruptEntry
-from caveau.tests.server.damaging import damage
+from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server
 from cryptography import x509
 
@@ -36,16 +36,16 @@ async def test_a_revocation_is_rebuilt_although_both_of_its_entries_are_damaged(
     assert await verify(server) == []
 
 
-async def zero_end_of_index_key(server, length):
+async def overwrite_end_of_index_key(server, end):
     (key,) = [key for key in await server.keys_stored() if "/revoked-by/" in key]
-    await server.store.commit({key: None, key[:-length] + "\0" * length: bytes(34)})
+    await server.store.commit({key: None, key[: -len(end)] + end: bytes(34)})
     server.tenant.store.invalidate()
 
 
-@pytest.mark.parametrize("length", [3, 30], ids=["in the time", "in the serial number"])
-async def test_no_crl_is_built_until_an_index_entry_with_a_damaged_name_is_discarded(server, length):
+@pytest.mark.parametrize("end", ["\0" * 3, "\0" * 30, "/00"], ids=["time", "serial number", "slash"])
+async def test_no_crl_is_built_until_an_index_entry_with_a_damaged_name_is_discarded(server, end):
     serial = await revoked_serial(server)
-    await zero_end_of_index_key(server, length)
+    await overwrite_end_of_index_key(server, end)
     with pytest.raises(CorruptEntry, match="verify -repair"):
         await server.call("read", "pki/crl/rotate")
     await verify(server)
@@ -57,12 +57,30 @@ async def test_no_crl_is_built_until_an_index_entry_with_a_damaged_name_is_disca
 
 async def test_a_revocation_is_not_rebuilt_from_a_damaged_name(server):
     serial = await revoked_serial(server)
-    await zero_end_of_index_key(server, 3)
+    await overwrite_end_of_index_key(server, "\0" * 3)
     await damage(server, "/revoked/" + serial.replace(":", "-"))
     await verify(server)
     assert await repair(server) == {}
     with pytest.raises(CorruptEntry):
         await data(server, f"pki/cert/{serial}")
+    await repair(server, discard=True)
+    assert server.core.storage_health.has("lost_writes")
+
+
+@pytest.mark.parametrize("source", ["index", "snapshot"])
+async def test_a_revocation_is_recovered_despite_a_damaged_name(server, source):
+    serial = await revoked_serial(server)
+    record = "/revoked/" + serial.replace(":", "-")
+    older = await snapshot_entry(server, record) if source == "snapshot" else {}
+    await overwrite_end_of_index_key(server, "\0" * 3)
+    if source == "index":
+        await verify(server)
+        await repair(server)  # this adds the intact name after the damaged one
+    await server.store.commit({await key_ending(server, record): bytes(84)})
+    await verify(server)
+    await repair(server, entries=older)
+    assert (await data(server, f"pki/cert/{serial}"))["revocation_time"]
+    assert server.core.storage_health.has("lost_writes") == (source == "snapshot")
 
 
 async def test_a_disabled_mount_does_not_come_back_because_its_deletion_is_damaged(server):
