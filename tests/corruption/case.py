@@ -310,7 +310,7 @@ class Case:
 
 def _committed_part(file):
     """Return the part of a file that belongs to complete commits, given its name and its contents."""
-    name, data = file
+    name, data = file[0], faults.readable_part(file[1])
     if not name.endswith("-wal"):
         return b"" if name.startswith("spare") else data
     ends = range(_WAL_HEADER_BYTES + _WAL_FRAME_BYTES, len(data) + 1, _WAL_FRAME_BYTES)

@@ -19,7 +19,8 @@ FAULTS = FLIPPED_BIT, ZEROED_PAGE, TRUNCATED, MISSING, DROPPED_FLUSHES, UNREADAB
 )
 _RECENT_PAGES = 8
 _ZERO_PAGE = bytes(PAGE_BYTES)
-_BAD_BLOCK = b"BADBLOCK" * (PAGE_BYTES // 8)  # see ``unreadable.c``
+_BAD_MARK = b"BADBLOCK"  # see ``unreadable.c``
+_BAD_BLOCK = _BAD_MARK * (PAGE_BYTES // len(_BAD_MARK))
 
 
 def with_unreadable_blocks(argv, directory):
@@ -28,6 +29,11 @@ def with_unreadable_blocks(argv, directory):
     if not (library := directory / "unreadable.so").exists():
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, Path(__file__).with_name("unreadable.c")], check=True)
     return ["env", f"LD_PRELOAD={library}", *argv]
+
+
+def readable_part(contents):
+    """Return the contents of a file with zeros in place of the blocks that have the fault ``UNREADABLE``."""
+    return contents.replace(_BAD_MARK, bytes(len(_BAD_MARK)))
 
 
 def file_kind(name):
