@@ -8,6 +8,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import rotate_status
+from caveau.storage import pgp
 
 from .conftest import Node, PgpUser
 
@@ -81,3 +82,23 @@ async def test_generate_root(node: Node, alice: PgpUser) -> None:
         done = await node.root.update(key, attempt["nonce"])
     assert done["pgp_fingerprint"] == alice.fingerprint
     assert alice.read(base64.b64decode(done["encoded_token"])) == node.tokens[-1]
+
+
+@pytest.mark.parametrize("use", ["shares", "root token", "rekey", "generate-root"])
+async def test_the_cost_of_every_key_is_checked(node: Node, alice: PgpUser, monkeypatch, use: str) -> None:
+    def reject(keys):
+        assert keys == [base64.b64decode(alice.public).hex()]
+        raise InvalidRequest("too slow")
+
+    monkeypatch.setattr(pgp, "_run_trial", reject)
+    one_share, key = {"secret_shares": 1, "secret_threshold": 1}, alice.public
+    operations = {
+        "shares": lambda: initialize(node.core, **one_share, pgp_keys=[key]),
+        "root token": lambda: initialize(node.core, **one_share, root_token_pgp_key=key),
+        "rekey": lambda: node.rekey.init(**one_share, pgp_keys=[key]),
+        "generate-root": lambda: node.root.init(pgp_key=key),
+    }
+    if use in ("rekey", "generate-root"):
+        await node.open()
+    with pytest.raises(InvalidRequest, match="too slow"):
+        await operations[use]()

@@ -240,6 +240,14 @@ def test_a_leader_cancels_a_pre_vote(order):
     assert RequestVote not in message_types(node.advance_time(0))
 
 
+def test_the_first_leader_cancels_a_pre_vote_for_its_own_term():
+    node = pre_candidate()
+    node.receive_append(prev=1, prev_term=0, term=1)
+    node.step("c", PreVoteResponse(term=1, granted=True))
+    node.now += 3
+    assert RequestVote not in message_types(node.advance_time(0))
+
+
 def test_of_two_pre_candidates_the_one_with_the_lower_name_yields():
     node = pre_candidate()
     node.now += 0.3

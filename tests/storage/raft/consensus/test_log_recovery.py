@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from caveau.storage.raft.consensus.election import LogDiverged
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import INCOMPLETE_MARKER, mark_incomplete
 from caveau.storage.raft.transport.messages import (
     DamageReport,
+    MatchIndexCheck,
     PreVote,
     RecoveryRequest,
     RecoveryResponse,
@@ -191,3 +193,13 @@ def test_a_node_with_a_damaged_state_machine_campaigns_after_all_healthy_ones():
     node.receive_append(prev=1, prev_term=0, term=1)
     assert PreVote not in message_types(node.advance_time(node.timeouts.election + node.timeouts.jitter))
     assert PreVote in message_types(node.advance_time(3))
+
+
+def test_a_second_leader_is_noticed_on_the_paths_of_recovery_too():
+    node = Node()
+    node.win_election()
+    with pytest.raises(LogDiverged, match="b and this node are both leader"):
+        node.step("b", MatchIndexCheck(term=1, match_index=1))
+    node.raft.damage.log_incomplete = True  # nothing is applied yet, so the state machine counts as a placeholder
+    with pytest.raises(LogDiverged, match="b and this node are both leader"):
+        node.receive_append(prev=1, prev_term=0, term=1)

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from caveau.storage.raft.transport.messages import ReadIndex, ReadIndexResponse, StaleTermResponse
+from caveau.storage.raft.transport.messages import NodeRemoved, PreVote, ReadIndex, ReadIndexResponse, StaleTermResponse
 
-from .node import Node
+from .node import Node, of_type
 
 
 @pytest.fixture
@@ -69,3 +69,8 @@ def test_a_deposed_leader_fails_its_proposals_before_the_next_cycle(leader):
 def test_an_established_leader_does_not_announce_itself_again(leader):
     leader.step("b", StaleTermResponse(1))
     assert leader.sent == []
+
+
+def test_a_removed_node_is_notified_although_its_term_is_old(leader):
+    leader.step("z", PreVote(0, 1, 0))
+    assert of_type(NodeRemoved, leader.sent) == [("z", NodeRemoved(1))]
