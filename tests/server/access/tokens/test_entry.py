@@ -8,6 +8,7 @@ import json
 
 import pytest
 from caveau.framework.errors import PermissionDenied, StoredByNewer
+from caveau.server.access.tokens.entry import CREATOR
 from caveau.server.access.tokens.tokens import TokenEntry, token_key_of_lease
 
 
@@ -102,3 +103,23 @@ def test_a_token_without_an_entity_is_a_client_by_its_policies_and_namespace(nam
 
 def test_the_lease_of_a_secret_belongs_to_no_token():
     assert token_key_of_lease("db/creds/web/" + "a" * 24, b"{}") == ""
+
+
+@pytest.mark.parametrize(
+    ("path", "type_", "expected"),
+    [
+        ("auth/userpass/login/ann", "service", True),
+        ("auth/userpass/login/ann", "batch", False),
+        ("auth/token/create", "service", False),
+        ("sys/wrapping/wrap", "service", False),
+    ],
+)
+def test_only_a_service_token_from_an_auth_method_is_a_direct_login(path, type_, expected):
+    assert TokenEntry("", (), path, 0, type=type_).is_direct_login is expected
+
+
+def test_all_creators_are_read_and_an_incomplete_one_is_not_dropped():
+    entry = TokenEntry("", (), "auth/token/create", 0, extensions={CREATOR: ["ann", "", "bob", "team"]})
+    assert entry.creators == (("ann", ""), ("bob", "team"))
+    with pytest.raises(ValueError, match="shorter"):
+        _ = entry._replace(extensions={CREATOR: ["ann", "", "bob"]}).creators

@@ -35,6 +35,7 @@ async def test_the_stored_form_of_a_token(bare, namespace):
     digest = hashlib.blake2b(text.encode(), key=SALT, digest_size=16).digest()
     cipher = AES.new(hashlib.blake2b(key=SALT, person=b"token accessors", digest_size=32).digest(), AES.MODE_ECB)
     key, now = digest.hex() + suffix(namespace), bare.clock.time()
+    assert bare.tokens.salt == SALT  # a repair writes it again from here
     assert text[:4] + text[28:] == "hvs." + suffix(namespace)
     assert (entry.key, entry.accessor) == (key, cipher.encrypt(digest).hex() + suffix(namespace))
     assert bare.stored() == before | {
