@@ -143,6 +143,16 @@ def test_a_forbidden_value_lifts_no_restriction_of_a_rule_with_wildcards(policy:
     assert acl.allow("update", "a/x").allowed
 
 
+@pytest.mark.parametrize(("end", "denied"), [("", "a/x/a/b"), ("/*", "a/x/a/b/c/d")])
+def test_a_blocked_rule_with_wildcards_denies_only_what_it_would_have_matched(end: str, denied: str) -> None:
+    text = f'path "a/+/{{{{identity.entity.metadata.folder}}}}{end}" {{ policy = "read" }}'
+    policies = [parse_policy("p", text, template_slashes=False), parse_policy("q", 'path "*" { policy = "write" }')]
+    acl = ACL(policies, Entity(), now=0)
+    decision = acl.allow("update", denied)
+    assert (decision.allowed, decision.path) == (False, f"a/+/a/b{end}")
+    assert acl.allow("update", "a/x/a/c").allowed
+
+
 def test_a_deny_with_a_forbidden_value_overrides_another_rule_for_the_same_path() -> None:
     denial = parse_policy(
         "p", 'path "a/{{identity.entity.metadata.folder}}" { policy = "deny" }', template_slashes=False
