@@ -196,11 +196,11 @@ async def test_future_members_of_a_group_can_have_any_policy_but_none_restricts_
     assert (await convert(server, "group/name/all"))[0] == ["shared"] * converts
 
 
-@pytest.mark.parametrize("name", ["deleted", "ann/password"])
+@pytest.mark.parametrize("name", ["deleted", "ann/password", None])
 async def test_a_user_without_an_account_or_a_token_still_has_the_default_policy(server, name):
     entity = await add_user(server, "ann")
     (alias,) = (await server.call("read", f"identity/entity/id/{entity}")).data["aliases"]
-    await server.call("update", f"identity/entity-alias/id/{alias['id']}", {"name": name})
+    await server.call("update" if name else "delete", f"identity/entity-alias/id/{alias['id']}", {"name": name})
     await server.policy("default", rules(**{"v2/data/*": "read update"}))
     await attach(server, "entity/name/ann", shared=generated_reader("family"))
     assert "the policy default has a wider rule" in (await convert(server))[1]
