@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import partial
+from types import SimpleNamespace
 
 import jwt
 import pytest
@@ -13,9 +14,11 @@ from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.identity import credentials
 from caveau.server.identity.credentials import KINDS, Event
+from caveau.server.identity.sessions import all_logins
 from caveau.server.maintenance.integrity.lost_writes import LostWrites
 from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from caveau.storage.repair.location import Location
+from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, Provider
 from caveau.tests.server.identity.passkeys.conftest import PasskeyServer
@@ -337,18 +340,37 @@ async def test_a_restored_auth_method_revives_no_refresh_token_of_an_expired_ses
 
 
 @pytest.mark.parametrize("obtain", [User.invitation, User.refresh_token])
-async def test_restoring_revokes_what_an_earlier_release_kept_when_it_disabled_the_method(server, monkeypatch, obtain):
+@pytest.mark.parametrize("earlier_step", ["disable", "restore"])
+async def test_nothing_is_revived_if_an_earlier_release_disables_or_restores(server, monkeypatch, obtain, earlier_step):
     user = await User(server, "bob").add()
     await user.admin("auth/userpass/users/bob", token_ttl=60)
     user.session = await log_in(server, "bob")
     uses = await obtain(user)
     server.clock.advance(120)
     await server.reap()
-    with monkeypatch.context() as patch:
-        patch.setattr(credentials, "KINDS", ())
-        await server.call("delete", "sys/auth/userpass")
-    await restore_mount(server, None)
+    for step, run in (("disable", FOR_ALL_USERS[Event.AUTH_DISABLED]), ("restore", restore_mount)):
+        with monkeypatch.context() as patch:
+            patch.setattr(credentials, "KINDS", () if step == earlier_step else KINDS)
+            await run(server, None)
     assert not any([await works(use) for use in uses])
+
+
+async def test_the_logins_of_a_user_have_the_running_engine_of_an_enabled_method(server):
+    user, tenant = await User(server, "bob").add(), server.tenant
+    entity = await tenant.identity.entities.get(tenant.store, user.id)
+    ((entry, _, mount),) = await all_logins(SimpleNamespace(tenant=tenant, root=tenant.store), entity)
+    assert entry.point == "auth/userpass/"
+    assert any(mount is running for running in tenant.router)
+
+
+async def test_revoking_all_tokens_after_a_repair_is_not_stopped_by_a_damaged_session(server, tmp_path):
+    user = await User(server, "bob").add()
+    _, refresh = await user.refresh_token()
+    for key in [key for key in await server.keys_stored() if credentials.SESSIONS_FOLDER in key]:
+        await damage(server, key)
+    await repair(server, tmp_path)
+    assert not await works(refresh)
+    assert not [key for key in await server.keys_stored() if credentials.SESSIONS_FOLDER in key]
 
 
 async def test_a_reset_reaches_the_passkeys_of_a_disabled_auth_method(server):
