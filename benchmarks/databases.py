@@ -26,7 +26,11 @@ TARGET_THROUGHPUT_RATIO, TARGET_P50_RATIO = 1.5, 1.0
 CREATE = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 REMOVE = """DO $$ DECLARE name text; BEGIN
     FOR name IN SELECT rolname FROM pg_roles WHERE rolname LIKE 'v-%' LOOP
-        EXECUTE format('DROP ROLE %I', name);
+        BEGIN
+            EXECUTE format('DROP ROLE %I', name);
+        EXCEPTION WHEN undefined_object OR internal_error THEN
+            NULL; -- The server is dropping this role too, because wrk disconnected before the response.
+        END;
     END LOOP;
 END $$"""
 CREDS = Load("creds", "GET", "/v1/database/creds/app", spread=False)

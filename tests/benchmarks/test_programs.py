@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import pytest
@@ -24,8 +25,9 @@ BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
     "program",
     ["beside", "bodies", "clusters", "compare", "databases", "large_secrets", "logins", "pki", "startup", "transit"],
 )
-def test_quick_run_succeeds(program: str, tmp_path: Path) -> None:
-    command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--dir", str(tmp_path)]
+def test_quick_run_succeeds(program: str) -> None:
+    # As root, PostgreSQL runs as another user, who cannot enter ``tmp_path``.
+    command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--dir", tempfile.gettempdir()]
     result = subprocess.run(command, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
 

@@ -1,4 +1,4 @@
-"""A damaged node next to nodes of an earlier release, which do not know its messages."""
+"""A damaged node next to nodes of an earlier release, which may not know its messages."""
 
 from __future__ import annotations
 
@@ -10,6 +10,8 @@ from ..released import RELEASES, unpack
 from .test_upgrade import UpgradeCluster, with_retries
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
+
+WITHOUT_RECOVERY = list(RELEASES)[:2]
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -25,10 +27,14 @@ def test_older_nodes_keep_serving_and_the_node_recovers_after_their_upgrade(tmp_
         cluster.restart("c", CAVEAU)
         for name in "abc":
             with_retries(lambda name=name: cluster.nodes[name].client.write_data("kv/x", data={"v": name}))
-        assert (damaged.home / "data" / "recovering").exists()
+        marker = damaged.home / "data" / "recovering"
+        if release in WITHOUT_RECOVERY:
+            assert marker.exists()
+        else:
+            until(lambda: not marker.exists(), problem=lambda: damaged.log)
         for name in "ab":
             cluster.restart(name, CAVEAU)
-        until(lambda: not (damaged.home / "data" / "recovering").exists(), problem=lambda: damaged.log)
+        until(lambda: not marker.exists(), problem=lambda: damaged.log)
         until(lambda: damaged.get("kv/x", cluster.token)[1].get("data") == {"v": "c"})
     finally:
         for node in cluster.nodes.values():

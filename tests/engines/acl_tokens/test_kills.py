@@ -18,7 +18,7 @@ def test_no_token_is_left_after_a_kill(kind, role, tmp_path):
             caveau("POST", f"{mount}/config/access", address=f"http://{server.address}")
             caveau("POST", f"{mount}/{role}", policies="reader")
             responses = kill_during_requests(caveau, f"{mount}/creds/web", 24)
-        assert len(server.details_to_store) > 12
+        assert len(server.stored) > 12
         with caveau.run():
             revoke_all_leases(caveau, f"{mount}/creds/web", responses)
-        assert len(server.details_to_store) == 1  # Caveau's bootstrap token
+        assert len(server.stored) == 1  # Caveau's bootstrap token
