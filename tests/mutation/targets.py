@@ -161,7 +161,8 @@ TARGETS = {
     "oidc": Target(
         _files("server/identity/oidc", "assignments authorize refresh session token"),
         _files(
-            "server/identity/oidc", "test_authorize test_clients test_namespace test_prompt test_refresh test_token"
+            "server/identity/oidc",
+            "test_authorize test_clients test_conformance test_namespace test_prompt test_refresh test_token",
         ),
     ),
     "mfa": Target(

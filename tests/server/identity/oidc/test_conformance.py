@@ -191,6 +191,23 @@ async def test_a_used_code_is_stored_without_its_nonce(provider):
     assert nonce not in str(await provider.server.plain())
 
 
+@pytest.mark.parametrize("has_refresh_token", [True, False])
+async def test_a_used_code_is_kept_as_long_as_its_tokens(provider, has_refresh_token):
+    async def used_codes():
+        await provider.server.reap()
+        return [json.loads(value) for value in (await provider.server.plain()).values() if b'"is_used"' in value]
+
+    await provider.add_login_alias(provider.id)
+    await provider.register(refresh_token_ttl="720h")
+    await provider.server.policy("tokens", 'path "auth/token/create" { capabilities = ["update"] }')
+    child = (await provider.server.call("update", "auth/token/create", {}, provider.ada)).auth["client_token"]
+    tokens = await provider.tokens(token=provider.ada if has_refresh_token else child, nonce="n")
+    (used,) = await used_codes()
+    assert (bool(used.get("grant_name")), used.get("source", ""), used.get("nonce", "")) == (has_refresh_token, "", "")
+    provider.server.clock.advance(tokens["expires_in"] + 1)
+    assert len(await used_codes()) == has_refresh_token
+
+
 # Logout, section 2: an expired ID token is a valid hint
 
 

@@ -109,6 +109,7 @@ async def test_only_one_of_two_concurrent_refreshes_succeeds(app):
 async def test_within_the_reuse_interval_a_retry_gets_the_same_successor(app):
     await app.register("wiki", refresh_token_reuse_interval=10)
     first = await app.tokens()
+    app.server.clock.advance(60)  # the interval counts from the refresh, not from the login
     second = await app.refresh(first)
     assert (await app.refresh(first))["refresh_token"] == second["refresh_token"]
     app.server.clock.advance(9)
