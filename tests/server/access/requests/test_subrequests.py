@@ -168,3 +168,11 @@ async def test_a_transactional_subrequest_to_sys_is_committed_with_its_parent(se
     with contextlib.suppress(PermissionDenied):
         await server.tenant.store.run(write)
     assert ("new" in (await server.call("list", "sys/policies/acl")).data["keys"]) is commits
+
+
+@pytest.mark.parametrize(("path", "allowed"), [("open/a", True), ("closed", False), ("bound", False), ("held", False)])
+async def test_the_policies_decide_for_a_disabled_mount_as_if_it_were_enabled(server, parent, path, allowed):
+    (mount,) = [mount for mount in server.tenant.router if mount.entry.point == "kv-v1/"]
+    await server.call("delete", "sys/mounts/kv-v1")
+    assert not Subrequests(parent).may("read", f"kv-v1/{path}")
+    assert Subrequests(parent).may_if_enabled(mount, "read", f"kv-v1/{path}") is allowed
