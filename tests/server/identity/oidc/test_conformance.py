@@ -203,7 +203,7 @@ async def test_a_used_code_is_kept_as_long_as_its_tokens(provider, has_refresh_t
     child = (await provider.server.call("update", "auth/token/create", {}, provider.ada)).auth["client_token"]
     tokens = await provider.tokens(token=provider.ada if has_refresh_token else child, nonce="n")
     (used,) = await used_codes()
-    assert (bool(used.get("grant_name")), used.get("source", ""), used.get("nonce", "")) == (has_refresh_token, "", "")
+    assert (bool(used.get("grant_name")), used.get("source?", ""), used.get("nonce", "")) == (has_refresh_token, "", "")
     provider.server.clock.advance(tokens["expires_in"] + 1)
     assert len(await used_codes()) == has_refresh_token
 
