@@ -63,7 +63,7 @@ async def test_a_repair_does_not_bring_back_the_unseal_key_from_before_a_rekey(s
 
     assert await repair(server, entries={SHAMIR_KEY: base64.b64encode(outdated).decode()}, discard=True) == {}
     actions = await repair(server, entries={SHAMIR_KEY: base64.b64encode(current).decode()})
-    assert list(actions.values()) == ["repaired"]
+    assert list(actions.values()) == ["restored"]
     await server.call("update", "sys/rotate/root")
     await server.seal()
     await server.core.seal.unseal(base64.b64encode(new_key).decode())
