@@ -73,10 +73,18 @@ async def _find_in_index(storage: ReadView, serial: str) -> Revocation | None:
     """Return the revocation that the CRL of any authority lists for a certificate."""
     for folder in await storage.list(REVOKED_BY):
         for name in await storage.list(REVOKED_BY + folder, f"{serial}.", _NAMES_PER_SERIAL):
-            if name.startswith(f"{serial}.") and INDEX_NAME.fullmatch(name):
+            if name.startswith(f"{serial}.") and await _is_plausible(storage, folder, name):
                 _, time, *reason = name.split(".")
                 return Revocation(int(time), folder.rstrip("/"), *map(int, reason))
     return None
 
 
-RULES = PkiRules(grants=("acme/eab/",), data=(CERTIFICATES, REVOKED_BY))
+async def _is_plausible(storage: ReadView, folder: str, name: str) -> bool:
+    """Return whether the key of an index entry is authentic, or at least well-formed and for a known authority."""
+    if await get_intact(storage, REVOKED_BY + folder + name) is not None:
+        return True
+    return bool(INDEX_NAME.fullmatch(name) and await storage.list(CRLS + folder))
+
+
+# Either entry of a revocation may be its last trace, so both count as restrictions.
+RULES = PkiRules(grants=("acme/eab/",), data=(CERTIFICATES,))

@@ -50,6 +50,8 @@ async def test_no_crl_is_built_until_an_index_entry_with_a_damaged_name_is_disca
         await server.call("read", "pki/crl/rotate")
     await verify(server)
     await repair(server, discard=True)
+    assert server.core.storage_health.has("lost_writes")  # the name could have been that of another certificate
+    await server.call("delete", "sys/storage/lost-writes")
     assert await verify(server) == []
     crl = x509.load_pem_x509_crl((await data(server, "pki/cert/crl"))["certificate"].encode())
     assert [revoked.serial_number for revoked in crl] == [int(serial.replace(":", ""), 16)]
@@ -67,6 +69,35 @@ async def test_a_revocation_is_not_rebuilt_from_a_damaged_name(server):
     assert server.core.storage_health.has("lost_writes")
 
 
+async def test_a_revocation_is_not_rebuilt_for_a_damaged_authority(server):
+    serial = await revoked_serial(server)
+    (key,) = [key for key in await server.keys_stored() if "/revoked-by/" in key]
+    await overwrite_end_of_index_key(server, "xyz/" + key.rpartition("/")[2])
+    await damage(server, "/revoked/" + serial.replace(":", "-"))
+    await verify(server)
+    assert "repaired" not in (await repair(server)).values()
+    with pytest.raises(CorruptEntry):
+        await data(server, f"pki/cert/{serial}")
+
+
+async def test_an_intact_index_entry_restores_a_revocation_although_the_crls_are_lost(server):
+    serial = await revoked_serial(server)
+    await server.store.commit(dict.fromkeys(key for key in await server.keys_stored() if "/crl/" in key))
+    await damage(server, "/revoked/" + serial.replace(":", "-"))
+    await verify(server)
+    assert list((await repair(server)).values()) == ["repaired"]
+
+
+async def test_discarding_the_last_trace_of_a_revocation_reports_lost_writes(server):
+    await revoked_serial(server)
+    index, record = sorted(key for key in await server.keys_stored() if "/revoked" in key)
+    await server.store.commit({record: None, index: bytes(34)})
+    server.tenant.store.invalidate()
+    await verify(server)
+    await repair(server, discard=True)
+    assert server.core.storage_health.has("lost_writes")
+
+
 @pytest.mark.parametrize("source", ["index", "snapshot"])
 async def test_a_revocation_is_recovered_despite_a_damaged_name(server, source):
     serial = await revoked_serial(server)
@@ -80,7 +111,7 @@ async def test_a_revocation_is_recovered_despite_a_damaged_name(server, source):
     await verify(server)
     await repair(server, entries=older)
     assert (await data(server, f"pki/cert/{serial}"))["revocation_time"]
-    assert server.core.storage_health.has("lost_writes") == (source == "snapshot")
+    assert server.core.storage_health.has("lost_writes")  # nothing shows what the damaged name was
 
 
 async def test_a_disabled_mount_does_not_come_back_because_its_deletion_is_damaged(server):
