@@ -105,7 +105,9 @@ async def test_root_user_that_cannot_list_users(database):
 
     await server.call("update", "database/config/my", settings | {"username_template": "till"})
     message = (
-        "the user 'till' exists" if database.is_mysql else "lacks permission to check whether the user 'till' exists"
+        "the user 'till' already exists"
+        if database.is_mysql
+        else "lacks permission to check whether the user 'till' exists"
     )
     with pytest.raises(InvalidRequest, match=message):
         await server.call("read", "database/creds/web")
