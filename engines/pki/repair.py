@@ -32,19 +32,15 @@ class PkiRules(RepairRules):
     async def rebuild(self, lost: LostEntry) -> Fate | None:
         storage, key = lost.storage, lost.key
         if key.startswith(REVOKED):
-            if revocation := await _find_in_index(storage, key.removeprefix(REVOKED)):
-                storage.put(key, revocation.encode())
-            elif lost.older is None:
-                return None
-            else:  # a revocation never changes, so an older copy of one cannot grant anything
-                storage.put(key, lost.older)
-                return Fate.FROM_SNAPSHOT
+            if (revocation := await _find_in_index(storage, key.removeprefix(REVOKED))) is None:
+                return _restore_older(lost)
+            storage.put(key, revocation.encode())
         elif key.startswith(REVOKED_BY):
             authority, _, name = key.removeprefix(REVOKED_BY).partition("/")
             serial = name.partition(".")[0]
             # Unless the other entry agrees, the damage may be in this key, which would then name another certificate.
             if (revocation := await _load_revocation(storage, serial)) is None or revocation.index_key(serial) != key:
-                return None
+                return _restore_older(lost)
             storage.put(key, b"-")
             storage.put(f"{CRLS}{authority}/changed", name.encode())
         elif key.startswith(CRLS):
@@ -58,6 +54,14 @@ class PkiRules(RepairRules):
         else:
             return None
         return Fate.REPAIRED
+
+
+def _restore_older(lost: LostEntry) -> Fate | None:
+    """Restore an entry of a revocation from an older copy. A revocation never changes, so this grants nothing."""
+    if lost.older is None:
+        return None
+    lost.storage.put(lost.key, lost.older)
+    return Fate.FROM_SNAPSHOT
 
 
 async def _load_revocation(storage: ReadView, serial: str) -> Revocation | None:

@@ -98,6 +98,17 @@ async def test_discarding_the_last_trace_of_a_revocation_reports_lost_writes(ser
     assert server.core.storage_health.has("lost_writes")
 
 
+async def test_the_last_trace_of_a_revocation_is_restored_from_a_snapshot(server):
+    serial = await revoked_serial(server)
+    index, record = sorted(key for key in await server.keys_stored() if "/revoked" in key)
+    older = await snapshot_entry(server, index)
+    await server.store.commit({record: None, index: bytes(34)})
+    server.tenant.store.invalidate()
+    await verify(server)
+    assert sorted((await repair(server, entries=older, discard=True)).values()) == ["repaired", "restored"]
+    assert (await data(server, f"pki/cert/{serial}"))["revocation_time"]
+
+
 @pytest.mark.parametrize("source", ["index", "snapshot"])
 async def test_a_revocation_is_recovered_despite_a_damaged_name(server, source):
     serial = await revoked_serial(server)
