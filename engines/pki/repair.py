@@ -1,6 +1,7 @@
 """Checks and rebuilds revocations and CRLs after storage damage. See ``store.py`` for the keys.
 
-A revocation is stored twice, so either entry can replace the other.
+A revocation is stored twice, so either entry can replace the other. If the entries disagree, an older copy is used
+instead, which reports lost writes: a revocation moves to another authority if its CA is replaced.
 """
 
 from __future__ import annotations
@@ -32,36 +33,33 @@ class PkiRules(RepairRules):
     async def rebuild(self, lost: LostEntry) -> Fate | None:
         storage, key = lost.storage, lost.key
         if key.startswith(REVOKED):
-            if (revocation := await _find_in_index(storage, key.removeprefix(REVOKED))) is None:
-                return _restore_older(lost)
-            storage.put(key, revocation.encode())
+            revocation = await _find_in_index(storage, key.removeprefix(REVOKED))
+            exact = revocation.encode() if revocation else None
         elif key.startswith(REVOKED_BY):
-            authority, _, name = key.removeprefix(REVOKED_BY).partition("/")
-            serial = name.partition(".")[0]
+            serial = key.rpartition("/")[2].partition(".")[0]
             # Unless the other entry agrees, the damage may be in this key, which would then name another certificate.
-            if (revocation := await _load_revocation(storage, serial)) is None or revocation.index_key(serial) != key:
-                return _restore_older(lost)
-            storage.put(key, b"-")
-            storage.put(f"{CRLS}{authority}/changed", name.encode())
-        elif key.startswith(CRLS):
-            # A state that describes no CRL makes the next request build them. CRL numbers must never decrease, and
-            # the time is greater than any count.
-            state_key = f"{key.rpartition('/')[0]}/state"
-            raw = await get_intact(storage, state_key)
-            number = int(lost.now) if raw is None else orjson.loads(raw)["number"]
-            storage.delete(key)
-            storage.put(state_key, orjson.dumps({"number": number, "settings": []}))
+            revocation = await _load_revocation(storage, serial)
+            exact = b"-" if revocation and revocation.index_key(serial) == key else None
         else:
+            return await _reset_crls(lost) if key.startswith(CRLS) else None
+        if (value := exact or lost.older) is None:
             return None
-        return Fate.REPAIRED
+        storage.put(key, value)
+        if key.startswith(REVOKED_BY):
+            authority, name = key.removeprefix(REVOKED_BY).split("/")
+            storage.put(f"{CRLS}{authority}/changed", name.encode())
+        return Fate.REPAIRED if exact else Fate.FROM_SNAPSHOT
 
 
-def _restore_older(lost: LostEntry) -> Fate | None:
-    """Restore an entry of a revocation from an older copy. A revocation never changes, so this grants nothing."""
-    if lost.older is None:
-        return None
-    lost.storage.put(lost.key, lost.older)
-    return Fate.FROM_SNAPSHOT
+async def _reset_crls(lost: LostEntry) -> Fate:
+    """Write a state that describes no CRL, so that the next request builds them."""
+    state_key = f"{lost.key.rpartition('/')[0]}/state"
+    raw = await get_intact(lost.storage, state_key)
+    # CRL numbers must never decrease, and the time is greater than any count.
+    number = int(lost.now) if raw is None else orjson.loads(raw)["number"]
+    lost.storage.delete(lost.key)
+    lost.storage.put(state_key, orjson.dumps({"number": number, "settings": []}))
+    return Fate.REPAIRED
 
 
 async def _load_revocation(storage: ReadView, serial: str) -> Revocation | None:
@@ -74,13 +72,14 @@ async def _load_revocation(storage: ReadView, serial: str) -> Revocation | None:
 
 
 async def _find_in_index(storage: ReadView, serial: str) -> Revocation | None:
-    """Return the revocation that the CRL of any authority lists for a certificate."""
+    """Return the revocation of a certificate according to the index, unless that has none or several."""
+    found = []
     for folder in await storage.list(REVOKED_BY):
         for name in await storage.list(REVOKED_BY + folder, f"{serial}.", _NAMES_PER_SERIAL):
             if name.startswith(f"{serial}.") and await _is_plausible(storage, folder, name):
                 _, time, *reason = name.split(".")
-                return Revocation(int(time), folder.rstrip("/"), *map(int, reason))
-    return None
+                found.append(Revocation(int(time), folder.rstrip("/"), *map(int, reason)))
+    return found[0] if len(found) == 1 else None
 
 
 async def _is_plausible(storage: ReadView, folder: str, name: str) -> bool:

@@ -1,10 +1,15 @@
 """What was revoked, disabled or restricted stays so after a repair, even one that discards entries."""
 
+import base64
+
 import pytest
 from caveau.framework.errors import CorruptEntry
+from caveau.server.maintenance.integrity.engine import PLACEHOLDER
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server
 from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.x509 import ocsp
 
 from .test_damaged_entries import data, repair, verify
 from .test_older_versions import snapshot_entry
@@ -23,6 +28,18 @@ async def revoked_serial(server):
     serial = (await server.call("update", "pki/issue/lan", {"common_name": "a.lan"})).data["serial_number"]
     await server.call("update", "pki/revoke", {"serial_number": serial})
     return serial
+
+
+async def serials_in_crl(server):
+    crl = x509.load_pem_x509_crl((await data(server, "pki/cert/crl"))["certificate"].encode())
+    return [revoked.serial_number for revoked in crl]
+
+
+async def ocsp_status(server, serial):
+    pems = [(await data(server, f"pki/cert/{name}"))["certificate"].encode() for name in (serial, "ca")]
+    builder = ocsp.OCSPRequestBuilder().add_certificate(*map(x509.load_pem_x509_certificate, pems), hashes.SHA1())
+    request = base64.b64encode(builder.build().public_bytes(serialization.Encoding.DER)).decode()
+    return ocsp.load_der_ocsp_response((await server.call("read", f"pki/ocsp/{request}")).body).certificate_status
 
 
 @pytest.mark.parametrize("discard", [False, True])
@@ -53,8 +70,7 @@ async def test_no_crl_is_built_until_an_index_entry_with_a_damaged_name_is_disca
     assert server.core.storage_health.has("lost_writes")  # the name could have been that of another certificate
     await server.call("delete", "sys/storage/lost-writes")
     assert await verify(server) == []
-    crl = x509.load_pem_x509_crl((await data(server, "pki/cert/crl"))["certificate"].encode())
-    assert [revoked.serial_number for revoked in crl] == [int(serial.replace(":", ""), 16)]
+    assert await serials_in_crl(server) == [int(serial.replace(":", ""), 16)]
 
 
 async def test_a_revocation_is_not_rebuilt_from_a_damaged_name(server):
@@ -107,6 +123,38 @@ async def test_the_last_trace_of_a_revocation_is_restored_from_a_snapshot(server
     await verify(server)
     assert sorted((await repair(server, entries=older, discard=True)).values()) == ["repaired", "restored"]
     assert (await data(server, f"pki/cert/{serial}"))["revocation_time"]
+
+
+async def test_a_revocation_from_a_snapshot_returns_to_the_crl(server):
+    serial = await revoked_serial(server)
+    index, record = sorted(key for key in await server.keys_stored() if "/revoked" in key)
+    older = await snapshot_entry(server, index)
+    await server.store.commit({record: None, index: None})
+    server.tenant.store.invalidate()
+    await server.call("read", "pki/crl/rotate")
+    assert await serials_in_crl(server) == []
+    await server.store.commit({index: PLACEHOLDER})
+    await verify(server)
+    await repair(server, entries=older)
+    assert await serials_in_crl(server) == [int(serial.replace(":", ""), 16)]
+
+
+@pytest.mark.parametrize("authority", ["0", "g"], ids=["listed first", "listed last"])
+@pytest.mark.parametrize("is_intact", [False, True])
+async def test_a_revocation_is_not_rebuilt_under_its_former_authority(server, authority, is_intact):
+    """A revocation moves if its CA is replaced, and an outdated page can bring back its former index entry."""
+    serial = await revoked_serial(server)
+    index, record = sorted(key for key in await server.keys_stored() if "/revoked" in key)
+    older = await snapshot_entry(server, record)
+    mount, encrypt = index.partition("revoked-by/")[0], server.core.seal.barrier.encrypt
+    former, state = f"{mount}revoked-by/{authority}/{index.rpartition('/')[2]}", f"{mount}crl/{authority}/state"
+    value = encrypt(former, b"-") if is_intact else PLACEHOLDER
+    await server.store.commit({former: value, state: encrypt(state, b"{}"), record: bytes(84)})
+    server.tenant.store.invalidate()
+    await verify(server)
+    await repair(server, entries=older)
+    assert await ocsp_status(server, serial) is ocsp.OCSPCertStatus.REVOKED
+    assert server.core.storage_health.has("lost_writes")
 
 
 @pytest.mark.parametrize("source", ["index", "snapshot"])
