@@ -139,6 +139,10 @@ LISTED = {
     "A templated rule with a forbidden slash or wildcard in its value denies its path": SecurityFix(
         "a crafted value made a restricting rule disappear"
     ),
+    # PKI
+    "OCSP reports a revocation for all issuers with the same name and key": SecurityFix(
+        "a revoked certificate was good again after its CA was reissued with another key identifier"
+    ),
     # Kubernetes and Helm
     "A Kubernetes login is renewed only while its service account exists": SecurityFix(
         "a token outlived its deleted service account"

@@ -11,6 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import OCSPNonce, ocsp
 
 from .conftest import certificate
+from .reissued_ca import ca_bundles
 
 SUCCESSFUL, MALFORMED, UNAUTHORIZED = (
     ocsp.OCSPResponseStatus.SUCCESSFUL, ocsp.OCSPResponseStatus.MALFORMED_REQUEST, ocsp.OCSPResponseStatus.UNAUTHORIZED,
@@ -65,6 +66,21 @@ async def test_certificates_of_others_are_unknown(ca):
     (id_,) = [id_ for id_, info in ids.items() if not info["is_default"]]
     await ca("delete", f"issuer/{id_}")
     assert (await send_request(ca, stranger)).certificate_status == ocsp.OCSPCertStatus.UNKNOWN
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_revocation_applies_to_all_issuers_with_the_same_name_and_key(pki, is_deleted):
+    (namesake,), (reissued, original) = ca_bundles(b"a"), ca_bundles(b"b", b"c")
+    for bundle in (namesake, reissued, original):
+        (issuer,) = (await pki.post("issuers/import/bundle", pem_bundle=bundle))["imported_issuers"]
+    await pki.post("roles/any", allow_any_name=True, key_type="ec", issuer_ref=issuer)
+    data = await pki.issue()
+    await pki.post("revoke", serial_number=data["serial_number"])
+    if is_deleted:
+        await pki("delete", f"issuer/{issuer}")
+    for bundle, status in ((original, ocsp.OCSPCertStatus.REVOKED), (namesake, ocsp.OCSPCertStatus.GOOD)):
+        response = await send_request(pki, build_request(certificate(data), certificate(bundle)))
+        assert response.certificate_status == status
 
 
 async def test_malformed_requests(ca):
