@@ -34,7 +34,7 @@ class Fate(StrEnum):
     AMBIGUOUS = "Found in more than one version, and possibly out of date"
     FROM_SNAPSHOT = "Restored from the snapshot, and possibly out of date"
     REQUESTED = "Restored to an older version, as you requested"
-    REBUILT = "Rebuilt from the rest of the secret: check its settings, and undelete the versions that you need"
+    REBUILT = "Rebuilt from related entries: check the settings and deleted versions, or repeat the revocation"
     DETACHED = 'Mounts whose data is kept until you run "caveau write sys/deletions/UUID/restore path=PATH type=TYPE"'
     RESET = "Lost, and deleted, because the server would not unseal otherwise"
     DENIED = "Lost, and denying access until you write them again or delete them"

@@ -48,8 +48,8 @@ _WITHHELD_NOTE = (
 )
 _NOTES = {
     "withheld": _WITHHELD_NOTE,
-    "rebuilt": "The metadata of some secrets was rebuilt. Check their settings, and run `caveau kv undelete` for the "
-    "versions that you need.",
+    "rebuilt": "Rebuilt entries may be out of date. For a secret, check its settings, and run `caveau kv undelete` for "
+    "the versions that you need. For a revoked certificate, repeat the revocation.",
     "detached": "The settings of some mounts are lost. To use their data again, run `caveau write "
     "sys/deletions/UUID/restore path=PATH type=TYPE`, and then run this command again.",
 }

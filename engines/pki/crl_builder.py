@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ...framework.records import dataclass
+from ...framework.stored_record import from_stored
 from . import der, signature_algorithms
 from .aia import distribution_points
 from .authorities import Issuer
@@ -25,7 +26,7 @@ REASONS = {
 }  # fmt: skip
 """Reasons for revoking a certificate by their codes (RFC 5280, section 5.3.1). 0 means unspecified, and is left out."""
 
-INDEX_NAME = re.compile(rf"[0-9a-f-]+\.[0-9]+(?:\.[{''.join(map(str, REASONS))}])?")
+INDEX_NAME = re.compile(rf"[0-9a-f-]+\.[0-9]{{1,10}}(?:\.[{''.join(map(str, REASONS))}])?")
 """The last segment of ``Revocation.index_key``. Listing does not authenticate names, so one may be damaged."""
 
 _ENTRIES_PER_CHUNK = 1000
@@ -43,6 +44,17 @@ class Revocation:
     time: float
     authority: str
     reason: int = 0
+
+    @classmethod
+    def decode(cls, raw: bytes) -> Revocation:
+        return from_stored(cls, orjson.loads(raw))
+
+    @classmethod
+    def from_index_key(cls, key: str) -> Revocation:
+        """Parse the result of ``index_key``, which has the time in whole seconds."""
+        _, authority, name = key.split("/")
+        _, time, *reason = name.split(".")
+        return cls(int(time), authority, *map(int, reason))
 
     def encode(self) -> bytes:
         return orjson.dumps([self.time, self.authority, self.reason])

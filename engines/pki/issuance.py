@@ -11,7 +11,6 @@ from dataclasses import replace
 from functools import lru_cache
 from typing import Any
 
-import orjson
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -22,7 +21,6 @@ from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client
 from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
-from ...framework.stored_record import from_stored
 from ..external_keys import private_key
 from . import certificate_builder, constraints, name_policy, pem, subject, x509_extensions
 from .authorities import (
@@ -303,7 +301,7 @@ class IssuanceBase(Store):
     async def revocation(self, storage: ReadView, name: str) -> Revocation | None:
         """Return the revocation of a certificate, or None if it is not revoked. ``name``: from ``storage_name``."""
         raw = await storage.get(REVOKED + name)
-        return None if raw is None else from_stored(Revocation, orjson.loads(raw))
+        return None if raw is None else Revocation.decode(raw)
 
 
 def issuing_authority_id(certificate: x509.Certificate) -> str:

@@ -116,7 +116,7 @@ TARGETS = {
             "engines/pki/repair.py",
         ],
         [
-            *_files("server/maintenance/integrity", "test_engine test_revocations test_rules"),
+            *_files("server/maintenance/integrity", "test_engine test_moved_revocations test_revocations test_rules"),
             "server/offline/repair/test_alarm.py",
         ],
     ),

@@ -5,7 +5,7 @@ import base64
 import pytest
 from caveau.framework.errors import CorruptEntry
 from caveau.server.maintenance.integrity.engine import PLACEHOLDER
-from caveau.tests.server.damaging import damage, key_ending
+from caveau.tests.server.damaging import damage, forget, key_ending
 from caveau.tests.server.harness import Server
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -48,8 +48,10 @@ async def test_a_revocation_is_rebuilt_although_both_of_its_entries_are_damaged(
     for key in [key for key in await server.keys_stored() if "/revoked" in key]:
         await damage(server, key)
     await verify(server)
-    assert list((await repair(server, discard=discard)).values()) == ["repaired", "repaired"]
+    assert list((await repair(server, discard=discard)).values()) == ["rebuilt", "repaired"]
     assert (await data(server, f"pki/cert/{serial}"))["revocation_time"]
+    assert server.core.storage_health.has("lost_writes")  # nothing authenticates the name
+    await server.call("delete", "sys/storage/lost-writes")
     assert await verify(server) == []
 
 
@@ -105,12 +107,11 @@ async def test_an_intact_index_entry_restores_a_revocation_although_the_crls_are
 
 
 async def test_discarding_the_last_trace_of_a_revocation_reports_lost_writes(server):
-    await revoked_serial(server)
-    index, record = sorted(key for key in await server.keys_stored() if "/revoked" in key)
-    await server.store.commit({record: None, index: bytes(34)})
-    server.tenant.store.invalidate()
+    serial = await revoked_serial(server)
+    await forget(server, "/revoked/" + serial.replace(":", "-"))
+    await overwrite_end_of_index_key(server, "\0" * 3)
     await verify(server)
-    await repair(server, discard=True)
+    assert list((await repair(server, discard=True)).values()) == ["discarded"]
     assert server.core.storage_health.has("lost_writes")
 
 
@@ -125,8 +126,10 @@ async def test_the_last_trace_of_a_revocation_is_restored_from_a_snapshot(server
     assert (await data(server, f"pki/cert/{serial}"))["revocation_time"]
 
 
-async def test_a_revocation_from_a_snapshot_returns_to_the_crl(server):
+@pytest.mark.parametrize("auto_rebuild", [False, True])
+async def test_a_revocation_from_a_snapshot_returns_to_the_crl(server, auto_rebuild):
     serial = await revoked_serial(server)
+    await server.call("update", "pki/config/crl", {"auto_rebuild": auto_rebuild})
     index, record = sorted(key for key in await server.keys_stored() if "/revoked" in key)
     older = await snapshot_entry(server, index)
     await server.store.commit({record: None, index: None})
@@ -139,21 +142,16 @@ async def test_a_revocation_from_a_snapshot_returns_to_the_crl(server):
     assert await serials_in_crl(server) == [int(serial.replace(":", ""), 16)]
 
 
-@pytest.mark.parametrize("authority", ["0", "g"], ids=["listed first", "listed last"])
-@pytest.mark.parametrize("is_intact", [False, True])
-async def test_a_revocation_is_not_rebuilt_under_its_former_authority(server, authority, is_intact):
-    """A revocation moves if its CA is replaced, and an outdated page can bring back its former index entry."""
-    serial = await revoked_serial(server)
+@pytest.mark.parametrize("part", ["serial number", "time"])
+async def test_an_implausible_name_revokes_nothing(server, part):
+    serial = (await revoked_serial(server)).replace(":", "-")
     index, record = sorted(key for key in await server.keys_stored() if "/revoked" in key)
-    older = await snapshot_entry(server, record)
-    mount, encrypt = index.partition("revoked-by/")[0], server.core.seal.barrier.encrypt
-    former, state = f"{mount}revoked-by/{authority}/{index.rpartition('/')[2]}", f"{mount}crl/{authority}/state"
-    value = encrypt(former, b"-") if is_intact else PLACEHOLDER
-    await server.store.commit({former: value, state: encrypt(state, b"{}"), record: bytes(84)})
+    name = index.replace(serial, "01") if part == "serial number" else index + "9" * 9
+    await server.store.commit({record: None, index: None, name: bytes(34)})
     server.tenant.store.invalidate()
     await verify(server)
-    await repair(server, entries=older)
-    assert await ocsp_status(server, serial) is ocsp.OCSPCertStatus.REVOKED
+    assert await repair(server) == {}
+    assert [key for key in await server.keys_stored() if "/revoked" in key] == [name]
     assert server.core.storage_health.has("lost_writes")
 
 

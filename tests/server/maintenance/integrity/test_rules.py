@@ -110,7 +110,7 @@ async def test_a_revocation_is_rebuilt_from_its_line_in_the_crl():
     mount = Mount(NEIGHBORS)
     assert await mount.rebuild(PKI, RECORD) is None
     mount.put(LINE, b"-")
-    assert await mount.rebuild(PKI, RECORD) is Fate.REPAIRED
+    assert await mount.rebuild(PKI, RECORD) is Fate.REBUILT  # no issuer confirms the authority
     assert await mount.get(RECORD) == REVOCATION.encode()
 
 
@@ -118,8 +118,9 @@ async def test_a_line_of_the_crl_is_rebuilt_only_if_the_revocation_confirms_it()
     mount = Mount({RECORD: REVOCATION.encode()})
     for key in (REVOCATION.index_key("0c"), Revocation(1001, "ca", 4).index_key("0b")):
         assert await mount.rebuild(PKI, key) is None
-    assert await mount.rebuild(PKI, LINE) is Fate.REPAIRED
-    assert mount.copy() == {RECORD: REVOCATION.encode(), LINE: b"-", "crl/ca/changed": b"0b.1000.4"}
+    assert await mount.rebuild(PKI, LINE) is Fate.REBUILT
+    assert mount.copy().keys() == {RECORD, LINE, "crl/ca/changed", "crl/ca/state"}
+    assert await mount.get(LINE) == b"-"
 
 
 @pytest.mark.parametrize(("state", "number"), [({"crl/ca/state": b'{"number": 8, "whole": {}}'}, 8), ({}, NOW)])
