@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from itertools import pairwise, takewhile
 from pathlib import Path
 
@@ -26,6 +26,7 @@ from .alarm import Alarm
 from .btree import DEFAULT_KV_ROOT, KeyRange, TreeReader
 from .commit_counter import CommitCounter
 from .location import FIRST_STATE_FILE_NAME, Location
+from .logged_writes import decode_entry, last_writes
 from .pages import Column, PageFile
 from .raft_files import StatePosition, latest_configuration, read_log, read_position, write_log
 
@@ -295,7 +296,7 @@ class Salvage:
             return 0
         index = next(iter(log.entries), 0)
         while entry := log.entries.get(index):  # a hole could hide the start of the restore
-            kind, rows = _decode(entry)
+            kind, rows = decode_entry(entry)
             if kind is EntryKind.RESTORE:
                 return index
             if kind is None or (kind is EntryKind.STAGE and not rows):
@@ -305,12 +306,7 @@ class Salvage:
 
     def _differing_writes(self, log: SalvagedLog, index: int) -> dict[str, bytes | None]:
         """Return the last write up to ``index`` for each key that has another value in the state file."""
-        latest: dict[str, bytes | None] = {}
-        while (entry := log.entries.get(index)) and entry.command != commands.RESTORE:
-            for key, value in _decode(entry)[1].items() if entry.command[0] == EntryKind.BATCH else ():
-                latest.setdefault(key, value)
-            index -= 1
-        return {key: value for key, value in latest.items() if self.get(key) != value}
+        return {key: value for key, value in last_writes(log, index) if self.get(key) != value}
 
     def _replay(self, log: SalvagedLog, applied: int) -> None:
         """Apply the log to the entries of a state file that is complete up to ``applied``.
@@ -326,7 +322,7 @@ class Salvage:
         staged: dict[str, bytes | None] = {}
         staged_since = 0
         for index, entry in log.entries.items():
-            kind, rows = _decode(entry)
+            kind, rows = decode_entry(entry)
             if kind is None and index > applied:
                 self.lost_writes.append(f"entry {index} of the Raft log was unreadable")
             elif kind is EntryKind.BATCH:
@@ -387,16 +383,6 @@ class Salvage:
 
     def close(self) -> None:
         self._connection.close()
-
-
-def _decode(entry: Entry) -> tuple[EntryKind | None, dict[str, bytes | None]]:
-    """Return the kind and the rows of an entry. The kind is None if the entry is malformed."""
-    with suppress(ValueError, TypeError, IndexError):
-        kind = EntryKind(entry.command[0])
-        rows = commands.decode_batch(entry.command) if kind in (EntryKind.BATCH, EntryKind.STAGE) else {}
-        if all(isinstance(key, str) and isinstance(value, bytes | None) for key, value in rows.items()):
-            return kind, rows
-    return None, {}
 
 
 def is_text(key: str) -> bool:

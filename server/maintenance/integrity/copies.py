@@ -11,8 +11,8 @@ from ....framework.errors import CaveauError
 from ....framework.repair import Fate
 from ....storage.barrier import Barrier
 from ....storage.data_file import HasDataFile
-from ....storage.raft.log import commands
 from ....storage.repair.location import Location, location_of
+from ....storage.repair.logged_writes import last_writes
 from ....storage.repair.raft_files import read_log
 from ....storage.snapshots import unpack
 from ....storage.snapshots.state import read_entries
@@ -30,23 +30,17 @@ def find_copies(barrier: Barrier, keys: Sequence[str], from_snapshot: Mapping[st
     if keys and (location := location_of(store)) and isinstance(store, HasDataFile):
         with closing(store.stored_rows()) as rows:
             applied = rows.index
-        logged = _last_logged_writes(location, keys, applied) if location.is_raft else {}
+        logged = _last_logged_writes(location, set(keys), applied) if location.is_raft else {}
         from_snapshot = from_snapshot or _read_local_snapshot(barrier, local_snapshots(location, applied), keys)
     sources = (logged, Fate.REPAIRED), (from_snapshot, Fate.FROM_SNAPSHOT)
     return {key: [Copy(value, fate) for values, fate in sources if (value := values.get(key))] for key in keys}
 
 
 def _last_logged_writes(location: Location, keys: Collection[str], index: int) -> dict[str, bytes | None]:
-    """Return the last write to each key up to ``index``. The search ends at a gap, which could hide a later write."""
-    writes: dict[str, bytes | None] = {}
-    with suppress(OSError):  # the node may have compacted its log in the meantime
-        entries = read_log(location).entries
-        while (entry := entries.get(index)) and entry.command != commands.RESTORE:
-            if commands.kind_of(entry.command) is commands.EntryKind.BATCH:
-                rows = commands.decode_batch(entry.command)
-                writes |= {key: rows[key] for key in rows.keys() & keys if key not in writes}
-            index -= 1
-    return writes
+    try:
+        return {key: value for key, value in last_writes(read_log(location), index) if key in keys}
+    except OSError:  # the node may have compacted its log in the meantime
+        return {}
 
 
 def _read_local_snapshot(barrier: Barrier, files: Sequence[Path], keys: Sequence[str]) -> dict[str, bytes]:

@@ -180,6 +180,20 @@ def test_a_restore_in_a_compacted_log_does_not_discard_a_state_file_without_a_po
     assert history.stored(location) == history.entries
 
 
+def test_damage_in_an_entry_from_a_restored_snapshot_is_found(history, files):
+    location = files("raft")
+    applied = read_position(location.database).applied
+    for segment in location.directory.glob("*.wal"):
+        segment.unlink()
+    restore = [*(commands.encode_batch(rows, commands.EntryKind.STAGE) for rows in ({}, history.entries))]
+    tail = [Entry(command, index, 3) for index, command in enumerate([*restore, commands.RESTORE], applied - 2)]
+    write_log(location.directory, 3, "one", tail)
+    assert not history.repair(location).has_damage
+    overwrite(location.database, history.entries[history.key("/policy/kept")], bytes(8))
+    assert not history.repair(location).has_loss
+    assert history.stored(location) == history.entries
+
+
 def test_log_entries_after_a_destroyed_one_are_applied(history, files):
     location, lost = files("raft", crashed=True), history.key("/late-10")
     (segment,) = location.directory.glob("*.wal")
