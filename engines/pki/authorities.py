@@ -204,6 +204,10 @@ class Authorities:
             (issuer for issuer in self.issuers.values() if issuer.name == ref != ""), None
         )
 
+    def issuer_of_authority(self, authority: str) -> Issuer | None:
+        """Return one of the issuers with this authority ID, or None."""
+        return next((issuer for issuer in self.issuers.values() if issuer.authority == authority), None)
+
     def require_issuer(self, ref: str) -> Issuer:
         """Like ``issuer``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
         issuer = self.issuer(ref)

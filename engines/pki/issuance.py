@@ -267,10 +267,12 @@ class IssuanceBase(Store):
             for issuer in revoked_issuers:
                 authorities = authorities.with_issuer(issuer.as_revoked(self.clock.time()))
             self.save_authorities(storage, authorities)
-        previous = await self.revocation(storage, name)
-        if previous and previous.authority == authority:
+        previous = await self.revocation_of(storage, authorities, certificate)
+        if previous and (
+            authorities.issuer_of_authority(previous.authority) or not authorities.issuer_of_authority(authority)
+        ):
             return previous.time
-        if previous and previous.authority != claimed_authority:
+        if not previous and await self.revocation(storage, name):
             raise InvalidRequest(
                 "cannot revoke the certificate: a revoked certificate from another issuer has the same serial number"
             )
@@ -287,16 +289,15 @@ class IssuanceBase(Store):
     async def revocation_of(
         self, storage: ReadView, authorities: Authorities, certificate: x509.Certificate
     ) -> Revocation | None:
-        """Like ``revocation``, for a certificate that may come from an issuer outside of this mount."""
-        revocation = await self.revocation(storage, storage_name(format_serial(certificate.serial_number)))
-        claimed_authority = issuing_authority_id(certificate)
-        return (
-            revocation
-            if revocation
-            and revocation.authority
-            in (claimed_authority, resolve_authority_id(authorities, certificate, claimed_authority))
-            else None
-        )
+        """Like ``revocation``, but ignore that of another CA's certificate with the same serial number."""
+        serial = format_serial(certificate.serial_number)
+        revocation = await self.revocation(storage, storage_name(serial))
+        if revocation is None or revocation.authority == issuing_authority_id(certificate):
+            return revocation
+        if issuer := authorities.issuer_of_authority(revocation.authority):
+            return revocation if is_issued_by_parent(issuer.certificate, certificate) else None
+        stored = await self.stored_certificate(storage, serial)
+        return None if stored and stored.tbs_certificate_bytes != certificate.tbs_certificate_bytes else revocation
 
     async def revocation(self, storage: ReadView, name: str) -> Revocation | None:
         """Return the revocation of a certificate, or None if it is not revoked. ``name``: from ``storage_name``."""
@@ -321,9 +322,9 @@ def resolve_authority_id(authorities: Authorities, certificate: x509.Certificate
     If no issuer has that ID, for example because the certificate lacks an authority key identifier, the issuer is found
     by verifying the signature.
     """
-    issuers = authorities.issuers.values()
-    if any(issuer.authority == claimed_authority for issuer in issuers):
+    if authorities.issuer_of_authority(claimed_authority):
         return claimed_authority
+    issuers = authorities.issuers.values()
     return next(
         (issuer.authority for issuer in issuers if is_issued_by_parent(issuer.certificate, certificate)),
         claimed_authority,

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa, ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from .conftest import certificate
+from .reissued_ca import ca_bundles
 
 HOUR = 3600
 
@@ -226,6 +227,39 @@ async def test_a_new_certificate_of_the_same_key_and_name_has_the_same_crl(ca):
     revoked = await revoke(ca)
     await ca.post("root/generate/existing", common_name="Example Root", issuer_name="again", ttl="1000h")
     assert serials(await crl(ca, "issuer/again/crl/der")) == {revoked}
+
+
+async def replace_issuers(pki, bundle):
+    await pki("delete", "root")
+    return (await pki.post("issuers/import/bundle", pem_bundle=bundle))["imported_issuers"][0]
+
+
+async def test_a_revocation_follows_a_ca_that_is_reissued_repeatedly(pki):
+    bundles = ca_bundles(b"a", b"b", b"c", b"a", b"b")
+    await replace_issuers(pki, bundles[0])
+    request = await pki.post("intermediate/generate/internal", common_name="Sub", key_type="ec")
+    data = await pki.post("root/sign-intermediate", csr=request["csr"], ttl="5h")
+    for bundle in bundles:
+        await replace_issuers(pki, bundle)
+        await pki.post("revoke", serial_number=data["serial_number"])
+        assert serials(await crl(pki)) == {certificate(data).serial_number}
+
+    await pki.post("issuers/import/bundle", pem_bundle=bundles[0])
+    await pki.post("revoke", serial_number=data["serial_number"])
+    await pki.get("crl/rotate")
+    assert serials(await crl(pki)) == {certificate(data).serial_number}  # it never leaves the CRL of an issuer
+
+    assert (await pki.get(f"issuer/{await replace_issuers(pki, data['certificate'])}"))["revoked"]
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_another_ca_cannot_take_over_a_revocation(ca, legacy_ca, is_deleted):
+    serial = await revoke(ca)
+    if is_deleted:
+        await ca("delete", "root")
+    await ca.post("issuers/import/cert", pem_bundle=legacy_ca(7))
+    with pytest.raises(InvalidRequest, match="same serial number"):
+        await ca.post("revoke", certificate=legacy_ca(serial, ec.generate_private_key(ec.SECP256R1()).public_key()))
 
 
 async def test_disabled_crl_is_empty(ca):
