@@ -36,7 +36,7 @@ class _Source(IntEnum):
 
 
 class _Version(NamedTuple):
-    """A version of a revocation. ``has_issuer`` ranks first, because a revocation leaves an authority that has none."""
+    """A better version compares greater. A revocation moves only away from an authority that has no issuer."""
 
     has_issuer: bool
     source: _Source
@@ -78,7 +78,8 @@ async def _rebuild_revocation(lost: LostEntry) -> Fate | None:
     elif key == best.index_key or lost.older:
         storage.put(key, b"-")
         folder = CRLS + Revocation.from_index_key(key).authority
-        await _reset_crls(lost, folder)
+        if await is_stored(storage, f"{folder}/state"):
+            await _reset_crls(lost, folder)
         storage.put(f"{folder}/changed", key.encode())  # a build that is in progress overwrites the state
     else:  # the damage may be in the key itself
         return None
@@ -111,7 +112,7 @@ async def _find_versions(storage: ReadView, key: str, older: bytes | None = None
         _Version(revocation.authority in authorities, source, revocation.index_key(serial), revocation)
         for source, revocation in found
     )
-    return sorted(versions, key=lambda version: (version.has_issuer, version.source), reverse=True)
+    return sorted(versions, reverse=True)
 
 
 async def _find_in_index(storage: ReadView, serial: str) -> list[tuple[_Source, Revocation]]:

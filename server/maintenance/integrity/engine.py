@@ -137,7 +137,7 @@ class RepairEngine:
         is_damaged = stored is not None and not self._view.is_intact(key, stored)
         if not (is_damaged or (needed_by and key in await self._objects.confirmed_missing(self._view, needed_by))):
             return None
-        if copies and copies[0].fate is Fate.REPAIRED:
+        if copies and copies[0].fate is Fate.REPAIRED and copies[0].value != stored:
             self._target.restore(storage, key, copies[0].value)
             return Fate.REPAIRED
         if stored is not None and not is_damaged:  # it is out of date

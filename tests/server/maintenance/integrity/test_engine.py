@@ -172,6 +172,15 @@ async def test_an_entry_that_was_completed_after_the_verification_is_left_alone(
     assert (engine.fates, entries.entries) == ({}, server.store.copy())
 
 
+async def test_an_outdated_entry_is_not_replaced_with_itself(server):
+    entries = Entries(server)
+    key = entries.key("/metadata/")
+    entries.restore(entries, key, server.before[key])
+    entries.older[key] = [Copy(server.before[key], Fate.REPAIRED)]
+    assert (await entries.repair()).fates == {key: Fate.REBUILT}
+    assert await entries.incomplete() == {}
+
+
 @pytest.mark.parametrize("part", ["/revoked/", "/revoked-by/", "mount"])
 async def test_a_missing_half_of_a_revocation_and_a_missing_mount_are_named(server, part):
     await server.call("update", "sys/mounts/pki", {"type": "pki"})

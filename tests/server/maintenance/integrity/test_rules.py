@@ -114,12 +114,16 @@ async def test_a_revocation_is_rebuilt_from_its_line_in_the_crl():
     assert await mount.get(RECORD) == REVOCATION.encode()
 
 
+async def test_a_certificate_is_not_rebuilt_from_its_revocation():
+    assert await Mount({RECORD: REVOCATION.encode(), LINE: b"-"}).rebuild(PKI, "cert/0b", older="DER") is None
+
+
 async def test_a_line_of_the_crl_is_rebuilt_only_if_the_revocation_confirms_it():
     mount = Mount({RECORD: REVOCATION.encode()})
     for key in (REVOCATION.index_key("0c"), Revocation(1001, "ca", 4).index_key("0b")):
         assert await mount.rebuild(PKI, key) is None
     assert await mount.rebuild(PKI, LINE) is Fate.REBUILT
-    assert mount.copy().keys() == {RECORD, LINE, "crl/ca/changed", "crl/ca/state"}
+    assert mount.copy().keys() == {RECORD, LINE, "crl/ca/changed"}
     assert await mount.get(LINE) == b"-"
 
 
