@@ -40,7 +40,7 @@ from .lifetimes import Lifetime, MountTtls, compute_validity, limit_to_issuer_ex
 from .names import Names, host_name
 from .role_fields import FLAGS, KEY_TYPES_WITHOUT_BITS, RoleFields
 from .signature_algorithms import algorithm
-from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_CERTIFICATES, Cluster, Store, storage_name
+from .store import CERTIFICATES, CRLS, REVOKED, Cluster, Store, storage_name
 from .x509_extensions import Extensions
 
 __all__ = ["Cluster", "IssuanceBase", "IssuedCertificate"]
@@ -267,19 +267,16 @@ class IssuanceBase(Store):
             for issuer in revoked_issuers:
                 authorities = authorities.with_issuer(issuer.as_revoked(self.clock.time()))
             self.save_authorities(storage, authorities)
-        previous = await self.revocation_of(storage, authorities, certificate)
-        if previous and (
-            authorities.issuer_of_authority(previous.authority) or not authorities.issuer_of_authority(authority)
-        ):
+        previous = await self.revocation(storage, name)
+        if previous and previous.authority == authority:
             return previous.time
-        if not previous and await self.revocation(storage, name):
+        # This is stricter than ``revocation_of``, whose guess would let one CA take over the revocation of another.
+        if previous and previous.authority != claimed_authority:
             raise InvalidRequest(
                 "cannot revoke the certificate: a revoked certificate from another issuer has the same serial number"
             )
-        if (stored := await storage.get(CERTIFICATES + name)) is None:
+        if await storage.get(CERTIFICATES + name) is None:
             self.store_certificate(storage, name, der_)  # tidy needs to know when it expires
-        elif stored != der_:
-            storage.put(REVOKED_CERTIFICATES + name, der_)
         if previous:  # It was revoked under a CA ID that no issuer has, so no CRL lists it yet.
             storage.delete(previous.index_key(name))
         revocation = Revocation(previous.time if previous else self.clock.time(), authority, reason)
@@ -292,13 +289,16 @@ class IssuanceBase(Store):
         self, storage: ReadView, authorities: Authorities, certificate: x509.Certificate
     ) -> Revocation | None:
         """Like ``revocation``, but ignore that of another CA's certificate with the same serial number."""
-        name = storage_name(format_serial(certificate.serial_number))
-        revocation = await self.revocation(storage, name)
-        if revocation is None or revocation.authority == issuing_authority_id(certificate):
+        serial = format_serial(certificate.serial_number)
+        revocation = await self.revocation(storage, storage_name(serial))
+        claimed_authority = issuing_authority_id(certificate)
+        authority = resolve_authority_id(authorities, certificate, claimed_authority)
+        if revocation is None or revocation.authority in (claimed_authority, authority):
             return revocation
         if issuer := authorities.issuer_of_authority(revocation.authority):
             return revocation if is_issued_by_parent(issuer.certificate, certificate) else None
-        stored = await self.revoked_certificate(storage, name)
+        # The issuer has been deleted, so assume that the stored certificate is the revoked one.
+        stored = await self.stored_certificate(storage, serial)
         return None if stored and stored.tbs_certificate_bytes != certificate.tbs_certificate_bytes else revocation
 
     async def revocation(self, storage: ReadView, name: str) -> Revocation | None:

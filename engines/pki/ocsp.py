@@ -144,8 +144,9 @@ class OcspRoutes(CrlStore):
             return revocation
         if issuer := authorities.issuer_of_authority(revocation.authority):
             return revocation if (issuer.subject, issuer.spki) == (ca.subject, ca.spki) else None
-        # The issuer has been deleted, so only the certificate can show that it was another CA.
-        certificate = await self.revoked_certificate(storage, serial)
+        # The issuer has been deleted, so only the certificate can show that it was another CA. If two CAs have used
+        # this serial number, the revocation then applies to the certificate that was stored first.
+        certificate = await self.stored_certificate(storage, serial)
         return None if certificate and not is_issued_by_parent(ca.certificate, certificate) else revocation
 
     async def _read_dependencies(self, storage: ReadView, serial: str) -> tuple[bytes | None, ...]:

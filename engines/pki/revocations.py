@@ -130,13 +130,6 @@ class RevocationRoutes(CrlStore):
         if not any(can_sign_crls(authorities, issuer) for issuer in ca_issuers):
             warnings.append("No CRL lists this certificate, because its issuer cannot sign any: see its usage and key.")
         time = await self.revoke_certificate(req.storage, certificate)
-        revocation = await self.revocation_of(req.storage, authorities, certificate)
-        other = authorities.issuer_of_authority(revocation.authority) if revocation else None
-        if other and other.authority != authority:
-            warnings.append(
-                f"Only the CRL of issuer {other.id} lists this certificate, although it has another key identifier. "
-                "To move the revocation, delete that issuer and revoke the certificate again."
-            )
         data: dict[str, Any] = {
             "revocation_time": int(time), "revocation_time_rfc3339": rfc3339(time), "state": "revoked",
         }  # fmt: skip

@@ -8,7 +8,6 @@ cert/<serial>            an issued certificate, in DER; the serial number has "-
 revoked/<serial>         when a certificate was revoked, the id of the authority that issued it, and the reason
 revoked-by/<authority>/  the entries of its CRL, as names without content: ``<serial>.<seconds since the epoch>``, and
                          ``.<reason>`` if there is one
-revoked-cert/<serial>    a revoked certificate, in DER, if cert/ has another one with the same serial number
 crl/<authority>/         its CRLs as they were last built, and ``changed`` if something was revoked since
 """
 
@@ -33,7 +32,7 @@ from .authorities import Authorities
 from .role_fields import RoleFields
 
 AUTHORITIES, ROLES, CERTIFICATES = "authorities", "role/", "cert/"
-REVOKED, REVOKED_BY, REVOKED_CERTIFICATES, CRLS = "revoked/", "revoked-by/", "revoked-cert/", "crl/"
+REVOKED, REVOKED_BY, CRLS = "revoked/", "revoked-by/", "crl/"
 URLS, CLUSTER = "config/urls", "config/cluster"
 
 T = TypeVar("T")
@@ -111,16 +110,6 @@ class Store(Engine):
         """Like ``stored_der``, but parse the certificate."""
         raw = await self.stored_der(storage, serial)
         return None if raw is None else x509.load_der_x509_certificate(raw)
-
-    async def revoked_certificate(self, storage: ReadView, name: str) -> x509.Certificate | None:
-        """Return the certificate that the revocation ``name`` is for, or None if it is lost."""
-        raw = await storage.get(await revoked_certificate_key(storage, name))
-        return None if raw is None else x509.load_der_x509_certificate(raw)
-
-
-async def revoked_certificate_key(storage: ReadView, name: str) -> str:
-    key = REVOKED_CERTIFICATES + name
-    return key if await storage.get(key) else CERTIFICATES + name
 
 
 @lru_cache(64)

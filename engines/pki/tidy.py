@@ -28,7 +28,7 @@ from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
 from ...framework.wire import SECONDS, parse_duration
 from .crl_store import CrlStore
-from .store import CERTIFICATES, CRLS, REVOKED, revoked_certificate_key
+from .store import CERTIFICATES, CRLS, REVOKED
 
 SETTINGS = "config/auto-tidy"
 AUTO_TIDY_TASK_ID = "tidy"
@@ -287,7 +287,7 @@ class TidyRoutes(CrlStore):
 
     async def _tidy_certificate(self, storage: View, run: TidyRun, name: str) -> bool:
         """Remove an expired or unreadable certificate, unless it was revoked; return whether it was removed."""
-        expired = await self._is_expired(storage, CERTIFICATES + name, run.settings["safety_buffer"])
+        expired = await self._is_expired(storage, name, run.settings["safety_buffer"])
         remove = run.settings["tidy_invalid_certs"] if expired is None else expired and run.settings["tidy_cert_store"]
         if not remove or await storage.get(REVOKED + name) is not None:
             return False
@@ -296,18 +296,18 @@ class TidyRoutes(CrlStore):
 
     async def _tidy_revoked(self, storage: View, run: TidyRun, name: str) -> bool:
         """Remove a revoked certificate and its revocation if it has expired; return whether it was removed."""
-        revocation, key = await self.revocation(storage, name), await revoked_certificate_key(storage, name)
-        if revocation is None or not await self._is_expired(storage, key, run.settings["revoked_safety_buffer"]):
+        revocation = await self.revocation(storage, name)
+        if revocation is None or not await self._is_expired(storage, name, run.settings["revoked_safety_buffer"]):
             return False
         storage.delete(REVOKED + name)
         storage.delete(revocation.index_key(name))
-        storage.delete(key)
+        storage.delete(CERTIFICATES + name)
         storage.put(f"{CRLS}{revocation.authority}/changed", name.encode())
         return True
 
-    async def _is_expired(self, storage: View, key: str, buffer: int) -> bool | None:
+    async def _is_expired(self, storage: View, name: str, buffer: int) -> bool | None:
         """Return whether a certificate expired more than ``buffer`` seconds ago; None if it cannot be read."""
-        raw = await storage.get(key)
+        raw = await storage.get(CERTIFICATES + name)
         try:
             expiry = x509.load_der_x509_certificate(raw or b"").not_valid_after_utc.timestamp()
         except ValueError:

@@ -16,8 +16,6 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from .conftest import certificate
 from .reissued_ca import ca_bundles
-from .test_ocsp import build_request, send_request
-from .test_tidy import wait_for_tidy
 
 HOUR = 3600
 
@@ -236,8 +234,8 @@ async def replace_issuers(pki, bundle):
     return (await pki.post("issuers/import/bundle", pem_bundle=bundle))["imported_issuers"][0]
 
 
-async def test_a_revocation_follows_a_ca_that_is_reissued_repeatedly(pki):
-    bundles = ca_bundles(b"a", b"b", b"c", b"a", b"b")
+async def test_an_intermediate_stays_revoked_after_its_revocation_has_moved(pki):
+    bundles = ca_bundles(b"a", b"b")
     await replace_issuers(pki, bundles[0])
     request = await pki.post("intermediate/generate/internal", common_name="Sub", key_type="ec")
     data = await pki.post("root/sign-intermediate", csr=request["csr"], ttl="5h")
@@ -245,41 +243,19 @@ async def test_a_revocation_follows_a_ca_that_is_reissued_repeatedly(pki):
         await replace_issuers(pki, bundle)
         await pki.post("revoke", serial_number=data["serial_number"])
         assert serials(await crl(pki)) == {certificate(data).serial_number}
-
-    await pki.post("issuers/import/bundle", pem_bundle=bundles[0])
-    (warning,) = (await pki("update", "revoke", {"serial_number": data["serial_number"]})).warnings
-    assert (await pki.get("issuer/default"))["issuer_id"] in warning
-    await pki.get("crl/rotate")
-    assert serials(await crl(pki)) == {certificate(data).serial_number}  # it never leaves the CRL of an issuer
-
     assert (await pki.get(f"issuer/{await replace_issuers(pki, data['certificate'])}"))["revoked"]
 
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 async def test_another_ca_cannot_take_over_a_revocation(ca, legacy_ca, is_deleted):
-    serial = await revoke(ca)
-    if is_deleted:
-        await ca("delete", "root")
-    await ca.post("issuers/import/cert", pem_bundle=legacy_ca(7))
-    with pytest.raises(InvalidRequest, match="same serial number"):
-        await ca.post("revoke", certificate=legacy_ca(serial, ec.generate_private_key(ec.SECP256R1()).public_key()))
-
-
-@pytest.mark.parametrize("ttl", ["10m", "9h"])
-async def test_a_revocation_is_independent_of_a_stored_certificate_with_the_same_serial(ca, clock, legacy_ca, ttl):
-    data = await ca.issue(ttl=ttl)
-    valid, root, serial = certificate(data), certificate(data["issuing_ca"]), data["serial_number"]
+    data = await ca.issue()
+    stored = certificate(data)
     (issuer,) = (await ca.post("issuers/import/cert", pem_bundle=legacy_ca(7)))["imported_issuers"]
-    await ca.post("revoke", certificate=legacy_ca(valid.serial_number, valid.public_key()))
-    await ca("delete", f"issuer/{issuer}")
-    assert (await send_request(ca, build_request(valid, root))).certificate_status.name == "GOOD"
+    await ca.post("revoke", certificate=legacy_ca(stored.serial_number, stored.public_key()))
+    if is_deleted:
+        await ca("delete", f"issuer/{issuer}")
     with pytest.raises(InvalidRequest, match="same serial number"):
-        await ca.post("revoke", serial_number=serial)
-    for removed in (0, 1):  # the revoked certificate is valid for an hour
-        clock.advance(40 * 60)
-        await ca("update", "tidy", tidy_revoked_certs=True, safety_buffer=1)
-        assert (await wait_for_tidy(ca))["revoked_cert_deleted_count"] == removed
-    assert certificate(await ca.get(f"cert/{serial}")) == valid
+        await ca.post("revoke", serial_number=data["serial_number"])
 
 
 async def test_disabled_crl_is_empty(ca):
