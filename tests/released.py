@@ -17,6 +17,7 @@ RELEASES = {
     "8a6bddb": "8a6bddba2781e0d173bdffc13df3200f5bacff92",
     "c20ecf6a": "c20ecf6a9c4723050da93fee95687e098be21d19",
     "39766766": "397667661bbadcdac52e4ca641c4ef9f6f7ba2d6",
+    "6f6f8224": "6f6f8224cce1ab6fb199b0dbfd6252b1e6ffeebc",
 }
 """The commits of all releases, oldest first. Add each new release here."""
 OLDEST = next(iter(RELEASES))
