@@ -103,8 +103,10 @@ class SinkConfig:
 
     path: str = directive(TEXT, "", "config.path")
     mode: int = directive(MODE, 0o640, "config.mode")
-    owner: int = directive(NATURAL, -1, "config.owner", "config.uid")
-    group: int = directive(NATURAL, -1, "config.group", "config.gid")
+    owner: int = directive(NATURAL, -1, "config.owner")
+    group: int = directive(NATURAL, -1, "config.group")
+    uid: int = directive(NATURAL, -1, "config.uid")
+    gid: int = directive(NATURAL, -1, "config.gid")
     wrap_ttl: float = directive(SECONDS, 0.0)
     dh_type: str = directive(choice("", "curve25519"), "")
     dh_path: str = directive(TEXT, "")

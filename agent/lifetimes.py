@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import logging
 import secrets
 import time
 from typing import NamedTuple
 
+from ..server.telemetry.logs.logs import values
+
+_log = logging.getLogger("caveau.agent")
 _JITTER_FRACTION = 0.1  # in both directions, so that many agents do not send requests at the same time
 MAX_SLEEP_SECONDS = 60.0
 """The longest sleep between two clock readings, so that a suspension, which timers do not count, is detected in
@@ -14,11 +18,21 @@ time.
 _MIN_CLOCK_JUMP_SECONDS = 10.0  # smaller clock corrections do not matter
 PERMISSION_DENIED_MESSAGE = "1 error occurred:\n\t* permission denied"
 """The error when a token's policies deny a request. A token that does not exist gets a different error."""
+NOT_EXTENDED = "the server does not extend it any further"
+TOKEN_REPLACED = "the agent has a new token"
 
 
 def is_temporary(status: int) -> bool:
     """Return whether a retry may succeed: the server is sealed, busy, rate limiting, or has not yet caught up."""
     return status >= 500 or status in (412, 429)
+
+
+def log_given_up(lease: str, accessor: str, reason: str) -> None:
+    """Log that the agent no longer renews a lease, or the token with this accessor."""
+    if lease:
+        _log.info("giving up a lease", extra=values(lease_id=lease, reason=reason))
+    elif accessor:
+        _log.info("giving up a token", extra=values(accessor=accessor, reason=reason))
 
 
 def add_jitter(seconds: float) -> float:

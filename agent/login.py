@@ -200,6 +200,7 @@ class Login:
         except ClientError as error:
             now = self._clock()
             if now >= current_plan.ends or (isinstance(error, APIError) and error.status in _INVALID_TOKEN_STATUSES):
+                _log.warning("cannot renew the token", extra=values(error=format_error(error)))
                 return None
             pause = min(self._backoff.next(), max(current_plan.ends - now, 0.0))
             _log.warning("cannot renew the token", extra=values(error=format_error(error), backoff=f"{pause:.2f}s"))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import logging
 import os
 from base64 import b64decode, b64encode
 from pathlib import Path
@@ -11,8 +12,10 @@ from ..cli import durations
 from ..cli.client import Client
 from ..framework.host.files import write_private
 from ..server.config import ConfigError
+from ..server.telemetry.logs.logs import values
 from .config import SinkConfig
 
+_log = logging.getLogger("caveau.agent.sink")
 _KEY_BYTES = 32
 
 
@@ -46,7 +49,17 @@ class Sink:
             token = json.dumps(wrapped, separators=(",", ":")) + "\n"  # scripts search for "token":"
         if self.config.dh_type:
             token = self._encrypt(token)
-        write_private(self.path, token.encode(), self.config.mode, self.config.owner, self.config.group)
+        config = self.config
+        required = config.owner, config.group
+        wanted = (config.uid if config.owner < 0 else config.owner, config.gid if config.group < 0 else config.group)
+        try:
+            write_private(self.path, token.encode(), config.mode, *wanted)
+        except OSError as error:
+            if wanted == required:
+                raise
+            # Agents that may not change a file's owner have always worked with uid and gid, which used to be ignored.
+            write_private(self.path, token.encode(), config.mode, *required)
+            _log.warning("cannot apply uid and gid to a sink", extra=values(path=str(self.path), error=error.strerror))
 
     def _encrypt(self, token: str) -> str:
         """Encrypt the token with AES-256-GCM for the owner of the key in ``dh_path``, and return the JSON envelope."""

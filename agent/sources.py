@@ -21,12 +21,13 @@ from ..server.telemetry.logs.logs import values
 from .certificates import IssuedCertificate, certificate_from_response, find_rendered_certificate
 from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination
-from .lifetimes import RenewalPlan, add_jitter, is_temporary, plan_renewal
+from .lifetimes import NOT_EXTENDED, TOKEN_REPLACED, RenewalPlan, add_jitter, is_temporary, log_given_up, plan_renewal
 from .persistence import Persistence
 from .template import FUNCTIONS, Scratch, Struct, TemplateError, from_json
 
 _log = logging.getLogger("caveau.agent.template")
 
+_UNUSED = "no template uses it"
 _SAVED_KEY_PREFIX = "secret/"
 _FILE_POLL_SECONDS = 2.0
 
@@ -57,6 +58,12 @@ class _Entry:
     lease: str = ""
     token: str = field(default="", repr=False)  # if the secret is a token
     first_ttl: float = 0.0
+    accessor: str = ""
+
+    def give_up(self, reason: str) -> None:
+        """Stop renewing the entry's lease or token, if it has one, and log that once."""
+        log_given_up(self.lease, self.accessor, reason)
+        self.lease, self.accessor, self.plan = "", "", self.plan._replace(renews=False)
 
 
 class Sources:
@@ -83,6 +90,8 @@ class Sources:
     def set_token(self, token: str) -> None:
         """Switch to a new token and clear the cache, because leases are revoked with the token that created them."""
         self._client = self._client.with_settings(token=token)
+        for entry in self._entries.values():
+            entry.give_up(TOKEN_REPLACED)
         self._entries.clear()
 
     def evict_unused(self, used: set[Key]) -> None:
@@ -90,8 +99,10 @@ class Sources:
         discard restored entries that no template has claimed.
         """
         for key in self._entries.keys() - used:
-            del self._entries[key]
+            self._entries.pop(key).give_up(_UNUSED)
             self._saved.remove(key.saved_name)
+        for _, record in self._saved.restored_with_prefix(_SAVED_KEY_PREFIX):
+            self._secret_entry(record["secret"]).give_up(_UNUSED)
         self._saved.discard_restored(_SAVED_KEY_PREFIX)
 
     @property
@@ -111,8 +122,7 @@ class Sources:
             if entry.plan.due > now:
                 continue
             try:
-                renewed = entry.plan.renews and self._renew(key, entry)
-                fresh = entry if renewed else self._read(key)
+                fresh = entry if self._renew(entry) else self._read(key)
             except (ClientError, SecretNotFound, OSError, TemplateError) as error:
                 until = self._clock() + on_error(key, error)
                 unreachable = isinstance(error, ClientError) and not isinstance(error, APIError)
@@ -173,13 +183,17 @@ class Sources:
         if record is None:
             return None
         entry = self._secret_entry(record["secret"])
-        # Leases are revoked with the token that created them.
-        renewed = record["token"] == self._client.settings.token and self._renew(key, entry)
+        if record["token"] != self._client.settings.token:  # Leases are revoked with the token that created them.
+            entry.give_up(TOKEN_REPLACED)
+        renewed = self._renew(entry)
         del self._saved.restored[key.saved_name]
         return entry if renewed else None
 
-    def _renew(self, key: Key, entry: _Entry) -> bool:
+    def _renew(self, entry: _Entry) -> bool:
         """Renew a secret's lease or token. Returns False if it must be read again, and raises on transient errors."""
+        if not entry.plan.renews:
+            entry.give_up(NOT_EXTENDED)
+            return False
         try:
             if entry.token:
                 response = self._client.with_settings(token=entry.token).write("auth/token/renew-self", {}) or {}
@@ -188,11 +202,13 @@ class Sources:
                 response = self._client.write("sys/leases/renew", {"lease_id": entry.lease}) or {}
         except ClientError as error:
             if isinstance(error, APIError) and not is_temporary(error.status):
-                _log.info("a lease has expired or was revoked", extra=values(path=key.path))
+                entry.give_up(f"the renewal failed: {error.reason}")
                 return False
             raise
         ttl, renewable = float(response.get("lease_duration") or 0), bool(response.get("renewable"))
         entry.plan = plan_renewal(self._clock(), ttl, entry.first_ttl, renewable, self._config.lease_renewal_threshold)
+        if ttl <= 0:
+            entry.give_up(NOT_EXTENDED)
         return ttl > 0
 
     def _read(self, key: Key) -> _Entry:
@@ -292,7 +308,7 @@ class Sources:
             interval = self._config.static_secret_render_interval
             next_plan = self._plan_reread(min(ttl, interval) if ttl else interval)
         token = str(auth.get("client_token") or "")
-        return _Entry(_to_struct(secret), next_plan, lease, token, ttl)
+        return _Entry(_to_struct(secret), next_plan, lease, token, ttl, str(auth.get("accessor") or ""))
 
     def _restore_certificate(self, key: Key, destination: str) -> _Entry | None:
         """Recover the certificate from the rendered files, unless it expires soon."""

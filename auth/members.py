@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import unicodedata
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import field
 from typing import Annotated, Any
 
@@ -11,7 +11,7 @@ import orjson
 
 from ..framework import Engine, Field, Params, Request, delete, list_, read, update
 from ..framework.errors import existing
-from ..framework.listing import recursive_list_response
+from ..framework.listing import list_recursive, recursive_list_response
 from ..framework.params import PageParams
 from ..framework.storage import ReadView
 from ..framework.wire import ANY_CASE
@@ -72,6 +72,9 @@ class Users(Engine):
     async def name_normalizer(self, storage: ReadView) -> Callable[[str], str]:
         """Return the function that converts a name to the one under which it is stored."""
         return str.lower
+
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+        return (internal.get("username", ""),)
 
     @list_("users")
     async def list_users(self, req: Request, p: PageParams) -> dict[str, Any]:
@@ -146,3 +149,14 @@ class Members(Users):
         for name in names:
             policies.update((await self.get_member(storage, "group", name) or {"policies": ()})["policies"])
         return sorted(policies), names
+
+    async def mapped_policies(self, storage: ReadView, username: str, issued: Collection[str]) -> list[str]:
+        """Return a user's policies without calling the external server, which knows the user's groups.
+
+        A policy that was ``issued`` earlier counts as long as any group has it.
+        """
+        policies, _ = await self.resolve_policies_and_groups(storage, username, ())
+        for key in await list_recursive(storage, "group/"):
+            if (raw := await storage.get(key)) is not None:
+                policies += [name for name in orjson.loads(raw)["policies"] if name in issued]
+        return policies

@@ -24,7 +24,7 @@ class Refresher:
         Callers with stale data wait at most ``max_wait`` seconds for an attempt.
         """
         self._clock, self._min_interval, self._max_wait = clock, min_interval, max_wait
-        self._last_attempt = 0.0
+        self._last_attempt = float("-inf")
         self._slow = False  # Whether the last attempt failed or exceeded ``max_wait``.
         self._task: asyncio.Task[str] | None = None
 
@@ -38,10 +38,9 @@ class Refresher:
         ``max_wait`` apply. With ``needed``, the caller waits for the attempt to finish regardless.
         """
         if self._task is None or self._task.done():
-            # abs(), because the clock may have been set back.
-            if usable and abs(self._clock.time() - self._last_attempt) <= self._min_interval:
+            if usable and self._clock.monotonic() - self._last_attempt <= self._min_interval:
                 return ""
-            self._last_attempt = self._clock.time()
+            self._last_attempt = self._clock.monotonic()
             self._task = asyncio.create_task(self._attempt(fetch), name="refresh login data")
         task, must_wait = self._task, needed or not usable
         if self._slow and not must_wait:
@@ -58,7 +57,7 @@ class Refresher:
             async with asyncio.timeout(DEFAULT_TIMEOUT_SECONDS):
                 await fetch()
         except (CaveauError, TimeoutError) as error:
-            self._last_attempt, self._slow = self._clock.time(), True
+            self._last_attempt, self._slow = self._clock.monotonic(), True
             return str(error) or "timed out"
         self._slow = False
         return ""

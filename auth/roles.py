@@ -18,13 +18,14 @@ Example::
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar, cast
 
 import orjson
 
 from ..framework import Auth, Engine, Field, Params, Request, delete, list_, read
+from ..framework.deprecated import old_members
 from ..framework.errors import InvalidRequest, existing
 from ..framework.listing import list_response
 from ..framework.memo import Memo
@@ -77,6 +78,7 @@ class RoleName(Params):
     name: Annotated[str, Field("Name of the role; not case-sensitive.", LOWER_NAME)]
 
 
+@old_members(change="upsert_role", role="get_role", role_behind="role_for_token")
 class StoredRoles(Generic[R], Engine):
     """Endpoints to list, read and delete roles. Subclasses add the write endpoint, whose parameters vary by method."""
 
@@ -103,11 +105,17 @@ class StoredRoles(Generic[R], Engine):
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         return (await self.role_for_token(req.storage, auth)).settings.renewed(auth, whatever_policies=True)
 
-    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
         return (internal.get("role", ""),)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         return await self.get_role(storage, account[0]) is not None
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        role = await self.get_role(storage, account[0])
+        return None if role is None else role.settings.token_policies
 
     async def upsert_role(self, req: Request, p: Any) -> R:
         """Create or update the role ``p.name`` and return it. Raises InvalidRequest if the result is invalid."""
@@ -129,7 +137,7 @@ class StoredRoles(Generic[R], Engine):
         """Read a role."""
         return existing(await self.get_role(req.storage, p.name)).wire()
 
-    @delete("role/{name}", loses="nothing")
+    @delete("role/{name}", loses="nothing", revokes=True)
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"role/{p.name}")

@@ -45,6 +45,7 @@ from ..framework import (
 )
 from ..framework.errors import InvalidCredentials
 from ..framework.token_params import TokenParams, TokenSettings
+from .account_uids import is_same_account, new_uid, token_uid
 from .roles import RoleName, StoredRole, StoredRoles
 
 __all__ = [
@@ -52,6 +53,6 @@ __all__ = [
     "InvalidRequest", "Lease", "Memo", "MultipleErrors", "NoParams", "NotFound", "PageParams", "Params",
     "PermissionDenied", "ReadView", "RepairRules", "Request", "Response", "RoleName", "Settings", "StoredRole",
     "StoredRoles", "System", "TokenParams", "TokenSettings", "Unavailable", "View", "dataclass", "delete", "existing",
-    "head", "later_field", "list_", "list_response", "name_wire", "patch", "read", "recover", "renew", "revoke",
-    "route", "scan", "update",
+    "head", "is_same_account", "later_field", "list_", "list_response", "name_wire", "new_uid", "patch", "read",
+    "recover", "renew", "revoke", "route", "scan", "token_uid", "update",
 ]  # fmt: skip

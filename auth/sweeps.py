@@ -21,14 +21,14 @@ class Sweeper:
 
     def __init__(self, context: Context, description: str) -> None:
         self._context, self._description = context, description
-        self._next_run = context.clock.time() + _INTERVAL_SECONDS
+        self._next_run = context.clock.monotonic() + _INTERVAL_SECONDS
         self.task: asyncio.Task[None] | None = None
 
     def start(self, work: Callable[[], Awaitable[int]]) -> bool:
         """Start ``work`` in the background. Return False if a sweep is already running."""
         if self.task is not None and not self.task.done():
             return False
-        self._next_run = self._context.clock.time() + _INTERVAL_SECONDS
+        self._next_run = self._context.clock.monotonic() + _INTERVAL_SECONDS
         self.task = asyncio.create_task(
             self._run(work), name=f"tidy {self._description} of {self._context.mount_point}"
         )
@@ -36,7 +36,7 @@ class Sweeper:
 
     def start_if_due(self, work: Callable[[], Awaitable[int]]) -> None:
         """Start ``work`` if at least an hour has passed since the last sweep started."""
-        if self._context.clock.time() >= self._next_run:
+        if self._context.clock.monotonic() >= self._next_run:
             self.start(work)
 
     async def close(self) -> None:

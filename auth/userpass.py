@@ -6,7 +6,7 @@ import asyncio
 import os
 import re
 import secrets
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import field, replace
 from functools import cache
@@ -36,10 +36,13 @@ from .sdk import (
     dataclass,
     delete,
     existing,
+    is_same_account,
     later_field,
     list_,
     list_response,
+    new_uid,
     read,
+    token_uid,
     update,
 )
 
@@ -114,12 +117,12 @@ class Userpass(Engine):
         user = existing(await self._get_user(req.storage, p.username))
         return user.wire() | _must_change_data(user)
 
-    @update("users/{username}", exists="user_exists")
+    @update("users/{username}", exists="user_exists", restricts=True)
     async def write_user(self, req: Request, p: UserParams) -> None:
         """Create or update a user. Settings that are omitted keep their values."""
         user = await self._get_user(req.storage, p.username)
         if user is None:
-            req.storage.put(f"uid/{p.username}", secrets.token_urlsafe(9).encode())
+            req.storage.put(f"uid/{p.username}", new_uid(self.clock.time()).encode())
             if self.context.system is not None:
                 self.context.system.user_created(req.storage, p.username)
         if user is None or p.password or p.password_hash:
@@ -131,14 +134,14 @@ class Userpass(Engine):
     async def user_exists(self, req: Request, p: UserParams) -> bool:
         return await self._get_user(req.storage, p.username) is not None
 
-    @delete("users/{username}", loses="details")
+    @delete("users/{username}", loses="details", revokes=True)
     async def delete_user(self, req: Request, p: Username) -> None:
         """Delete a user. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"user/{p.username}")
         req.storage.delete(f"uid/{p.username}")
         await self._revoke_refresh_tokens(req, p.username)
 
-    @update("users/{username}/password")
+    @update("users/{username}/password", restricts=True)
     async def write_password(self, req: Request, p: NewPassword) -> None:
         """Change the password of a user."""
         user = await self._require_user(req.storage, p.username)
@@ -176,7 +179,7 @@ class Userpass(Engine):
         if not p.keep_sessions and self.context.system is not None:
             await self.context.system.revoke_other_sessions(req, p.username)
 
-    @update("users/{username}/policies")
+    @update("users/{username}/policies", restricts=True)
     async def write_policies(self, req: Request, p: PolicyParams) -> None:
         """Change the policies of a user."""
         user = await self._require_user(req.storage, p.username)
@@ -223,12 +226,12 @@ class Userpass(Engine):
         deleted or the user's policies have changed.
         """
         user = await self._get_user(req.storage, auth.internal["username"])
-        if user is None or not await self.has_account(req.storage, self.login_account(auth.internal)):
+        if user is None or not await self.has_account(req.storage, self.login_account(auth.internal, auth.issue_time)):
             raise InvalidRequest("the user of this token has been deleted; it cannot be renewed")
         return user.settings.renewed(auth)
 
-    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
-        return internal.get("username", ""), internal.get("uid", "")
+    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+        return internal.get("username", ""), token_uid(internal, issue_time)
 
     async def has_user(self, storage: ReadView, username: str) -> bool:
         """Return whether a user exists."""
@@ -236,7 +239,16 @@ class Userpass(Engine):
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         username, uid = account
-        return await self.has_user(storage, username) and await _uid(storage, username) == uid
+        return await self.has_user(storage, username) and is_same_account(await _uid(storage, username), uid)
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        """An ``account`` without a UID stands for any user of that name."""
+        user = await self._get_user(storage, account[0])
+        if user is None or (len(account) > 1 and not await self.has_account(storage, account)):
+            return None
+        return user.settings.token_policies
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", "")}
@@ -280,10 +292,7 @@ def _check_address(req: Request, user: User, error_message: str) -> None:
 
 
 async def _uid(storage: ReadView, username: str) -> str:
-    """Return the random value that tells a recreated user from the deleted one, or "" for a migrated or older user.
-
-    It is not a field of ``User``, because the first release cannot read a user who has additional fields.
-    """
+    """Return the uid of a user (see ``account_uids``), or "" for a migrated or older user."""
     return (await storage.get(f"uid/{username}") or b"").decode()
 
 
@@ -363,3 +372,7 @@ def _strip_newline(password: str) -> str:
 
 def _encode_password(password: str) -> bytes:
     return password.encode("utf-8", "surrogatepass")
+
+
+# Plugins of earlier releases import these names.
+hash_of = resolve_password_hash

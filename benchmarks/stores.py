@@ -22,6 +22,7 @@ from pathlib import Path
 from statistics import median, quantiles
 from time import perf_counter
 
+import pytest
 from caveau.framework.host.optional_packages import MissingExtra
 from caveau.framework.storage import Batch, Physical
 from caveau.storage.raft.driver import Driver
@@ -130,7 +131,7 @@ def main() -> int:
                 import caveau.storage.postgresql  # noqa: F401  # needs an extra
 
                 server = stack.enter_context(cluster(options.dir))
-            except (FileNotFoundError, MissingExtra) as error:
+            except (pytest.skip.Exception, MissingExtra) as error:
                 print(f"skipping postgresql: {error}", file=sys.stderr)
                 kinds.remove("postgresql")
             else:

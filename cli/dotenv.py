@@ -28,15 +28,17 @@ _VARIABLE = "[_A-Za-z\u017f\u212a][_A-Za-z0-9\u017f\u212a]*"  # Go's case foldin
 _REFERENCE = re.compile(rf"\$(?:\$|({_VARIABLE})|\{{(?:({_VARIABLE})\}})?)")
 
 # Quoting does not stop bash or zsh from evaluating an array index, or the values of some variables of their own.
-# Arithmetic runs the command in a[$(...)], also if a value only names another variable that contains this text.
+# Arithmetic runs the command in a[$(...)], also if it only names another variable that contains this text.
 _EVALUATED_INDEX = re.compile(r"\w+(\[[0-9]+\])*\[(?![0-9]+\])")
+_BALANCED_BRACKETS = re.compile(r"[^\[\]]*(\[[^\[\]]*\][^\[\]]*)*")  # an open index continues on the next lines
 _ARITHMETIC_NAME = re.compile(
     r"BASHPID|COLUMNS|E?[GU]ID|ERRNO|FUNCNEST|HIST(CMD|SIZE)|KEYTIMEOUT|LINE(NO|S)|LISTMAX|MAILCHECK|OPTIND|PERIOD"
     r"|S?RANDOM|SAVEHIST|SECONDS|SHLVL|TRY_BLOCK_(ERROR|INTERRUPT)|ZLE_RPROMPT_INDENT"
 )
 _EXPANDED_NAME = re.compile(r"(BASH_)?ENV|MAILPATH|R?(PROMPT|PS)[0-9]?")
 _COMMAND_NAME = re.compile(r"PROMPT_COMMAND|BASH_(ALIASES|CMDS)|(chpwd|periodic|precmd|preexec|zsh\w+)_functions")
-_EXPANSION = re.compile(r"[$`]|\\[0-7]")  # a prompt decodes octal escapes first
+# Any expansion but that of a plain variable. A prompt decodes its backslash escapes first.
+_SUBSTITUTION = re.compile(r"\$(?![A-Za-z0-9_ ]|\{[A-Za-z0-9_]+\}|\Z)|`|\\[0-7]")
 
 _SAFE_UNQUOTED = re.compile(r"[A-Za-z0-9_./:@%+,=-]*")
 _UNSAFE_IN_SINGLE_QUOTES = re.compile(r"['\\\x00-\x1f\x7f-\x9f]")
@@ -65,25 +67,50 @@ def parse(text: str, warn: Callable[[str], None] = lambda warning: None) -> dict
     return variables
 
 
-def render(variables: Mapping[str, str]) -> str:
-    """Return a ``.env`` file with one line for each variable. Raises DotenvError for an invalid or unsafe name."""
+def render(variables: Mapping[str, str], warn: Callable[[str], None] = lambda warning: None) -> str:
+    """Return a ``.env`` file with one line for each variable. Raises DotenvError for an invalid or unsafe name.
+
+    ``warn`` is called once if a shell would evaluate some variables, but they could run only a command from elsewhere.
+    """
     if invalid := [name for name in variables if not _NAME.fullmatch(name)]:
         raise DotenvError(
             f"variable names can contain only letters, digits and _ . - [ ], so rename {', '.join(map(repr, invalid))}"
         )
-    if unsafe := [name for name, value in variables.items() if _shell_could_run(name, value)]:
+    evaluated = [name for name, value in variables.items() if _is_evaluated(name, value)]
+    unsafe = [name for name, value in variables.items() if _runs_command(name, value)]
+    # Shells have several names for some variables, so an evaluation is assumed to reach every line of the file.
+    if not unsafe and any(_expands_in_index(f"{name}={value}") for name, value in variables.items()):
+        unsafe = evaluated
+    if unsafe:
         raise DotenvError(f"a shell that loads the file could run a command, so rename {', '.join(map(repr, unsafe))}")
+    if evaluated:
+        warn(
+            f"Shells evaluate {', '.join(evaluated)}, so do not load this file into one together with untrusted files."
+        )
     return "".join(f"{name}={_quote(value)}\n" for name, value in variables.items())
 
 
-def _shell_could_run(name: str, value: str) -> bool:
-    """Return whether assigning this variable could make a shell run a command."""
+def _runs_command(name: str, value: str) -> bool:
+    """Return whether this variable could make a shell run a command, whatever the other variables contain."""
     shell_name = name.partition("[")[0]
-    if _EVALUATED_INDEX.match(name) or _COMMAND_NAME.fullmatch(shell_name):
+    if _COMMAND_NAME.fullmatch(shell_name) or (_EVALUATED_INDEX.match(name) and not _BALANCED_BRACKETS.fullmatch(name)):
+        return True
+    return bool(_EXPANDED_NAME.fullmatch(shell_name) and _SUBSTITUTION.search(value))
+
+
+def _is_evaluated(name: str, value: str) -> bool:
+    """Return whether this variable could make a shell evaluate other variables as arithmetic."""
+    shell_name = name.partition("[")[0]
+    if _EVALUATED_INDEX.match(name):
         return True
     if _ARITHMETIC_NAME.fullmatch(shell_name):
         return re.fullmatch("[0-9]*", value) is None
-    return bool(_EXPANDED_NAME.fullmatch(shell_name) and _EXPANSION.search(value))
+    return bool(_EXPANDED_NAME.fullmatch(shell_name)) and "$" in value and "[" in value  # zsh's $a[INDEX]
+
+
+def _expands_in_index(line: str) -> bool:
+    index = line.partition("[")[2].rpartition("]")[0]
+    return "$" in index or "`" in index
 
 
 def _quote(value: str) -> str:

@@ -123,7 +123,7 @@ class RotatedSecret(StoredConfig[S]):
         instead.
         """
         config, now = await self.config(view), self.clock.time()
-        if config is None or not config.due or config.due > now:
+        if config is None or not config.due or not self.clock.is_due(config.due):
             return False
         if config.missed_window(config.due, now):
             _log.warning("%s missed the window to rotate its root credentials", self.context.mount_point)

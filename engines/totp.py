@@ -129,7 +129,7 @@ class TotpKeys(Engine):
             return {"valid": False}
         if counter in key.used:
             raise InvalidRequest("code already used; wait until the next time period")
-        oldest = key.totp.counter(now) - key.totp.skew
+        oldest = key.totp.counter(self.clock.earliest()) - key.totp.skew
         _save_key(req, p.name, replace(key, used=[*(step for step in key.used if step >= oldest), counter]))
         return {"valid": True}
 

@@ -1,36 +1,167 @@
-"""Time as a dependency: servers use ``SystemClock``, tests advance a ``FakeClock``."""
+"""Time as a dependency. This is the only module of the server that reads the system time.
+
+The system time can be wrong, and can jump in either direction. Code therefore chooses what it asks a ``Clock``:
+
+- ``time`` for timestamps and deadlines, and to decide whether a credential is still valid.
+- ``monotonic`` for intervals that are kept in memory, such as rate limits, caches and retries.
+- ``earliest`` before it deletes something because of its age.
+- ``is_due`` to check whether the deadline of a scheduled job has come.
+"""
 
 from __future__ import annotations
 
+import math
 import re
+import sys
 import time
-from datetime import datetime, timedelta
-from functools import lru_cache
-from typing import Protocol
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from datetime import UTC, datetime, timedelta
+from functools import lru_cache, partial
+from typing import Any, Final, NamedTuple
 
+JUMP_SECONDS: Final = 300.0
+"""The smallest change of the system time that puts it in doubt."""
+MAX_SKEW_SECONDS: Final = 3600.0
+"""How far the clock that issued something may have been ahead of the clock that checks it."""
 _EPOCH = datetime(1970, 1, 1)  # UTC
+_DEADLINE_TOLERANCE_SECONDS = 0.002  # the expiry index rounds deadlines
+_running_job: ContextVar[float] = ContextVar("running_job")
 
 
-class Clock(Protocol):
+class Moment(NamedTuple):
+    """Both readings of a clock at one moment."""
+
+    time: float
+    monotonic: float
+
+
+class Clock:
+    """Base class of clocks. One that defines only ``time`` is never in doubt."""
+
     def time(self) -> float:
-        """Return the seconds since the Unix epoch."""
+        """Return the seconds since the Unix epoch. While the time is in doubt, this is the later of the two times."""
+        raise NotImplementedError
+
+    def monotonic(self) -> float:
+        """Return the seconds since an arbitrary moment. Setting the system time does not affect them."""
+        return self.time()
+
+    def earliest(self) -> float:
+        """Return a time that has certainly come: while the time is in doubt, the earlier of the two."""
+        return self.time()
+
+    def doubt(self) -> float:
+        """Return the seconds between ``earliest`` and ``time``."""
+        return 0.0
+
+    @property
+    def is_in_doubt(self) -> bool:
+        """Whether the system time has jumped, and is not trusted yet."""
+        return False
+
+    def uptime(self) -> float:
+        """Return the seconds that have certainly passed for this data. Unlike ``monotonic``, it survives a restart."""
+        return self.monotonic()
+
+    def is_due(self, deadline: float) -> bool:
+        """Return whether a stored deadline has certainly come, to the millisecond, or is that of the running job."""
+        if int(deadline * 1000) <= int(self.earliest() * 1000):
+            return True
+        job = _running_job.get(None)
+        return job is not None and abs(deadline - job) < _DEADLINE_TOLERANCE_SECONDS
+
+    def moment(self) -> Moment:
+        return Moment(self.time(), self.monotonic())
+
+    def age_of(self, moment: Moment) -> float:
+        """Return the seconds since ``moment``, or infinity if the clock was ahead then.
+
+        Use this for a penalty that a wrong time may itself have caused, such as a lockout after rejected TOTP codes.
+        """
+        return math.inf if is_from_future(moment.time, self.time()) else self.monotonic() - moment.monotonic
+
+    def time_at(self, monotonic: float) -> float:
+        """Convert a reading of ``monotonic`` to seconds since the epoch."""
+        return self.time() + (monotonic - self.monotonic())
 
 
-class SystemClock:
-    time = staticmethod(time.time)
+system_time: Final = time.time
+"""The unchecked system time, for timestamps in logs and file names, and for code that runs without a server."""
+system_time_ns: Final = time.time_ns
+# Unlike ``time.monotonic`` on Linux, ``boot_time`` keeps running while the machine is suspended. Otherwise, a leader
+# that resumes would rely on a lease that has long expired.
+if sys.platform == "win32":
+    boot_time = time.monotonic
+else:
+    boot_time = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
 
 
-class FakeClock:
-    """A clock that moves only when ``advance`` is called."""
+class SystemClock(Clock):
+    """The clocks of the operating system. A server wraps them in its ``ServerClock``."""
+
+    time = staticmethod(system_time)
+    monotonic = staticmethod(boot_time)
+
+
+class FakeClock(Clock):
+    """A clock that moves only when ``advance`` is called. Its monotonic time ignores a move backwards."""
 
     def __init__(self, now: float = 1_750_000_000.0) -> None:
         self.now = now
+        self._stepped = 0.0
 
     def time(self) -> float:
         return self.now
 
+    def monotonic(self) -> float:
+        return self.now - self._stepped
+
     def advance(self, seconds: float) -> None:
         self.now += seconds
+        self._stepped += min(seconds, 0.0)
+
+    def step(self, seconds: float) -> None:
+        """Set the time forward or back, although none has passed."""
+        self.now += seconds
+        self._stepped += seconds
+
+
+class _PlainClock(Clock):
+    def __init__(self, source: Any) -> None:
+        self._source = source
+
+    def time(self) -> float:
+        return float(self._source.time())
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._source, name)
+
+
+def as_clock(source: Any) -> Clock:
+    """Return ``source`` as a ``Clock``. The tests of a plugin may pass any object that has a method ``time``."""
+    return source if isinstance(source, Clock) else _PlainClock(source)
+
+
+@contextmanager
+def running_job(deadline: float) -> Iterator[None]:
+    """Make ``deadline`` count as due, because it was set by a clock that was ahead and its period has passed."""
+    token = _running_job.set(deadline)
+    try:
+        yield
+    finally:
+        _running_job.reset(token)
+
+
+def is_from_future(timestamp: float, now: float) -> bool:
+    """Return whether ``timestamp`` was taken by a clock that was ahead, so that deadlines based on it are due now."""
+    return timestamp > now + MAX_SKEW_SECONDS
+
+
+def system_datetime() -> datetime:
+    """Return ``system_time`` in UTC."""
+    return datetime.fromtimestamp(system_time(), UTC)
 
 
 def rfc3339(seconds: float) -> str:

@@ -18,7 +18,7 @@ from dataclasses import field
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from .adoption import NewMount, OldMount, find_adopt_function
-from .clock import Clock, SystemClock
+from .clock import Clock, SystemClock, as_clock
 from .errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
 from .external_keys import ExternalKey
 from .leases import LeaseKind, kinds
@@ -170,6 +170,9 @@ class Context:
     server_credentials: bool = False  # whether the mount may use the server's own; see clouds/server_credentials.py
     files: ServerFiles = NO_FILES  # the server files that its settings may refer to
     active: bool = True  # whether this server may write, unlike a standby
+
+    def __post_init__(self) -> None:
+        self.clock = as_clock(self.clock)
 
 
 class Engine:

@@ -160,6 +160,15 @@ class NotActive(Unavailable):
         super().__init__(message)
 
 
+class WrongTerm(NotActive):
+    """A request was forwarded for a leadership that has ended. It was not started, so its sender may try again."""
+
+
+class ClientGone(Unavailable):
+    def __init__(self) -> None:
+        super().__init__("the request was cancelled because the client disconnected")
+
+
 class NoActiveNode(Unavailable):
     """The request reached no active node. ``reason`` explains why that may persist."""
 

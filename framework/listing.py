@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from .errors import existing
 from .messages import Request
@@ -38,12 +38,7 @@ async def list_recursive(view: ReadView | Physical, prefix: str, limit: int = 0)
     return keys
 
 
-if not TYPE_CHECKING:
-
-    def __getattr__(name: str) -> Any:
-        """Restore the old names for a plugin that is imported without a server, as in its own tests."""
-        if name.startswith("_"):  # every import from this module looks for ``__path__``
-            raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        from . import deprecated  # noqa: F401 # replaces this function
-
-        return globals()["__getattr__"](name)
+# Plugins of earlier releases import these names.
+leaves = list_recursive
+listed = list_response
+listed_whole = recursive_list_response

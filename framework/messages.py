@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import field
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
+from .deprecated import old_members
 from .records import dataclass
 from .storage import View
 
@@ -36,6 +37,7 @@ NOT_ASKED: Final = object()
 """The value of ``existing`` if the route has no ``exists`` method, or it was not called."""
 
 
+@old_members(ask="send")
 class Caller(Protocol):
     """A client on whose behalf an engine makes subrequests, for example to move or copy secrets.
 
@@ -82,6 +84,7 @@ class Client(Protocol):
         """Name of the token's private storage; empty for a batch token, which has none."""
 
 
+@old_members(further="subrequests")
 @dataclass(slots=True)
 class Request:
     """One operation on one path of a mount."""
@@ -206,6 +209,7 @@ class Auth:
     new_alias_custom: Mapping[str, str] = field(default_factory=dict)  # custom metadata if the login creates the alias
     group_aliases: list[str] | None = None  # the user's groups; None: the method has no groups
     internal: Mapping[str, Any] = field(default_factory=dict)
+    issue_time: float = 0  # set for a renewal: when the token was created, in seconds since the epoch
 
 
 @dataclass(slots=True)

@@ -1,13 +1,11 @@
-"""Lets plugins and tests import modules by the names that they had in earlier releases, with a DeprecationWarning.
+"""Lets plugins and tests import modules by the names that they had in earlier releases.
 
-An old name refers to the same module object as the new one. ``deprecated`` restores renamed classes, functions and
-parameters.
+An old name refers to the same module object as the new one. ``deprecated`` keeps renamed members and parameters.
 """
 
 from __future__ import annotations
 
 import sys
-import warnings
 from importlib import import_module
 from importlib.machinery import ModuleSpec
 from types import ModuleType
@@ -75,7 +73,6 @@ class _Finder:
     def exec_module(self, alias: ModuleType) -> None:
         assert alias.__spec__ is not None
         module = import_module(alias.__spec__.loader_state)
-        warnings.warn(f"{alias.__name__} is deprecated: use {module.__name__}", DeprecationWarning, stacklevel=2)
         sys.modules[alias.__name__] = module  # the import returns this instead of ``alias``
 
 

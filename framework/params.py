@@ -22,6 +22,7 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Self, dataclass_transform
 
+from .deprecated import old_keywords, old_members
 from .errors import InvalidRequest
 from .records import dataclass
 from .wire import ANY_CASE, BOOL, COMMA_STRINGS, COMMA_TEXT, INT, LIMITS, MAP, SECONDS, SIGNED_SECONDS, STRING, Wire
@@ -39,6 +40,8 @@ _DEFAULT_WIRES: dict[Any, Wire] = {
 _NO_METADATA: Mapping[Any, Any] = MappingProxyType({})
 
 
+@old_members(answered="response_type")
+@old_keywords(answered="response_type")
 @dataclass(frozen=True, slots=True)
 class Field:
     """Describes a parameter. Attach it with ``Annotated[type, Field("...")]``."""
@@ -61,6 +64,7 @@ class Field:
     form_choices: tuple[str, ...] = ()  # the values to offer
 
 
+@old_members(better="is_overridden")
 @dataclass(frozen=True, slots=True)
 class Spec:
     """A resolved field of a parameter class."""

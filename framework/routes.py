@@ -86,6 +86,22 @@ class Declaration:
     server or another party added, such as IDs and rotated passwords; or ``data`` that exists nowhere else. See
     docs/apply.md for the consequences.
     """
+    restricts: bool = False
+    """The route can reduce someone else's access, or is needed to do so. That person must not be able to use up its
+    rate limit, so an authorized caller has a reserve (see ``quota_enforcement``), and subrequests are not counted.
+    """
+    revokes: bool = False
+    """Like ``restricts``, and the route's transaction also wins conflicts, so that its target cannot delay it. Do not
+    set this on a self-service route, which the target could use.
+    """
+    own_account: bool = False
+    """With ``any_token``: the route manages only the caller's own account, so a rule for a parent path blocks it only
+    with ``deny``.
+    """
+
+    @property
+    def removes_access(self) -> bool:
+        return self.restricts or self.revokes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

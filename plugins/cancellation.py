@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from ..framework.errors import Unavailable
+from ..framework.errors import ClientGone
 from ..framework.messages import Request
 
 CHECK_INTERVAL_SECONDS = 3.0
@@ -30,7 +30,7 @@ async def cancel_on_disconnect(req: Request) -> AsyncIterator[None]:
             finally:
                 watcher.cancel()
     except TimeoutError:
-        raise Unavailable("the request was cancelled because the client disconnected") from None
+        raise ClientGone from None
 
 
 async def _expire_on_disconnect(req: Request, deadline: asyncio.Timeout) -> None:

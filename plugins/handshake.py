@@ -19,6 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from .. import VAULT_VERSION
+from ..framework.clock import system_datetime
 from ..framework.records import dataclass
 from ..framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
 from ..framework.tls.trust import load_certificate_chain
@@ -51,7 +52,7 @@ class Credentials:
     def generate(cls) -> Credentials:
         """Generate a key and a self-signed certificate for mutual TLS with plugins."""
         key, name = new_key(), common_name(TLS_SERVER_NAME)
-        not_before = datetime.datetime.now(datetime.UTC) - datetime.timedelta(hours=1)
+        not_before = system_datetime() - datetime.timedelta(hours=1)
         certificate = (
             builder(name, name, key.public_key(), not_before, not_before + datetime.timedelta(days=365 * 30))
             .add_extension(alternative_names([TLS_SERVER_NAME]), critical=False)

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from .. import VAULT_VERSION
 from ..framework import Context, Engine, Response
-from ..framework.clock import Clock, SystemClock
+from ..framework.clock import Clock, as_clock
 from ..framework.concurrency import tasks
 from ..framework.errors import (
     NotActive,
@@ -37,9 +37,12 @@ from .audit import Broker
 from .audit.anomalies.detector import Finding
 from .audit.anomalies.watcher import AnomalyWatcher
 from .audit.client_counts.config import CONFIG_KEY, ClientCounting
+from .clock.server_clock import ServerClock
+from .clock.timekeeper import CLOCK_KEY, Timekeeper
 from .cluster.ha_lock import HaLock
 from .cluster.lock_holder import LockHolder, ReconnectingStore
 from .cluster.role import Role
+from .cluster.standby_routing import READ_OPERATIONS
 from .config.settings import Setting, declared_settings
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
@@ -91,6 +94,9 @@ class Core:
     client_counting = Setting.of(ClientCounting, CONFIG_KEY)
     ui_headers = Setting[Mapping[str, str]](dict, load_sent_headers, UI_HEADERS_KEY)
     quotas = Setting(Quotas, Quotas.load, *QUOTA_KEYS)
+    timekeeper = Setting(
+        lambda: Timekeeper(Clock()), lambda view, keeper: keeper.follow(view), CLOCK_KEY, known_while_sealed=True
+    )
 
     def __init__(
         self,
@@ -127,7 +133,7 @@ class Core:
             physical,
             seal,
             hooks,
-            clock=clock or SystemClock(),
+            clock=as_clock(clock or ServerClock()),
             version=VAULT_VERSION,
             build_date=BUILD_DATE,
             storage_type=config.storage.type if config.storage else "inmem",
@@ -138,6 +144,7 @@ class Core:
         self.physical = physical
         self.raft = raft
         self.clock = self.seal.clock
+        self.timekeeper = Timekeeper(self.clock)
         self.storage_health = self.seal.barrier.health
         self.storage_health.now = self.clock.time
         self.lost_writes = LostWrites(location_of(physical), self.storage_health)
@@ -267,6 +274,8 @@ class Core:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and request.outcome.span is None:
             return await self._handle_traced(self.tracing, request)
+        if request.op not in READ_OPERATIONS:
+            await request.confirm_client()
         if self.pipeline is None or (request.path in self.sealed_api.operations and self._bypasses_pipeline(request)):
             self.check_available(request.op, request.path)
             return await self.sealed_api.handle(request)
@@ -399,6 +408,7 @@ class Core:
             await self.seal.barrier.reload()  # changes since the last read are not reported again
         self.lockout = Lockout(self.config.user_lockout, self.clock)
         try:
+            await self.timekeeper.open(store, active=active)
             await namespaces.open()
             if active:
                 await upgrade_installation(namespaces, self.config.cluster_name, self.clock)
@@ -430,6 +440,7 @@ class Core:
         if webhooks is not None:  # this is the active node
             webhooks.start()
             self.schedules.start()
+            self.timekeeper.start(store, namespaces.reaper.reschedule)
         self._maintenance = asyncio.create_task(
             maintain_periodically(self.seal, active=active), name="barrier maintenance"
         )
@@ -468,8 +479,9 @@ class Core:
             self.metrics.observe("core.pre_seal", perf_counter() - began)
 
     async def _stop_background(self) -> None:
-        """Stop the schedules, the maintenance task and anomaly detection, and wait for them to finish."""
+        """Stop the background work of the core, and wait for it to finish."""
         await self.schedules.close()
+        await self.timekeeper.stop()
         await tasks.cancel_and_wait(self._maintenance)
         self._maintenance = None
         if self.anomalies is not None:

@@ -7,10 +7,10 @@ reports it, and the one that fixes it clears the finding. Use a ``StorageHealth`
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable, Iterable
 from typing import Final, Literal
 
+from ..framework.clock import system_time
 from ..framework.records import dataclass
 
 _log = logging.getLogger(__name__)
@@ -51,7 +51,7 @@ class StorageHealth:
     """The current findings of one node."""
 
     def __init__(self) -> None:
-        self.now: Callable[[], float] = time.time  # the server replaces this with its clock
+        self.now: Callable[[], float] = system_time  # the server replaces this with its clock
         self.can_fail_over: Callable[[], bool] = lambda: False
         """Whether this node leads a cluster in which a node with intact data can take over."""
         self._findings: dict[Kind, dict[str, Finding]] = {kind: {} for kind in KINDS}

@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 import orjson
 
-from ..framework.clock import parse_rfc3339, rfc3339
+from ..framework.clock import is_from_future, parse_rfc3339, rfc3339
 from ..framework.errors import InvalidRequest, StoreError
 from ..framework.records import dataclass
 from ..framework.stored_record import from_stored
@@ -89,7 +89,8 @@ class Keyring:
         rotation = self.rotation
         if not rotation.enabled:
             return False
-        aged = rotation.interval > 0 and now - self.active_term.installed >= rotation.interval
+        installed = self.active_term.installed
+        aged = rotation.interval > 0 and (now - installed >= rotation.interval or is_from_future(installed, now))
         return aged or encryptions >= rotation.max_operations
 
     def dump(self) -> bytes:

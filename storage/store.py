@@ -1,5 +1,5 @@
-"""Transactions on a physical store: optimistic and pipelined, in a single event loop. Only those that keep conflicting
-wait for each other.
+"""Transactions on a physical store: optimistic and pipelined, in a single event loop. A commit waits only for
+transactions that have precedence (see ``conflict_queue``).
 
 The value of a key can be in three places. The *physical store* contains ciphertext. The *cache* contains decrypted
 values that are durable. *Pending* contains the changes of commits in progress, which were passed to the physical store
@@ -25,7 +25,7 @@ from ..framework.metrics import Metrics
 from ..framework.storage import Physical
 from .cache import Watch, unchanged
 from .commits import Commits
-from .conflict_queue import ConflictQueue
+from .conflict_queue import QUEUED, ConflictQueue
 from .pending_commit import error_for_waiter
 from .reading import Cipher
 from .transaction import LARGE_VALUE_BYTES, Transaction
@@ -64,6 +64,7 @@ class Store(Commits):
         self._is_standby = follows
         self._closed: type[Unavailable] | None = None
         self._conflict_queue = ConflictQueue()
+        self.before_commit: Callable[[Transaction], None] | None = None  # may add to a transaction that writes
 
     def begin(self) -> Transaction:
         """Start a transaction. Pass it to ``commit``, or to ``end`` if it is not to be committed.
@@ -79,6 +80,8 @@ class Store(Commits):
     def end(self, txn: Transaction) -> None:
         """Discard ``txn``. Nothing of it is stored unless it was committed. Can be called twice."""
         self._active.pop(txn, None)
+        if txn.rank:
+            self._conflict_queue.end(txn)
         txn._callbacks = []  # they refer to the request, which refers to ``txn``
         if self._history:
             self._history.trim(next(iter(self._active))._start if self._active else None)
@@ -97,6 +100,8 @@ class Store(Commits):
                 if attempt == _UNQUEUED_ATTEMPTS:
                     release = await self._conflict_queue.acquire()
                 txn = self.begin()
+                if attempt >= _UNQUEUED_ATTEMPTS:
+                    self._conflict_queue.promote(txn, QUEUED)
                 try:
                     try:
                         result = await handler(txn, *args)
@@ -151,12 +156,18 @@ class Store(Commits):
             await self._await_dependencies(txn)
             return
         try:
+            if self.before_commit is not None:
+                self.before_commit(txn)
             encrypted = await self._encrypt_large(txn) if txn._large else {}
+            if self._conflict_queue.preceding:
+                await self._conflict_queue.give_way(txn, txn._writes)
             if self._pending_commits and self._pending_commits[0].done.done():
                 self._settle()
             # Nothing may suspend between here and the physical store's commit().
             if self._closed is not None:
                 raise self._closed
+            if txn.before_commit is not None:
+                txn.before_commit()
             if not self._reads_are_current(txn):
                 raise Conflict("another request changed data that this request has read")
             if self._key_limit:

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
 from ..framework.errors import DamagedEntry, InvalidRequest
 from .cache import MISSING, Cache
+from .conflict_queue import REVOCATION, ConflictQueue
 from .history import History, ListingWindow
 from .pending_commit import PendingCommit, PendingKey
 
@@ -28,6 +29,7 @@ class TransactionSource(Protocol):
     """The internals of ``Store`` that a transaction reads from. They are private to this package."""
 
     cache: Cache
+    _conflict_queue: ConflictQueue
     _pending: dict[str, PendingKey]
     _history: History
     _sequence: int
@@ -44,17 +46,24 @@ class Transaction:
     Reads raise Conflict if that state no longer exists; see ``Store.run``.
     """
 
-    __slots__ = ("_callbacks", "_depends", "_large", "_reads", "_start", "_store", "_windows", "_writes", "replacing")
+    __slots__ = (
+        "_callbacks", "_depends", "_large", "_listing", "_reads", "_start", "_store", "_windows", "_writes",
+        "before_commit", "rank", "replacing",
+    )  # fmt: skip
 
     def __init__(self, store: TransactionSource, start: int) -> None:
         self._store = store
         self._start = start
         self._reads: dict[str, bytes | None] = {}
         self._windows: list[ListingWindow] = []
+        self._listing: ListingWindow | None = None  # the range of a listing in progress
+        self.rank = 0  # see ``conflict_queue``
         self._writes: dict[str, bytes | None] = {}
         self._callbacks: list[Callable[[], object]] = []
         self._large = False  # whether it has written a large value
         self._depends: PendingCommit | None = None  # the last batch in progress from which it has read
+        self.before_commit: Callable[[], None] | None = None
+        """Called at the last moment at which the commit can be prevented, which it does by raising an error."""
         self.replacing = ""
         """The key of a damaged entry that reads as absent, so that this transaction can overwrite or delete it."""
 
@@ -95,7 +104,9 @@ class Transaction:
         """
         store = self._store
         while True:
+            self._listing = ListingWindow(prefix, after, None) if self.rank else None
             names = await store._list(prefix, after, limit, self)
+            self._listing = None
             window = ListingWindow(prefix, after, names[-1] if limit and len(names) == limit else None)
             if not store._history.listings_changed([window], self._start):
                 self._windows.append(window)
@@ -153,6 +164,11 @@ class Transaction:
         """Return whether this transaction sets or deletes ``key``."""
         return key in self._writes
 
+    def has_read_any(self, keys: Collection[str]) -> bool:
+        """Return whether a commit that changes ``keys`` could conflict with this transaction."""
+        windows = self._windows if self._listing is None else [*self._windows, self._listing]
+        return any(key in self._reads or any(window.covers(key) for window in windows) for key in keys)
+
     def _depends_on(self, pending_commit: PendingCommit) -> None:
         """Record that this transaction has read from a commit in flight, and so must wait for it to be durable."""
         if self._depends is None or self._depends.sequence < pending_commit.sequence:
@@ -164,6 +180,12 @@ def on_commit(view: View, callback: Callable[[], object]) -> None:
     views of the whole store are transactions."""
     if isinstance(view, Transaction):
         view.on_commit(callback)
+
+
+def begin_revocation(view: View) -> None:
+    """Let the transaction ``view`` win its conflicts, because it takes access away. Call this before it reads."""
+    if isinstance(view, Transaction):
+        view._store._conflict_queue.promote(view, REVOCATION)
 
 
 def validate_key(key: str) -> None:

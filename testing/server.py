@@ -29,7 +29,19 @@ _STOP_TIMEOUT_SECONDS = 20.0  # longer than the server waits for in-flight reque
 
 
 class UnusedFaultWarning(UserWarning):
-    """No request triggered an injected fault, so the test did not see the failure that it was written for."""
+    """No request triggered an injected fault, so the test may not have seen the failure that it was written for.
+
+    Only a filter that names this class turns it into an error, because a test of a cache expects no request.
+    """
+
+
+def _warn_of_unused_fault(message: str) -> None:
+    try:
+        warnings.warn(message, UnusedFaultWarning, stacklevel=6)  # above two generators and their wrappers
+    except UnusedFaultWarning as warning:
+        if any(action == "error" and category is UnusedFaultWarning for action, _, category, *_ in warnings.filters):
+            raise
+        warnings.showwarning(warning, UnusedFaultWarning, __file__, 0)
 
 
 class _ErrorResponse(RuntimeError):
@@ -321,4 +333,4 @@ class Server:
             if faults and not faults[-1]["triggered"]:
                 recent = ", ".join(self.requests[-_REPORTED_REQUESTS:]) or "none"
                 message = f"no request triggered the fault for {fault['path']!r}. The latest requests were: {recent}"
-                warnings.warn(message, UnusedFaultWarning, stacklevel=5)  # above two generators and their wrappers
+                _warn_of_unused_fault(message)

@@ -21,6 +21,7 @@ from urllib.error import HTTPError, URLError
 from urllib.parse import parse_qs, urlsplit
 
 from caveau.tests.peers import free_port
+from caveau.tests.tools import find
 from caveau.tests.waiting import until
 
 MANAGEMENT = {"ID": "00000000-0000-0000-0000-000000000001", "Name": "global-management"}
@@ -80,7 +81,7 @@ def _nomad_config(home: Path, ports: list[int]) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def run_real_server(service: str, home: Path) -> Iterator[AclServer]:
-    """Run a real Consul or Nomad with bootstrapped ACLs. Raises FileNotFoundError if the binary is not installed."""
+    """Run a real Consul or Nomad with bootstrapped ACLs."""
     ports = [free_port() for _ in range(3)]
     config, log = home / "server.json", home / "log"
     settings, option = {"Consul": (_consul_config, "-config-file"), "Nomad": (_nomad_config, "-config")}[service]
@@ -98,7 +99,7 @@ def run_real_server(service: str, home: Path) -> Iterator[AclServer]:
         return bool(server.token)
 
     with log.open("wb") as out:
-        process = subprocess.Popen([service.lower(), "agent", f"{option}={config}"], stdout=out, stderr=out)
+        process = subprocess.Popen([find(service.lower()), "agent", f"{option}={config}"], stdout=out, stderr=out)
         try:
             until(is_ready, problem=log.read_text)
             yield server

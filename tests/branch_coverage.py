@@ -20,8 +20,8 @@ import pytest
 from coverage import Coverage
 
 MEASURED = """
-    server/access server/identity server/pipeline server/seal
-    server/test_self_revocation.py server/telemetry/test_tracing.py
+    server/access server/clock server/identity server/pipeline server/seal
+    server/http/test_client_presence.py server/test_self_revocation.py server/telemetry/test_tracing.py
     server/maintenance/integrity/test_damaged_entries.py server/maintenance/integrity/test_lost_mounts.py
     server/maintenance/integrity/test_older_versions.py
     server/namespaces/test_intents.py server/namespaces/test_namespaces.py server/namespaces/test_server.py

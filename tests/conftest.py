@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import gc
 import os
 import signal
@@ -149,6 +148,7 @@ def _blocking_calls() -> BlockBuster:
         function.can_block_in("storage/raft/log/wal.py", {"flush"})  # only if the disk is fast
         function.can_block_in("server/audit/file.py", {"write_at_once"})  # likewise
         function.can_block_in("storage/raft/state_machine/overlay.py", {"add"})  # another thread locks it briefly
+        function.can_block_in("tests/tools.py", {"_locate", "_problem", "_probe"})
         function.can_block_in("asyncio/runners.py", {"close"})  # joins a thread at shutdown
     return detector
 
@@ -167,14 +167,8 @@ def _loop_never_blocks(_blocking_calls: BlockBuster) -> Iterator[None]:
 @pytest.fixture(scope="session")
 def postgresql() -> Iterator[Cluster]:
     """A PostgreSQL server. It extends Caveau's default connection timeout, which a busy machine can exceed."""
-    with contextlib.ExitStack() as stack:
-        stack.enter_context(
-            patch.dict("caveau.framework.clients.postgresql_url._NUMERIC_DEFAULTS", connect_timeout=120)
-        )
-        try:
-            server = stack.enter_context(cluster())
-        except FileNotFoundError as error:
-            pytest.skip(str(error))
+    defaults = "caveau.framework.clients.postgresql_url._NUMERIC_DEFAULTS"
+    with patch.dict(defaults, connect_timeout=120), cluster() as server:
         yield server
 
 
@@ -183,11 +177,7 @@ def kubernetes() -> Iterator[Any]:
     """A real Kubernetes API server on which Caveau has the permissions listed in its documentation."""
     from caveau.tests.kube_apiserver import kube_apiserver
 
-    with contextlib.ExitStack() as stack:
-        try:
-            cluster = stack.enter_context(kube_apiserver())
-        except FileNotFoundError as error:
-            pytest.skip(str(error))
+    with kube_apiserver() as cluster:
         yield cluster
 
 
@@ -196,11 +186,7 @@ def ldap(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Any]:
     """An LDAP directory."""
     from caveau.tests.auth.directory import directory
 
-    with contextlib.ExitStack() as stack:
-        try:
-            running = stack.enter_context(directory(tmp_path_factory.mktemp("ldap")))
-        except FileNotFoundError as error:
-            pytest.skip(str(error))
+    with directory(tmp_path_factory.mktemp("ldap")) as running:
         yield running
 
 
@@ -209,20 +195,12 @@ def radius(tmp_path_factory: pytest.TempPathFactory) -> Iterator[int]:
     """The port of a RADIUS server."""
     from caveau.tests.auth.radius_server import radius_server
 
-    with contextlib.ExitStack() as stack:
-        try:
-            port = stack.enter_context(radius_server(tmp_path_factory.mktemp("radius")))
-        except FileNotFoundError as error:
-            pytest.skip(str(error))
+    with radius_server(tmp_path_factory.mktemp("radius")) as port:
         yield port
 
 
 @pytest.fixture(scope="session")
 def rabbitmq() -> Iterator[RabbitMq]:
     """A RabbitMQ node."""
-    with contextlib.ExitStack() as stack:
-        try:
-            node = stack.enter_context(rabbitmq_node())
-        except FileNotFoundError as error:
-            pytest.skip(str(error))
+    with rabbitmq_node() as node:
         yield node

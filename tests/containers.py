@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 import yaml
+from caveau.tests.tools import require_namespaces
 from caveau.tests.waiting import until
 
 ROOT = Path(__file__).parents[1]
@@ -32,20 +33,6 @@ _DOCKER_CAPABILITIES = (
 """Docker's default capabilities for a container."""
 _HIDDEN_DIRECTORIES = [name for name in ("home", "root") if Path(sys.executable).resolve().parts[1] != name]
 """Host directories that the image lacks. They are hidden with overlayfs whiteouts (character devices 0:0)."""
-_REQUIRED_COMMANDS = ("ip", "unshare", "nsenter", "setpriv", "mount")
-
-
-def unsupported_reason() -> str:
-    """Return the reason why this machine cannot run the containers, or an empty string if it can."""
-    if os.geteuid():
-        return "needs root, to create network namespaces"
-    if absent := [name for name in _REQUIRED_COMMANDS if shutil.which(name) is None]:
-        return ", ".join(f"{name} is not installed" for name in absent)
-    probe = f"caveau-probe-{os.getpid()}"
-    if subprocess.run(["ip", "netns", "add", probe], capture_output=True).returncode:
-        return "network namespaces cannot be made"
-    subprocess.run(["ip", "netns", "del", probe], capture_output=True)
-    return ""
 
 
 class Image:
@@ -221,6 +208,7 @@ class Composition:
     """
 
     def __init__(self, folder: Path, profile: str, text: str = "") -> None:
+        require_namespaces()
         self.folder, self.volumes = folder, folder / "volumes"
         self.volumes.mkdir()
         self.prefix = f"cv{os.getpid()}"

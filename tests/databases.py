@@ -18,6 +18,7 @@ import pymongo
 from caveau.tests.peers import clean_environment, free_port, wait_for_ports
 from caveau.tests.postgresql import Cluster
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.tools import find
 
 _PASSWORD = "secret-of-the-database"
 
@@ -31,7 +32,7 @@ class Database:
 
 
 @contextlib.contextmanager
-def run_process(argv: list[str], home: Path, *ports: int) -> Iterator[None]:
+def run_process(argv: list[str], home: Path, *ports: int) -> Iterator[subprocess.Popen[bytes]]:
     """Start a process, wait until it listens on all ``ports``, and kill it on exit."""
     log = home / "log"
     with log.open("wb") as out:
@@ -40,21 +41,16 @@ def run_process(argv: list[str], home: Path, *ports: int) -> Iterator[None]:
         )
     try:
         wait_for_ports(process, log, *ports)
-        yield
+        yield process
     finally:
         process.kill()
         process.wait()
 
 
 @contextlib.contextmanager
-def _prepare_server(program: str, package: str) -> Iterator[tuple[str, Path, int]]:
-    """Yield the path of the binary ``program``, a temporary directory and a free port.
-
-    Raises FileNotFoundError if the binary is not installed.
-    """
-    binary = shutil.which(program)
-    if not binary:
-        raise FileNotFoundError(f"{program} is not installed (package {package})")
+def _prepare_server(program: str) -> Iterator[tuple[str, Path, int]]:
+    """Yield the path of the binary ``program``, a temporary directory and a free port."""
+    binary = find(program)
     with tempfile.TemporaryDirectory(prefix=f"caveau-{program}-") as name:
         yield binary, Path(name), free_port()
 
@@ -62,7 +58,7 @@ def _prepare_server(program: str, package: str) -> Iterator[tuple[str, Path, int
 @contextlib.contextmanager
 def redis_server(*, cluster: bool = False) -> Iterator[Database]:
     """Run Redis with the ACL file ``users.acl``. The next port serves TLS, with a certificate signed by ``ca.pem``."""
-    with _prepare_server("redis-server", "redis-server") as (program, home, port):
+    with _prepare_server("redis-server") as (program, home, port):
         (home / "users.acl").write_text(f"user default on >{_PASSWORD} ~* &* +@all\n")
         pair = CertificateAuthority(home).issue("server")
         options = {
@@ -89,27 +85,30 @@ auth_file = {home}/users.txt
 pool_mode = {mode}
 default_pool_size = {size}
 server_login_retry = 1
+{settings}
 """
 _AUTH_QUERY = "auth_query = SELECT usename, passwd FROM pg_shadow WHERE usename = $1"
 
 
 @contextlib.contextmanager
 def pgbouncer(
-    cluster: Cluster, users: dict[str, str] | None = None, mode: str = "transaction", size: int = 20
+    cluster: Cluster, users: dict[str, str] | None = None, mode: str = "transaction", size: int = 20, settings: str = ""
 ) -> Iterator[int]:
     """Run PgBouncer with the pooling ``mode`` in front of a PostgreSQL server, and yield its port.
 
     ``users`` maps the only accepted user names to their passwords. If it is None, PgBouncer looks users up on the
     server.
     """
-    with _prepare_server("pgbouncer", "pgbouncer") as (program, home, port):
+    with _prepare_server("pgbouncer") as (program, home, port):
         if not cluster.psql("SELECT 1 FROM pg_roles WHERE rolname = 'pooler'"):
             cluster.psql(f"CREATE ROLE pooler LOGIN SUPERUSER PASSWORD '{_PASSWORD}'")
         passwords = {"pooler": _PASSWORD} if users is None else users
         (home / "users.txt").write_text("".join(f'"{name}" "{password}"\n' for name, password in passwords.items()))
         query = _AUTH_QUERY if users is None else ""
         (home / "pgbouncer.ini").write_text(
-            _PGBOUNCER_CONFIG.format(server=cluster.port, port=port, home=home, query=query, mode=mode, size=size)
+            _PGBOUNCER_CONFIG.format(
+                server=cluster.port, port=port, home=home, query=query, mode=mode, size=size, settings=settings
+            )
         )
         owner = cluster.directory.owner()  # PgBouncer refuses to run as root, too
         for path in (home, *home.iterdir()):
@@ -136,7 +135,7 @@ bind-address = "127.0.0.1:{admin}"
 
 @contextlib.contextmanager
 def influxdb() -> Iterator[Database]:
-    with _prepare_server("influxd", "influxdb") as (program, home, port):
+    with _prepare_server("influxd") as (program, home, port):
         (home / "influxdb.conf").write_text(_INFLUXDB_CONFIG.format(home=home, port=port, admin=port + 1))
         with run_process([program, "-config", f"{home}/influxdb.conf"], home, port):
             create_admin = f"CREATE USER caveau WITH PASSWORD '{_PASSWORD}' WITH ALL PRIVILEGES"
@@ -150,7 +149,7 @@ def influxdb() -> Iterator[Database]:
 
 @contextlib.contextmanager
 def mongodb() -> Iterator[Database]:
-    with _prepare_server("mongod", "mongodb, from conda-forge") as (program, home, port):
+    with _prepare_server("mongod") as (program, home, port):
         (home / "data").mkdir()
         with run_process(
             [program, "--auth", "--bind_ip=127.0.0.1", f"--port={port}", f"--dbpath={home}/data"], home, port

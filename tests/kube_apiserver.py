@@ -8,8 +8,9 @@ from __future__ import annotations
 
 import contextlib
 import json
-import shutil
+import signal
 import ssl
+import subprocess
 import tempfile
 import urllib.request
 from collections.abc import Iterator
@@ -23,19 +24,19 @@ from caveau.tests.docs.test_manifests import manifests
 from caveau.tests.peers import START_TIMEOUT_SECONDS, free_port
 from caveau.tests.rsa_keys import RSA
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.tools import require
 from caveau.tests.waiting import until
 from cryptography.hazmat.primitives import serialization
 
 _ADMIN_TOKEN = "token-of-the-administrator"
 _DOCS_PAGE = Path(caveau.__file__).parent / "docs" / "kubernetes-secrets.md"
-_BINARIES = ("etcd", "kube-apiserver", "kube-controller-manager")
 
 
 class Cluster:
     """A client for the cluster. ``address`` is the URL of the API server, and ``ca`` is its CA certificate in PEM."""
 
-    def __init__(self, address: str, ca: str) -> None:
-        self.address, self.ca = address, ca
+    def __init__(self, address: str, ca: str, process: subprocess.Popen[bytes]) -> None:
+        self.address, self.ca, self._process = address, ca, process
         self._context = ssl.create_default_context(cadata=ca)
 
     def __call__(self, method: str, path: str, body: dict[str, Any] | None = None, *, token: str = _ADMIN_TOKEN) -> Any:
@@ -50,10 +51,10 @@ class Cluster:
             content: bytes = response.read()
         return content
 
-    def token(self, namespace: str, account: str) -> str:
+    def token(self, namespace: str, account: str, seconds: int = 3600) -> str:
         """Create a token for a service account."""
         path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
-        token: str = self("POST", path, {"spec": {}})["status"]["token"]
+        token: str = self("POST", path, {"spec": {"expirationSeconds": seconds}})["status"]["token"]
         return token
 
     def status(self, path: str, token: str) -> int:
@@ -64,6 +65,15 @@ class Cluster:
             return error.code
         return 200
 
+    @contextlib.contextmanager
+    def paused(self) -> Iterator[None]:
+        """Pause the API server. Its port accepts connections, but nothing responds."""
+        self._process.send_signal(signal.SIGSTOP)
+        try:
+            yield
+        finally:
+            self._process.send_signal(signal.SIGCONT)
+
     def is_ready(self) -> bool:
         try:
             return self._request("GET", "/readyz", None, _ADMIN_TOKEN) == b"ok"
@@ -73,9 +83,8 @@ class Cluster:
 
 @contextlib.contextmanager
 def kube_apiserver() -> Iterator[Cluster]:
-    """Run the control plane. Raises FileNotFoundError if one of its binaries is not installed."""
-    if missing := [binary for binary in _BINARIES if shutil.which(binary) is None]:
-        raise FileNotFoundError(", ".join(f"{binary} is not installed" for binary in missing))
+    """Run the control plane."""
+    require("etcd", "kube-apiserver", "kube-controller-manager")
     with tempfile.TemporaryDirectory(prefix="caveau-kubernetes-") as name, contextlib.ExitStack() as stack:
         home, store, port = Path(name), free_port(), free_port()
         pair, account_key = CertificateAuthority(home).issue("server"), home / "accounts.key"
@@ -84,22 +93,22 @@ def kube_apiserver() -> Iterator[Cluster]:
         ))  # fmt: skip
         (home / "tokens.csv").write_text(f"{_ADMIN_TOKEN},admin,1,system:masters\n")
 
-        def start(binary: str, port: int, **flags: object) -> None:
+        def start(binary: str, port: int, **flags: object) -> subprocess.Popen[bytes]:
             argv = [binary, *(f"--{name.replace('_', '-')}={value}" for name, value in flags.items())]
             (home / binary).mkdir()
-            stack.enter_context(run_process(argv, home / binary, port))
+            return stack.enter_context(run_process(argv, home / binary, port))
 
         client, peer = f"http://127.0.0.1:{store}", f"http://127.0.0.1:{store + 1}"
         start("etcd", store, data_dir=home / "data", unsafe_no_fsync="true", listen_client_urls=client,
               advertise_client_urls=client, listen_peer_urls=peer)  # fmt: skip
-        start(
+        process = start(
             "kube-apiserver", port, etcd_servers=client, secure_port=port, bind_address="127.0.0.1",
             advertise_address="127.0.0.1", endpoint_reconciler_type="none", service_cluster_ip_range="10.0.0.0/24",
             tls_cert_file=pair.cert, tls_private_key_file=pair.key, authorization_mode="RBAC",
             token_auth_file=home / "tokens.csv", service_account_issuer="https://kubernetes",
             service_account_key_file=account_key, service_account_signing_key_file=account_key,
         )  # fmt: skip
-        cluster = Cluster(f"https://127.0.0.1:{port}", (home / "ca.pem").read_text())
+        cluster = Cluster(f"https://127.0.0.1:{port}", (home / "ca.pem").read_text(), process)
         until(cluster.is_ready, START_TIMEOUT_SECONDS, lambda: (home / "kube-apiserver" / "log").read_text()[-2000:])
         (home / "kubeconfig").write_text(json.dumps({
             "clusters": [

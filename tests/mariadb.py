@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import os
-import shutil
 import ssl
 import subprocess
 import tempfile
@@ -16,6 +14,7 @@ from typing import Any
 import pymysql
 from caveau.tests.peers import free_port, wait_for_start
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.tools import find, require
 
 _PASSWORD = "secret-of-the-database"
 
@@ -47,12 +46,11 @@ class MariaDb:
 
 @contextlib.contextmanager
 def mariadb() -> Iterator[MariaDb]:
-    """Run a server. Raises FileNotFoundError if MariaDB is not installed."""
-    binary = shutil.which("mysqld", path=f"{os.environ['PATH']}:/usr/sbin:/usr/local/sbin")
-    is_mysql = bool(binary) and Path(binary).resolve().name == "mysqld"  # MariaDB installs it as a symlink.
-    install = binary if is_mysql else shutil.which("mariadb-install-db")
-    if not binary or not install or not shutil.which("my_print_defaults"):  # It is in a separate package.
-        raise FileNotFoundError("mariadb-install-db is not installed, or my_print_defaults is not installed")
+    """Run a server."""
+    binary = find("mysqld")
+    is_mysql = Path(binary).resolve().name == "mysqld"  # MariaDB installs it as a symlink.
+    install = binary if is_mysql else find("mariadb-install-db")
+    require("my_print_defaults")  # It is in a separate package.
     with tempfile.TemporaryDirectory(prefix="caveau-mariadb-") as name:
         home, server = Path(name), MariaDb(free_port(), CertificateAuthority(Path(name)), is_mysql)
         server_cert = server.authority.issue("server")

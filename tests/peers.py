@@ -12,7 +12,6 @@ import http.client
 import itertools
 import os
 import random
-import shutil
 import socket
 import subprocess
 import sys
@@ -22,7 +21,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from caveau.tests.forked import Forked
-from caveau.tests.tools import require
+from caveau.tests.tools import find
 from caveau.tests.waiting import until
 
 START_TIMEOUT_SECONDS = 240  # Only a hanging server takes this long. An exit is noticed immediately.
@@ -233,8 +232,6 @@ storage "inmem" {{}}
 api_addr = "http://127.0.0.1:$PORT"
 """
 
-VAULT = shutil.which("vault") or "/opt/vault/bin/vault"
-"""The Vault binary, as installed by ``micromamba create -p /opt/vault -c conda-forge vault``."""
 VAULT_RELEASE = "2.0.1"
 _UNAUTHENTICATED_ACCESS_CONFIG = """
 enable_unauthenticated_access = ["rekey", "generate-root"]
@@ -293,19 +290,17 @@ def caveau_server(*extra_args: str, program: Sequence[str] = CAVEAU) -> contextl
 @contextlib.contextmanager
 def vault_server(*extra_args: str) -> Iterator[Server]:
     """Run ``vault server -dev`` with the root token ``root``."""
-    require(VAULT)
     with _temp_home() as home:
         path = home / "open.hcl"
         path.write_text(_UNAUTHENTICATED_ACCESS_CONFIG)
-        with _run_dev_server([VAULT], f"-config={path}", *extra_args) as server:
+        with _run_dev_server([find("vault")], f"-config={path}", *extra_args) as server:
             wait_for_kv_v2(server, "secret")
             yield server
 
 
 def vault_server_sealed() -> contextlib.AbstractContextManager[Server]:
     """Run an uninitialized Vault server."""
-    require(VAULT)
-    return _run_from_config([VAULT], VAULT_CONFIG)
+    return _run_from_config([find("vault")], VAULT_CONFIG)
 
 
 def bao_server_sealed(config: str = BAO_CONFIG) -> contextlib.AbstractContextManager[Server]:

@@ -14,17 +14,10 @@ from itertools import count
 from pathlib import Path
 
 from caveau.tests.peers import free_port
+from caveau.tests.tools import find, require
 
 _PASSWORD = "secret-of-the-database"
 _numbers = count()
-
-
-def find_bin_directory() -> Path | None:
-    """Return the directory of ``initdb`` and ``pg_ctl``, or None. Debian does not put them on the PATH."""
-    if initdb := shutil.which("initdb"):
-        return Path(initdb).resolve().parent
-    candidates = sorted(Path("/usr/lib/postgresql").glob("*/bin"), reverse=True)
-    return next((directory for directory in candidates if (directory / "initdb").exists()), None)
 
 
 class Cluster:
@@ -115,13 +108,9 @@ class Cluster:
 
 @contextlib.contextmanager
 def cluster(place: str | None = None) -> Iterator[Cluster]:
-    """Run a server with its files in a new directory under ``place``.
-
-    Raises FileNotFoundError if PostgreSQL is not installed.
-    """
-    binaries = find_bin_directory()
-    if binaries is None:
-        raise FileNotFoundError("postgres is not installed")
+    """Run a server with its files in a new directory under ``place``."""
+    require("psql")
+    binaries = Path(find("postgres")).resolve().parent
     directory = Path(tempfile.mkdtemp(prefix="caveau-postgresql-", dir=place))
     try:
         server = Cluster(binaries, directory)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import json
-import shutil
 import subprocess
 import tempfile
 import urllib.request
@@ -17,6 +16,7 @@ from urllib.error import HTTPError
 from urllib.parse import quote
 
 from caveau.tests.peers import clean_environment, free_port, wait_for_ports, wait_for_start
+from caveau.tests.tools import find
 
 ROOT, PASSWORD = "admin", "first"
 # An idle Erlang scheduler yields the CPU in a loop. On a busy machine, each yield delays the start by a time slice.
@@ -56,18 +56,10 @@ class RabbitMq:
         return True
 
 
-def _find_server_script() -> Path:
-    """Return the script that starts a node, avoiding Debian's wrapper in sbin, which drops the environment."""
-    script = Path(shutil.which("rabbitmq-server") or "/usr/sbin/rabbitmq-server")
-    return Path("/usr/lib/rabbitmq/bin/rabbitmq-server") if "sbin" in script.parts else script
-
-
 @contextlib.contextmanager
 def rabbitmq_node() -> Iterator[RabbitMq]:
-    """Run a node. Raises FileNotFoundError if RabbitMQ is not installed."""
-    epmd, program = shutil.which("epmd"), _find_server_script()
-    if not epmd or not program.exists():
-        raise FileNotFoundError("rabbitmq-server is not installed")
+    """Run a node."""
+    program, epmd = find("rabbitmq-server"), find("epmd")
     with tempfile.TemporaryDirectory(prefix="caveau-rabbitmq-") as name, contextlib.ExitStack() as stack:
         home, api, internal = Path(name), free_port(), free_port()
         (home / "enabled_plugins").write_text("[rabbitmq_management].")
@@ -97,7 +89,7 @@ def rabbitmq_node() -> Iterator[RabbitMq]:
             _run_process([epmd, "-address", "127.0.0.1", "-port", str(internal)], log, environment)
         )
         wait_for_ports(port_mapper, log, internal)  # Otherwise Erlang starts its own, which outlives the tests.
-        process = stack.enter_context(_run_process([str(program)], log, environment))
+        process = stack.enter_context(_run_process([program], log, environment))
         node = RabbitMq(f"http://127.0.0.1:{api}")
         _wait_until_ready(node, process, log)
         yield node

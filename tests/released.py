@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import configparser
+import contextlib
 import io
 import runpy
 import subprocess
 import sys
 import tarfile
+import tempfile
 import tomllib
 from pathlib import Path
 
@@ -17,10 +19,34 @@ RELEASES = {
     "8a6bddb": "8a6bddba2781e0d173bdffc13df3200f5bacff92",
     "c20ecf6a": "c20ecf6a9c4723050da93fee95687e098be21d19",
     "39766766": "397667661bbadcdac52e4ca641c4ef9f6f7ba2d6",
-    "6f6f8224": "6f6f8224cce1ab6fb199b0dbfd6252b1e6ffeebc",
+    "39768ac1": "39768ac19da12ee1fb396dada8088e56801496e4",
 }
 """The commits of all releases, oldest first. Add each new release here."""
-OLDEST = next(iter(RELEASES))
+OLDEST, *_, NEWEST = RELEASES
+V0_2, V0_3 = "39766766", "39768ac1"
+_CACHE = Path(__file__).parents[1] / ".pytest_cache" / "releases"
+
+
+def parameter(release: str):
+    """Return ``release`` as a test parameter. CI compares only with the oldest and the newest release."""
+    return pytest.param(release, marks=() if release in (OLDEST, NEWEST) else pytest.mark.long, id=release)
+
+
+def installed(release: str) -> Path:
+    """Return a directory with a release, which all test processes share so that it is compiled only once."""
+    folder = _CACHE / RELEASES[release]
+    if not folder.exists():
+        _CACHE.mkdir(parents=True, exist_ok=True)
+        with tempfile.TemporaryDirectory(dir=_CACHE) as scratch:
+            unpack(Path(scratch, release), release)
+            with contextlib.suppress(OSError):  # Another process was faster.
+                Path(scratch, release).rename(folder)
+    return folder
+
+
+def command(release: str = OLDEST) -> list[str]:
+    """Return the command that runs the shared copy of a release."""
+    return [*python(installed(release)), "-m", "caveau"]
 
 
 def unpack(folder: Path, release: str = OLDEST) -> list[str]:

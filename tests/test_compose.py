@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from . import postgresql
-from .containers import Composition, unsupported_reason
+from .containers import Composition
 
 pytestmark = pytest.mark.slow
 
@@ -22,8 +22,6 @@ def profile() -> str:
 
 @pytest.fixture
 def nodes(tmp_path: Path, profile: str) -> Iterator[Composition]:
-    if reason := unsupported_reason():
-        pytest.skip(reason)
     composition = Composition(tmp_path, profile)
     try:
         composition.create_network()
@@ -39,8 +37,6 @@ def postgres_service(nodes: Composition) -> Iterator[Callable[[], str]]:
 
     This machine's PostgreSQL replaces the image, and is set up from the service's variables as the image would be.
     """
-    if postgresql.find_bin_directory() is None:
-        pytest.skip("postgres is not installed")
     service = nodes.services["postgres"]
 
     def start() -> str:

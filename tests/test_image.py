@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from .containers import ROOT, Composition, unsupported_reason
+from .containers import ROOT, Composition
 
 pytestmark = pytest.mark.slow
 
@@ -73,8 +73,6 @@ def text() -> str:
 @pytest.fixture
 def running(tmp_path: Path, text: str) -> Iterator[Composition]:
     """The running services of a compose file. The directories belong to root, as if Docker had created them."""
-    if reason := unsupported_reason():
-        pytest.skip(reason)
     for name in ("config", "named", "entrypoint", "unprivileged", "pod"):
         (tmp_path / name).mkdir()
     for name in ("unprivileged", "pod"):

@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 import caveau
 import pytest
+from caveau.tests.tools import require
 from caveau.version import RELEASE
 
 ROOT = Path(caveau.__file__).parent
@@ -63,11 +64,6 @@ def test_every_entry_point_loads_and_is_registered(group):
         assert callable(point.load()) or group == "pytest11"  # pytest plugins are modules
 
 
-def needs_git() -> None:
-    if not shutil.which("git"):
-        pytest.skip("git is not installed")
-
-
 def head_commit(folder: Path) -> str:
     return subprocess.run(
         ["git", "rev-parse", "HEAD"], cwd=folder, capture_output=True, text=True, check=True
@@ -75,7 +71,7 @@ def head_commit(folder: Path) -> str:
 
 
 def test_the_version_of_a_checkout_includes_its_commit(tmp_path):
-    needs_git()
+    require("git")
     assert run_isolated("import caveau; print(caveau.__version__)") == f"{RELEASE}+g{head_commit(ROOT)[:8]}"
     clone, tree = tmp_path / "clone", tmp_path / "tree"
     git = ["git", "-c", "user.name=a", "-c", "user.email=a@a", "-C", clone]
@@ -115,7 +111,7 @@ def test_a_server_starts_with_few_libraries():
     assert server.returncode == 0, "".join(report)
     loaded = {line.rpartition("|")[2].strip().partition(".")[0] for line in report if line.startswith("import time:")}
     always = set(run_isolated("import sys; print(*sys.modules)").split())
-    assert not [line for line in report if line.rstrip().endswith((" caveau.clouds", " caveau.framework.deprecated"))]
+    assert not [line for line in report if line.rstrip().endswith(" caveau.clouds")]
     libraries = loaded & packages_distributions().keys() - always - {"caveau"}
     assert libraries <= {
         "aiohttp", "attr", "idna", "multidict", "propcache", "yarl",  # the HTTP server
@@ -179,7 +175,7 @@ class Release(NamedTuple):
 
 @pytest.fixture(scope="module")
 def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
-    needs_git()
+    require("git")
     source = tmp_path_factory.mktemp("source")
     names = subprocess.run(["git", "ls-files", "-z", "-co", "--exclude-standard"], cwd=ROOT, capture_output=True,
                            check=True).stdout.decode().split("\0")  # fmt: skip

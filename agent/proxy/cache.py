@@ -18,11 +18,14 @@ from urllib.parse import unquote
 from ...framework.records import dataclass
 from ...server.telemetry.logs.logs import values
 from ..lifetimes import (
+    NOT_EXTENDED,
     PERMISSION_DENIED_MESSAGE,
+    TOKEN_REPLACED,
     RenewalPlan,
     SuspendAwareClock,
     add_jitter,
     is_temporary,
+    log_given_up,
     plan_renewal,
 )
 from ..persistence import Persistence
@@ -39,6 +42,8 @@ _RETRY_INTERVAL_SECONDS = 5.0  # after a failed renewal
 _TOKEN_CHECK_INTERVAL_SECONDS = 5.0  # minimum time between two checks whether a token still exists
 _MAX_ENTRIES = 10_000
 """When the cache is full, further responses are forwarded without being cached."""
+
+_REVOKED, _CLEARED = "it was revoked", "a client has cleared the cache"
 
 _SAVED_KEY_PREFIX = "answer/"
 _SAVED_FIELDS = "path", "namespace", "token", "first_ttl", "lease", "issued", "accessor"
@@ -92,7 +97,7 @@ class LeaseCache:
         """Switch to a new auto-auth token, and evict everything that the previous one created."""
         if self._auto_auth_token and token != self._auto_auth_token:
             self._static_cache.replace_token(self._auto_auth_token, token)
-            self._evict_token(self._auto_auth_token)
+            self._evict_token(self._auto_auth_token, TOKEN_REPLACED)
         self._auto_auth_token = token
 
     def get(self, key: bytes) -> Reply | None:
@@ -110,14 +115,11 @@ class LeaseCache:
         """Cache a response if it has a renewable lease or token. If it confirms a revocation, evict what was
         revoked.
         """
+        if reply.is_outcome_unknown:
+            self.handle_revocation(path, token, body)
         if reply.status >= 300 or reply.rest is not None or len(reply.body) > MAX_CACHED_BODY_BYTES:
             return
-        if revocation := _REVOCATION.fullmatch(unquote(path)):
-            self._evict_revoked(revocation[1], token, body)
-            if revocation[1].startswith("auth/token/"):
-                self._static_cache.recheck()
-            return
-        if not self._cache_dynamic:
+        if self.handle_revocation(path, token, body) or not self._cache_dynamic:
             return
         secret = json_object(reply.body)
         auth = secret.get("auth") or {}
@@ -145,6 +147,15 @@ class LeaseCache:
         self._saved.put(_SAVED_KEY_PREFIX + key.hex(), _serialize_entry(entry, now))
         _log.debug("cached a response", extra=values(path=path))
 
+    def handle_revocation(self, path: str, token: str, body: bytes) -> bool:
+        """If a request that may have taken effect is a revocation, evict what it revokes and return True."""
+        if not (revocation := _REVOCATION.fullmatch(unquote(path))):
+            return False
+        self._evict_revoked(revocation[1], token, body)
+        if revocation[1].startswith("auth/token/"):
+            self._static_cache.recheck()
+        return True
+
     async def check_token(self, token: str) -> None:
         """Check a token for which the server has denied a request.
 
@@ -159,10 +170,8 @@ class LeaseCache:
                 reply = await self._send("GET", "/v1/auth/token/lookup-self", _namespace_headers(entry), token, b"")
             except Unreachable:
                 continue
-            if reply.status == 403 and PERMISSION_DENIED_MESSAGE not in " ".join(
-                map(str, json_object(reply.body).get("errors") or ())
-            ):
-                self._evict([key])
+            if reply.status == 403 and PERMISSION_DENIED_MESSAGE not in _error_text(reply):
+                self._evict([key], "it has expired or was revoked")
 
     @property
     def due(self) -> float:
@@ -175,14 +184,14 @@ class LeaseCache:
         for key, entry in list(self._entries.items()):
             if entry.plan.due > now or self._entries.get(key) is not entry:
                 continue
-            if not entry.plan.renews or not await self._renew_entry(entry):
-                self._evict([key])
+            if reason := await self._renew_entry(entry) if entry.plan.renews else NOT_EXTENDED:
+                self._evict([key], reason)
             elif self._entries.get(key) is entry:
                 # with its new expiration time
                 self._saved.put(_SAVED_KEY_PREFIX + key.hex(), _serialize_entry(entry, self.clock()))
 
-    async def _renew_entry(self, entry: _Entry) -> bool:
-        """Renew an entry's token or lease and update its plan. Returns whether the entry should stay cached."""
+    async def _renew_entry(self, entry: _Entry) -> str:
+        """Renew an entry's token or lease and update its plan. Returns the reason to evict the entry, if any."""
         headers = _namespace_headers(entry)
         if entry.issued:
             request = ("/v1/auth/token/renew-self", headers, entry.issued, b"{}")
@@ -195,26 +204,29 @@ class LeaseCache:
         now = self.clock()
         if is_temporary(reply.status) and now < entry.plan.ends:
             entry.plan = entry.plan._replace(due=min(now + add_jitter(_RETRY_INTERVAL_SECONDS), entry.plan.ends))
-            return True
-        secret = json_object(reply.body) if reply.status < 300 else {}
+            return ""
+        secret = json_object(reply.body)
+        if reply.status >= 300:
+            return f"the renewal failed with {reply.status}: {_error_text(reply)}"
         secret = (secret.get("auth") or {}) if entry.issued else secret
         ttl = float(secret.get("lease_duration") or 0)
         entry.plan = plan_renewal(now, ttl, entry.first_ttl, bool(secret.get("renewable")))
-        return ttl > 0
+        return "" if ttl > 0 else NOT_EXTENDED
 
-    def _evict(self, keys: Iterable[bytes], children: bool = True) -> None:
+    def _evict(self, keys: Iterable[bytes], reason: str, children: bool = True) -> None:
         """Evict entries and, if ``children`` is set, everything that their tokens created."""
         for key in list(keys):
             if entry := self._entries.pop(key, None):
+                log_given_up(entry.lease, entry.accessor, reason)
                 self._saved.remove(_SAVED_KEY_PREFIX + key.hex())
                 if entry.issued and children:
-                    self._evict_token(entry.issued)
+                    self._evict_token(entry.issued, "the agent has given up the token that created it")
 
-    def _evict_token(self, token: str, children: bool = True) -> None:
+    def _evict_token(self, token: str, reason: str, children: bool = True) -> None:
         """Evict a token, its leases and its static secrets and, if ``children`` is set, its child tokens."""
         self._static_cache.evict_token(token)
-        self._evict([key for key, entry in self._entries.items() if entry.issued == token], children)
-        self._evict([key for key, entry in self._entries.items() if entry.token == token and (children or entry.lease)])
+        self._evict(self._matching_keys(lambda entry: entry.issued == token), reason, children)
+        self._evict(self._matching_keys(lambda entry: entry.token == token and (children or bool(entry.lease))), reason)
 
     def _matching_keys(self, predicate: Callable[[_Entry], bool]) -> list[bytes]:
         """Return the keys of the entries that satisfy ``predicate``."""
@@ -226,16 +238,16 @@ class LeaseCache:
         action = path.removeprefix("auth/").removeprefix("sys/").removeprefix("leases/")
         action, _, rest = action.removeprefix("token/").partition("/")
         if action == "revoke-self":
-            self._evict_token(token)
+            self._evict_token(token, _REVOKED)
         elif action == "revoke-accessor":
-            self._evict(self._matching_keys(lambda entry: entry.accessor == params.get("accessor") != ""))
+            self._evict(self._matching_keys(lambda entry: entry.accessor == params.get("accessor") != ""), _REVOKED)
         elif path.startswith("auth/token/"):
-            self._evict_token(str(params.get("token") or rest), children=action != "revoke-orphan")
+            self._evict_token(str(params.get("token") or rest), _REVOKED, children=action != "revoke-orphan")
         elif action == "revoke":
             lease = rest or params.get("lease_id")
-            self._evict(self._matching_keys(lambda entry: entry.lease == lease))
+            self._evict(self._matching_keys(lambda entry: entry.lease == lease), _REVOKED)
         else:  # revoke-prefix and revoke-force
-            self._evict(self._matching_keys(lambda entry: bool(entry.lease) and entry.lease.startswith(rest)))
+            self._evict(self._matching_keys(lambda entry: bool(entry.lease) and entry.lease.startswith(rest)), _REVOKED)
 
     def clear(self, body: bytes) -> None:
         """Evict the entries that a ``cache-clear`` request selects. Raises InvalidClear if the request is invalid."""
@@ -245,7 +257,7 @@ class LeaseCache:
             raise InvalidClear("failed to parse clear input: no type provided")
         namespace = str(params.get("namespace") or "").strip("/")
         if kind == "all":
-            self._evict(self._entries)
+            self._evict(self._entries, _CLEARED)
             self._static_cache.clear()
             return
         if not isinstance(value, str) or not value:
@@ -253,17 +265,22 @@ class LeaseCache:
         match kind:
             case "request_path":
                 self._evict(
-                    self._matching_keys(lambda entry: entry.namespace == namespace and entry.path.startswith(value))
+                    self._matching_keys(lambda entry: entry.namespace == namespace and entry.path.startswith(value)),
+                    _CLEARED,
                 )
                 self._static_cache.clear(value, namespace)
             case "lease":
-                self._evict(self._matching_keys(lambda entry: entry.lease == value))
+                self._evict(self._matching_keys(lambda entry: entry.lease == value), _CLEARED)
             case "token":
-                self._evict_token(value)
+                self._evict_token(value, _CLEARED)
             case "token_accessor":
-                self._evict(self._matching_keys(lambda entry: entry.accessor == value))
+                self._evict(self._matching_keys(lambda entry: entry.accessor == value), _CLEARED)
             case _:
                 raise InvalidClear("type must be request_path, lease, token, token_accessor or all")
+
+
+def _error_text(reply: Reply) -> str:
+    return " ".join(map(str, json_object(reply.body).get("errors") or ()))
 
 
 def _namespace_headers(entry: _Entry) -> dict[str, str]:

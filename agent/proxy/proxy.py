@@ -16,7 +16,7 @@ from multidict import CIMultiDictProxy
 
 from ...cli.client import Client
 from ...framework.concurrency import tasks
-from ...framework.errors import InvalidRequest
+from ...framework.errors import ClientGone, InvalidRequest
 from ...framework.host.event_loop import loop_factory
 from ...framework.metrics import INTERVAL, Metrics, value
 from ...server.config import ConfigError, ListenerConfig
@@ -33,7 +33,16 @@ from ..persistence import Persistence
 from . import restrictions
 from .cache import InvalidClear, LeaseCache
 from .static_cache import StaticSecretCache, is_outage
-from .upstream import Reply, Unreachable, Upstream, UpstreamRequest, lease_cache_key, static_cache_key
+from .upstream import (
+    Reply,
+    ResponseTimeout,
+    Unreachable,
+    Upstream,
+    UpstreamRequest,
+    WriteInterrupted,
+    lease_cache_key,
+    static_cache_key,
+)
 
 _log = logging.getLogger("caveau.agent.proxy")
 
@@ -255,6 +264,8 @@ class Proxy:
         _log.debug("forwarding a request", extra=values(method=request.method, path=path))
         try:
             reply = await self._fetch_reply(request, path, token, body)
+        except ClientGone as error:
+            return build_error_response(error.status, error.messages)
         except Unreachable as error:
             self._counts["proxy.error"].add()
             _log.warning("the server cannot be reached", extra=values(error=str(error)))
@@ -282,8 +293,9 @@ class Proxy:
             new_headers["X-Vault-Namespace"] = self._namespace + headers.get("X-Vault-Namespace", "").strip("/")
             headers = CIMultiDictProxy(new_headers)
         upstream_request: UpstreamRequest = (request.method, request.raw_path, headers, token, body)
+        send = partial(self._upstream.send, *upstream_request, client=request.protocol)
         if self._cache is None:
-            return await self._upstream.send(*upstream_request)
+            return await send()
         key, exact_key = static_cache_key(*upstream_request), lease_cache_key(*upstream_request)
         # an identical request is in flight; share its lease
         if (in_flight := self._in_flight.get(exact_key)) is not None:
@@ -297,9 +309,7 @@ class Proxy:
         try:
             static_reply = self._static_cache.get(key)
             reply = await (
-                self._upstream.send(*upstream_request)
-                if static_reply is None
-                else self._fetch_with_fallback(static_reply, upstream_request)
+                send() if static_reply is None else self._fetch_with_fallback(static_reply, upstream_request)
             )
             if reply is static_reply:
                 self._counts["cache.hit"].add()
@@ -310,6 +320,9 @@ class Proxy:
             self._static_cache.handle_response(key, *upstream_request, reply)
             self._cache.handle_response(exact_key, path, headers, token, body, reply)
             self._changed.set()
+        except (ClientGone, ResponseTimeout, WriteInterrupted):
+            self._cache.handle_revocation(path, token, body)
+            raise
         finally:
             done.set()
             if self._in_flight.get(exact_key) is done:

@@ -6,6 +6,8 @@ import asyncio
 import hashlib
 import json
 from collections.abc import AsyncIterator, Mapping
+from contextlib import asynccontextmanager
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from multidict import CIMultiDict
@@ -14,13 +16,17 @@ from ...cli.client import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
 from ...cli.reverse_proxy import is_login_redirect
 from ...cli.transport import TLS, Address, Headers, Proxy, TransportError, parse_address
+from ...framework.errors import ClientGone
 from ...framework.tls.trust import accept_short_wildcards
+from ...server.http.outcome import OUTCOME, UNKNOWN
 from ..lifetimes import add_jitter
 
 if TYPE_CHECKING:
     from ssl import SSLContext
 
-    from aiohttp import ClientResponse, ClientSession
+    from aiohttp import ClientHandlerType, ClientRequest, ClientResponse, ClientSession
+
+    from ...server.access.requests.request import ClientConnection
 
 _MAX_BUFFERED_BYTES = 1 << 20  # larger responses are streamed
 _RETRY_INTERVAL_SECONDS = 1.0
@@ -73,6 +79,10 @@ class ResponseTimeout(Unreachable):
     """The server received the request but did not respond in time. It may still carry it out."""
 
 
+class WriteInterrupted(Unreachable):
+    """The connection broke after a write was sent, so the server may have carried it out."""
+
+
 UpstreamRequest = tuple[str, str, Mapping[str, str], str, bytes]
 """A request: its method, its encoded path with the query, headers, token and body."""
 
@@ -84,6 +94,11 @@ class Reply(NamedTuple):
     headers: Mapping[str, str]
     body: bytes
     rest: AsyncIterator[bytes] | None = None
+
+    @property
+    def is_outcome_unknown(self) -> bool:
+        """Whether this is an error after which the request may have taken effect."""
+        return CIMultiDict(self.headers).get(OUTCOME) == UNKNOWN
 
     def from_cache(self, age: float) -> Reply:
         """Return this response with the headers of a cache hit that is ``age`` seconds old."""
@@ -169,11 +184,19 @@ class Upstream:
             await self._session.close()
 
     async def send(
-        self, method: str, target: str, headers: Mapping[str, str], token: str, body: bytes, attempts: int = 0
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        token: str,
+        body: bytes,
+        attempts: int = 0,
+        client: ClientConnection | None = None,
     ) -> Reply:
         """Send a request, and retry it after transient errors. Raises Unreachable if there is no response.
 
-        ``target`` is the encoded path with its query. ``attempts`` overrides the configured number of attempts.
+        ``target`` is the encoded path with its query. ``attempts`` overrides the configured number of attempts. A write
+        is not retried if it may have taken effect. Raises ClientGone if the ``client`` of the request has gone.
         """
         attempts = attempts or self._attempts
         # A header can have several lines, such as ``X-Vault-MFA`` with two factors.
@@ -186,21 +209,22 @@ class Upstream:
             request_headers["X-Vault-Token"] = token
         for attempt in range(attempts):
             is_last = attempt + 1 == attempts
+            if client is not None:
+                await client.confirm_waiting()
             try:
-                reply = await self._send_once(
-                    method, f"{self._address.text}{self._address.prefix}{target}", request_headers, body
-                )
-            except ResponseTimeout:
+                async with _cancel_if_abandoned(None if method in _SAFE_METHODS else client):
+                    reply = await self._send_once(
+                        method, f"{self._address.text}{self._address.prefix}{target}", request_headers, body
+                    )
+            except (ResponseTimeout, WriteInterrupted):
                 raise
             except Unreachable:
                 self._context = None  # the certificates may have been replaced
                 if is_last:
                     raise
             else:
-                # With 412 and 503, the server has done nothing. After other errors, only reads are safe to retry.
-                is_retryable = reply.status in (412, 503) or (
-                    reply.status in (500, 502, 504) and method in _SAFE_METHODS
-                )
+                has_done_nothing = reply.status in (412, 503) and not reply.is_outcome_unknown
+                is_retryable = has_done_nothing or (reply.status in (500, 502, 503, 504) and method in _SAFE_METHODS)
                 if is_last or not is_retryable:
                     return reply
             await asyncio.sleep(add_jitter(_RETRY_INTERVAL_SECONDS))
@@ -234,7 +258,7 @@ class Upstream:
                     headers.update(proxy.headers)
             response = await self._get_session().request(
                 method, url, headers=headers, data=body or None, allow_redirects=False, timeout=timeout,
-                ssl=self._context or True,
+                ssl=self._context or True, middlewares=() if method in _SAFE_METHODS else (_send_write_once,),
                 server_hostname=self._tls.server_name or None, skip_auto_headers=_SKIPPED_AUTO_HEADERS, **proxy_options,
             )  # fmt: skip
             prefix, is_complete = await _read_prefix(response)
@@ -243,6 +267,8 @@ class Upstream:
         except TimeoutError:
             raise ResponseTimeout("request timed out") from None
         except (aiohttp.ClientError, OSError, ValueError, TransportError) as error:
+            if isinstance(error, aiohttp.ClientPayloadError) and method not in _SAFE_METHODS:
+                raise WriteInterrupted(str(error)) from None
             raise Unreachable(str(error) or type(error).__name__) from None
         location = response.headers.get("Location", "")
         if (
@@ -260,6 +286,35 @@ class Upstream:
             response.release()
             return Reply(response.status, response_headers, prefix)
         return Reply(response.status, response_headers, b"", _stream_body(response, prefix))
+
+
+@asynccontextmanager
+async def _cancel_if_abandoned(client: ClientConnection | None) -> AsyncIterator[None]:
+    """Raise ClientGone in the block if ``client`` leaves. That closes the connection, so the server drops the write."""
+    if client is None:
+        yield
+        return
+    try:
+        async with asyncio.timeout(None) as deadline:
+            client.on_abandoned = partial(deadline.reschedule, 0)
+            try:
+                yield
+            finally:
+                client.on_abandoned = None
+    except TimeoutError:
+        raise ClientGone from None
+
+
+async def _send_write_once(request: ClientRequest, send: ClientHandlerType) -> ClientResponse:
+    """An aiohttp middleware. Without it, aiohttp itself repeats PUT and DELETE if the connection breaks."""
+    import aiohttp
+
+    try:
+        return await send(request)
+    except aiohttp.ClientConnectorError:  # nothing was sent
+        raise
+    except (aiohttp.ClientOSError, aiohttp.ServerDisconnectedError) as error:
+        raise WriteInterrupted(f"{error}: the write may or may not have been stored") from None
 
 
 async def _read_prefix(response: ClientResponse) -> tuple[bytes, bool]:

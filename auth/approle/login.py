@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated, Any
 
@@ -13,6 +13,7 @@ from ...framework.messages import tidying
 from ...framework.repair import RepairRules
 from ...framework.storage import ReadView
 from ...framework.stored_record import to_stored
+from ..account_uids import token_uid
 from ..sweeps import Sweeper
 from .roles import Role
 from .secret_ids import SecretIds, intersect_cidrs
@@ -103,16 +104,22 @@ class AppRole(RoleSettings, SecretIds):
         Raises InvalidRequest if the role was deleted.
         """
         role = await self.get_role(req.storage, auth.internal.get("role_name", ""))
-        if role is None or not await self.has_account(req.storage, self.login_account(auth.internal)):
+        if role is None or not await self.has_account(req.storage, self.login_account(auth.internal, auth.issue_time)):
             raise InvalidRequest("the role of this token has been deleted, so the token cannot be renewed")
         return role.settings.renewed(auth, whatever_policies=True)
 
-    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
-        return internal.get("role_name", ""), internal.get("uid", "")
+    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+        return internal.get("role_name", ""), token_uid(internal, issue_time)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         role = await self.get_role(storage, account[0])
         return role is not None and role.has_issued(account[1])
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        role = await self.get_role(storage, account[0])
+        return role.settings.token_policies if role is not None and role.has_issued(account[1]) else None
 
     @update("tidy/secret-id", writes=False, node="active")
     async def tidy(self, req: Request, p: NoParams) -> Response:
@@ -134,7 +141,7 @@ class AppRole(RoleSettings, SecretIds):
 
     async def _sweep_expired(self, storage: View) -> int:
         """Delete one batch of expired secret IDs and return its size."""
-        cutoff = f"{int(self.clock.time() * 1000):012x}"
+        cutoff = f"{int(self.clock.earliest() * 1000):012x}"
         expired = [name for name in await storage.list("end/", limit=_SWEEP_BATCH_SIZE) if name[:12] <= cutoff]
         for name in expired:
             _, uid, hashed = name.split(".")

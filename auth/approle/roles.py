@@ -26,11 +26,12 @@ from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME, SECONDS
+from ..account_uids import NEW_UID_PREFIX, is_same_account, new_uid
 from ..roles import StoredRole
 
 MAX_ID_LENGTH = 4096  # For custom role IDs and secret IDs, in characters.
 _ROLE_CACHE_SIZE = 1000
-_NEW_UID_PREFIX = "r"  # The uid of a migrated or older role has only hexadecimal digits.
+
 _TOKEN_TYPE_REPLACEMENTS = {"default-service": "service", "default-batch": "batch"}
 
 
@@ -68,9 +69,9 @@ class Role(StoredRole):
     def has_issued(self, token_uid: str) -> bool:
         """Return whether a token is from this role, and not from a deleted one of the same name.
 
-        Migrated and older tokens have no uid, so they can only be from a role that is migrated or older too.
+        The uid is empty in a refresh token that 0.3.0 issued for an older token, whose role was migrated or older too.
         """
-        return token_uid == self.uid if token_uid else not self.uid.startswith(_NEW_UID_PREFIX)
+        return is_same_account(self.uid, token_uid) if token_uid else not self.uid.startswith(NEW_UID_PREFIX)
 
     def check(self) -> None:
         """Raise InvalidRequest if the settings contradict each other."""
@@ -170,7 +171,7 @@ class Roles(Engine):
         if token_type := _TOKEN_TYPE_REPLACEMENTS.get(values["token_type"]):
             warnings.append(f"{values['token_type']} has no useful meaning; adjusting to {token_type}")
             values["token_type"] = token_type
-        role = old or Role(name=p.role_name, role_id=str(uuid.uuid4()), uid=_NEW_UID_PREFIX + uuid.uuid4().hex)
+        role = old or Role(name=p.role_name, role_id=str(uuid.uuid4()), uid=new_uid(self.clock.time()))
         role = role.changed(p, req.data)
         if old is not None and role.local_secret_ids != old.local_secret_ids:
             raise InvalidRequest("local_secret_ids can only be modified during role creation")
@@ -189,7 +190,7 @@ class Roles(Engine):
     async def role_exists(self, req: Request, p: RoleParams) -> bool:
         return await self.get_role(req.storage, p.role_name) is not None
 
-    @delete("role/{role_name}", loses="details")
+    @delete("role/{role_name}", loses="details", revokes=True)
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role and all its secret IDs. Existing tokens remain valid, but cannot be renewed."""
         role = await self.get_role(req.storage, p.role_name)

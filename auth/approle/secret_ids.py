@@ -16,7 +16,7 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework import Field, Request, Response, View, delete, list_, update
-from ...framework.clock import rfc3339
+from ...framework.clock import is_from_future, rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ...framework.formats.cidr import check_cidrs, within
 from ...framework.memo import Memo
@@ -169,8 +169,8 @@ class SecretIds(Roles):
         )
         return entry.wire() if entry else None
 
-    @update("role/{role_name}/secret-id/destroy")
-    @delete("role/{role_name}/secret-id/destroy")
+    @update("role/{role_name}/secret-id/destroy", revokes=True)
+    @delete("role/{role_name}/secret-id/destroy", revokes=True)
     async def destroy_secret_id(self, req: Request, p: SecretIdParams) -> None:
         """Destroy a secret ID."""
         if not p.secret_id:
@@ -189,8 +189,8 @@ class SecretIds(Roles):
             return Response(data={"error": _missing_accessor_message(p)}, status=404)
         return entry.wire()
 
-    @update("role/{role_name}/secret-id-accessor/destroy")
-    @delete("role/{role_name}/secret-id-accessor/destroy")
+    @update("role/{role_name}/secret-id-accessor/destroy", revokes=True)
+    @delete("role/{role_name}/secret-id-accessor/destroy", revokes=True)
     async def destroy_accessor(self, req: Request, p: AccessorParams) -> None:
         """Destroy a secret ID by its accessor."""
         role, hashed = await self._resolve_accessor(req, p)
@@ -234,7 +234,8 @@ class SecretIds(Roles):
         if raw is None:
             return None
         entry = self._secret_id_cache(hashed, raw)
-        return None if entry.ends and entry.ends <= self.clock.time() else entry
+        now = self.clock.time()
+        return None if entry.ends and (entry.ends <= now or is_from_future(entry.created, now)) else entry
 
     async def remove_secret_id(self, storage: View, uid: str, hashed: str) -> None:
         """Delete a secret ID of the role with this uid, including its accessor and its expiry index entry."""

@@ -127,7 +127,7 @@ class AccessLists(Engine):
         for prefix, buffer in buffers.items():
             after = ""
             while True:
-                step = partial(self._sweep_batch, prefix, self.clock.time() - buffer, after)
+                step = partial(self._sweep_batch, prefix, self.clock.earliest() - buffer, after)
                 count, after = await system.transact(step)
                 removed += count
                 if not after:

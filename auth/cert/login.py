@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from collections.abc import AsyncIterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Annotated, Any
@@ -73,11 +73,17 @@ class CertLogins(Crls):
                 return name
         return ""
 
-    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
         return (internal.get("name", ""),)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         return await self.get_entry(storage, account[0]) is not None
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        entry = await self.get_entry(storage, account[0])
+        return None if entry is None else entry.settings.token_policies
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the certificate role's current TTLs for a token renewal. Raises InvalidRequest if the

@@ -6,7 +6,7 @@ A role's CEL program decides who can log in, and returns the token settings.
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field, replace
 from typing import Annotated, Any, Final
 
@@ -15,6 +15,7 @@ import orjson
 from ...framework import Auth, Field, Params, Request, Response, delete, list_, patch, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.formats.cidr import check_cidrs
+from ...framework.formats.globs import matches
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import ReadView
@@ -142,7 +143,7 @@ class CelLogins(CelEngine, OidcLogins):
         ttl, max_ttl = (auth.internal.get(name, 0) for name in ("ttl", "max_ttl"))  # Older tokens lack these fields.
         return replace(auth, ttl=ttl, max_ttl=max_ttl)
 
-    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
         return ("cel", internal["cel_role"]) if "cel_role" in internal else super().login_account(internal)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
@@ -150,6 +151,19 @@ class CelLogins(CelEngine, OidcLogins):
             case "cel", name:
                 return await self.cel_role(storage, name) is not None
         return await super().has_account(storage, account)
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        """The claims of the login are unknown, so a policy counts if a CEL program or template may have produced it."""
+        match account:
+            case "cel", name:
+                return None if await self.cel_role(storage, name) is None else list(issued)
+        role = await self.get_role(storage, account[0])
+        if role is None or not role.token_policies_template_claims:
+            return await super().account_policies(storage, account, issued)
+        patterns = [claims.template_pattern(policy).lower() for policy in role.settings.token_policies]
+        return [*(name for name in patterns if "*" not in name), *(name for name in issued if matches(name, patterns))]
 
     async def _store_cel_role(self, req: Request, p: CelRole, role: dict[str, Any]) -> dict[str, Any]:
         """Validate the role's CEL program, store the role, and return it as response data."""

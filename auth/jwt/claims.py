@@ -172,6 +172,11 @@ def render_template(template: str, claims: Claims) -> str:
     return _EXPRESSION.sub(value, template)
 
 
+def template_pattern(template: str) -> str:
+    """Return a glob pattern that matches every result of ``render_template``."""
+    return _EXPRESSION.sub("*", template)
+
+
 def check_template(template: str) -> None:
     """Raise InvalidRequest if ``template`` contains an expression that ``render_template`` does not support."""
     rest = _EXPRESSION.sub(lambda match: match[0] if _FIELD.fullmatch(match[1]) is None else " ", template)

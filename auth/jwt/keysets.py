@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -60,7 +61,7 @@ class KeySet:
             ("", key) for pem in config.jwt_validation_pubkeys for key in parse_keys(pem)
         ]
         self._is_static = bool(self._keys)
-        self._fetched_at = 0.0
+        self._fetched_at = -math.inf
         self._refresher = Refresher(clock, _MIN_FETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS)
 
     async def close(self) -> None:
@@ -78,7 +79,7 @@ class KeySet:
             raise invalid_token(str(error)) from None
         if parsed.jws.header.get("alg") not in self._algorithms:
             raise invalid_token(_NO_KEY_MESSAGE)
-        if not self._is_static and abs(self._clock.time() - self._fetched_at) > _CACHE_TTL_SECONDS:
+        if not self._is_static and self._clock.monotonic() - self._fetched_at > _CACHE_TTL_SECONDS:
             await self._refresh()
         if await self._is_signed(parsed.jws):
             return parsed.claims
@@ -109,7 +110,7 @@ class KeySet:
 
         Raises InvalidRequest if the fetch fails and no keys are cached.
         """
-        usable = bool(self._keys) or self._fetched_at > 0
+        usable = bool(self._keys) or self._fetched_at > -math.inf
         problem = await self._refresher.refresh(self.fetch, usable=usable, needed=needed)
         if problem and not self._keys:
             raise invalid_token(f"the keys of the issuer cannot be fetched: {problem}")
@@ -134,7 +135,7 @@ class KeySet:
         for error in await asyncio.gather(*fetches, return_exceptions=True):
             if error is not None:
                 raise error
-        self._fetched_at = self._clock.time()
+        self._fetched_at = self._clock.monotonic()
 
     async def _resolve_jwks_url(self) -> str:
         """Return the JWKS URL, from the configuration or by OIDC discovery. Raises KeyFetchError if discovery fails."""

@@ -32,8 +32,7 @@ from .states import State
 _ClaimsAndTokens = tuple[Mapping[str, Any], Mapping[str, Any]]
 _RESULT_PREFIX = "done/"
 _FORM_POST = "form_post"
-# Only ASCII, because IDNA maps other letters differently than ``lower`` does.
-_SCHEME_AND_HOST = re.compile(r"\A[A-Za-z][A-Za-z0-9+.-]*:(?://[A-Za-z0-9_.:\[\]-]*(?=[/?#]|\Z))?")
+_SCHEME_AND_HOST = re.compile(r"\A[A-Za-z][A-Za-z0-9+.-]*:(?://[\w.:\[\]-]*(?=[/?#]|\Z))?")
 _UI_PREFIX = "/ui/vault/auth/"
 _FORWARDED_PARAMS = ("state", "code", "iss", "error", "error_description")
 _PENDING_ERRORS = ("authorization_pending", "slow_down")
@@ -158,7 +157,7 @@ class OidcLogins(LoginBase):
                 p.id_token = p.id_token or str((await self._load_result(req, state)).get("id_token", ""))
                 req.storage.delete(_result_key(state))
             payload, tokens = await self._redeem(state, config, role, p)
-            await states.mark_used(req.storage, state, self.clock.time())
+            await states.mark_used(req.storage, state, self.clock.earliest())
             return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
     @update("oidc/poll", auth=False, external=True)
@@ -180,7 +179,7 @@ class OidcLogins(LoginBase):
                     raise InvalidRequest(_PENDING_ERRORS[0])
                 payload, tokens = result["claims"], result["tokens"]
                 req.storage.delete(_result_key(state))
-            await states.mark_used(req.storage, state, self.clock.time())
+            await states.mark_used(req.storage, state, self.clock.earliest())
             return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
     async def _check_configured(self, req: Request) -> None:
@@ -273,7 +272,7 @@ class OidcLogins(LoginBase):
     async def _store_result(self, req: Request, state: State, result: Mapping[str, Any]) -> None:
         """Store the callback result of a login, and remove expired results."""
         req.storage.put(_result_key(state), orjson.dumps(result))
-        await states.sweep(req.storage, _RESULT_PREFIX, self.clock.time())
+        await states.sweep(req.storage, _RESULT_PREFIX, self.clock.earliest())
 
     async def _store_failure(self, req: Request, state: State, reason: str) -> Response:
         """Store a login failure for the polling client, and return the error page for the browser."""
@@ -291,7 +290,8 @@ def _result_key(state: State) -> str:
 
 def _normalize_uri(uri: str) -> str:
     """Lowercase the scheme and host of a URI, as browsers do. The path is case-sensitive."""
-    return _SCHEME_AND_HOST.sub(lambda match: match[0].lower(), uri)
+    # Only ASCII letters, because IDNA maps others differently than ``str.lower`` does.
+    return _SCHEME_AND_HOST.sub(lambda match: match[0].encode().lower().decode(), uri)
 
 
 def _is_allowed_redirect(uri: str, allowed: tuple[str, ...]) -> bool:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any
 
@@ -13,6 +14,16 @@ from .config import Config
 from .tokens import ServiceAccount
 
 _SERVICE = "the Kubernetes API server"
+_REPLACED = "the service account was replaced by another one of the same name"
+# How the API server reports a service account that is missing, replaced or being deleted. A TokenReview has no error
+# codes, and the status 404 alone may come from a proxy whose API server is down.
+_ACCOUNT_DELETED = re.compile(
+    r'serviceaccounts? "[^"]+" not found|service ?account (UID \S+ does not match|\S+ has been deleted)', re.IGNORECASE
+)
+
+
+class AccountDeleted(LoginRefused):
+    """The API server has reported that the service account no longer exists."""
 
 
 class TokenReviewer(ApiServer):
@@ -32,25 +43,30 @@ class TokenReviewer(ApiServer):
         status = response.get("status")
         if not isinstance(status, dict) or status.get("authenticated") is not True:
             reason = status.get("error") if isinstance(status, dict) else ""
-            raise LoginRefused(f"the API server does not accept the token: {reason or 'no reason given'}")
+            error = AccountDeleted if _ACCOUNT_DELETED.search(str(reason)) else LoginRefused
+            raise error(f"the API server does not accept the token: {reason or 'no reason given'}")
         user = status.get("user") or {}
         if user.get("username") != f"system:serviceaccount:{account.namespace}:{account.name}":
             raise LoginRefused("the API server reports that the token belongs to a different user")
         if user.get("uid") != account.uid:
-            raise LoginRefused("the service account was replaced by another one of the same name")
+            raise AccountDeleted(_REPLACED)
         if audience and audience not in (status.get("audiences") or [audience]):
             raise LoginRefused(f"the API server did not confirm the audience {audience!r}")
 
-    async def exists(self, account: ServiceAccount) -> bool:
-        """Return whether the service account exists with the same UID. Raises LoginRefused if it may not be read."""
+    async def confirm(self, account: ServiceAccount) -> None:
+        """Read the service account. Raises AccountDeleted if it is gone, and LoginRefused if it cannot be read."""
         try:
             path = path_of("/api/v1/namespaces", account.namespace, "serviceaccounts", account.name)
             metadata = (await self.request("GET", path)).get("metadata")
         except ApiError as error:
-            if error.upstream_status == 404:
-                return False
+            if error.upstream_status == 404 and _ACCOUNT_DELETED.search(error.code):
+                raise AccountDeleted(str(error)) from None
             raise _login_error(error) from None
-        return isinstance(metadata, dict) and metadata.get("uid") == account.uid
+        uid = metadata.get("uid") if isinstance(metadata, dict) else None
+        if not (uid and account.uid):
+            raise LoginRefused("the UID of the service account is unknown")
+        if uid != account.uid:
+            raise AccountDeleted(_REPLACED)
 
     async def labels(self, namespace: str, token: str) -> Mapping[str, str]:
         """Fetch the labels of a namespace. Raises LoginRefused if the request is rejected."""

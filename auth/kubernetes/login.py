@@ -10,7 +10,7 @@ from ...framework.errors import InvalidRequest, LoginRefused
 from ...framework.formats.globs import matches
 from .api import TokenReviewer
 from .config import Config
-from .renewal import check_account, data_for_renewal
+from .renewal import UncheckedRenewals, check_account, data_for_renewal
 from .roles import Role, Roles, allows_namespace, parse_namespace_selector
 from .tokens import ServiceAccount, parse
 
@@ -28,6 +28,7 @@ class Kubernetes(Roles):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._reviewer: TokenReviewer | None = None
+        self._unchecked = UncheckedRenewals()
 
     @update("login", auth=False)
     async def login(self, req: Request, p: LoginParams) -> Response:
@@ -79,9 +80,11 @@ class Kubernetes(Roles):
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         renewed = await super().renew_login(req, auth)
         config = await self.config(req.storage)
-        if config is None:
-            raise InvalidRequest("could not load backend configuration")
-        await check_account(await self._get_reviewer(config), config, auth, self.clock.time())
+        now, problem = self.clock.time(), "the auth method is not configured"
+        if config is not None:
+            problem = await check_account(await self._get_reviewer(config), config, auth, now)
+        if problem:
+            self._unchecked.warn(req.mount_point, problem, self.clock.monotonic())
         return renewed
 
     async def login_role(self, req: Request, p: LoginParams) -> str:

@@ -1,4 +1,4 @@
-"""Confirms that the service account of a login still exists when its token is renewed.
+"""Checks whether the service account of a login has been deleted when its token is renewed.
 
 The server reads the service account from the API server. ``system:auth-delegator`` does not allow that, so the fallback
 is another TokenReview of the login's JWT. The JWT is a reusable credential, and is stored only for that fallback.
@@ -6,57 +6,75 @@ is another TokenReview of the login's JWT. The JWT is a reusable credential, and
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from contextlib import suppress
 
 from ...framework import Auth
 from ...framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable
-from .api import TokenReviewer
+from .api import AccountDeleted, TokenReviewer
 from .config import Config
 from .tokens import ServiceAccount, parse
 
 _log = logging.getLogger(__name__)
-_NOT_CONFIRMED = (
-    "the Kubernetes API server did not confirm that the service account of this token still exists, so log in again; "
-    "see the server log for details"
-)
+_WARNING_INTERVAL_SECONDS = 60.0  # A cluster may renew thousands of tokens in this time.
+_CHECK_TIMEOUT_SECONDS = 5.0  # The token must not expire, nor its client give up, while the API server is silent.
+
+
+class UncheckedRenewals:
+    """Tells the operator that a mount renews tokens without a check."""
+
+    def __init__(self) -> None:
+        self._warned_at = float("-inf")
+
+    def warn(self, mount_point: str, problem: str, now: float) -> None:
+        """Log a warning, unless one was logged recently. ``now`` is the monotonic time."""
+        if now - self._warned_at >= _WARNING_INTERVAL_SECONDS:
+            self._warned_at = now
+            _log.warning("%s renews tokens without checking their service accounts: %s", mount_point, problem)
 
 
 async def data_for_renewal(server: TokenReviewer, account: ServiceAccount, jwt: str) -> dict[str, str]:
     """Return what ``check_account`` needs in ``Auth.internal``, after a successful TokenReview of ``jwt``."""
-    with suppress(LoginRefused, ServiceUnreachable):
-        if server.has_token and await server.exists(account):
+    if server.has_token:
+        with suppress(LoginRefused, ServiceUnreachable):
+            await server.confirm(account)
             return {}
     return {"jwt": jwt}
 
 
-async def check_account(server: TokenReviewer, config: Config, auth: Auth, now: float) -> None:
-    """Raise InvalidRequest unless the API server confirms the login's service account.
+async def check_account(server: TokenReviewer, config: Config, auth: Auth, now: float) -> str:
+    """Raise InvalidRequest if the API server reports that the login's service account is gone.
 
-    A failure only prevents this renewal. The token stays valid, so its client can try again after an outage.
+    Returns why the account could not be checked, or an empty string if it exists. A failed check must not prevent the
+    renewal, because clients then abandon the token, and running pods lose their leases.
     """
     try:
-        exists = await _account_exists(server, config, auth, now)
-    except (LoginRefused, ServiceUnreachable) as error:
-        _log.warning("the token of %s was not renewed: %s", auth.display_name, error.reason)
-        raise InvalidRequest(_NOT_CONFIRMED if isinstance(error, LoginRefused) else str(error)) from None
-    if not exists:
-        raise InvalidRequest("the service account of this token has been deleted, so the token cannot be renewed")
+        async with asyncio.timeout(_CHECK_TIMEOUT_SECONDS):
+            await _confirm_account(server, config, auth, now)
+    except AccountDeleted:
+        raise InvalidRequest(
+            "the service account of this token has been deleted, so the token cannot be renewed"
+        ) from None
+    except LoginRefused as error:
+        return f"allow the reviewer token to get service accounts ({error.reason})"
+    except ServiceUnreachable as error:
+        return error.reason
+    except TimeoutError:
+        return f"the API server did not respond within {_CHECK_TIMEOUT_SECONDS:g} seconds"
+    return ""
 
 
-async def _account_exists(server: TokenReviewer, config: Config, auth: Auth, now: float) -> bool:
-    """Raises LoginRefused or ServiceUnreachable if the API server does not say whether the account exists."""
-    jwt_problem = ""
+async def _confirm_account(server: TokenReviewer, config: Config, auth: Auth, now: float) -> None:
     if jwt := auth.internal.get("jwt"):
         try:
             await server.review(jwt, parse(jwt, config, "", now), "")
-        except LoginRefused as error:  # it may only have expired, and the permission may have been granted since
-            jwt_problem = f"the JWT of its login was not accepted ({error.reason}), and "
+        except AccountDeleted:
+            raise
+        except LoginRefused:
+            pass  # The JWT may have expired or lost its pod, and the permission may have been granted since the login.
         else:
-            return True
+            return
     # Tokens from earlier releases and from Vault have this metadata too.
     namespace, name, uid = (auth.meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
-    try:
-        return await server.exists(ServiceAccount(namespace, name, uid))
-    except LoginRefused as error:
-        raise LoginRefused(f"{jwt_problem}the reviewer token cannot get service accounts ({error.reason})") from None
+    await server.confirm(ServiceAccount(namespace, name, uid))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
@@ -11,6 +11,7 @@ from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.clients.ldap.threads import DirectoryThreads
 from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
 from ...framework.host.optional_packages import extra
+from ...framework.storage import ReadView
 from ...framework.wire import LINE, name_wire
 from ..members import is_safe_to_forward, normalize_username
 from .config import Config
@@ -71,6 +72,14 @@ class LoginRoutes(Members):
         user = await req.once(lambda: self._authenticate(config, username, auth.internal["password"]))
         policies, groups = await self.resolve_policies_and_groups(req.storage, username, user.groups)
         return replace(config.settings.renewed(auth, policies), group_aliases=groups)
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        config = await self.config(storage)
+        if config is None:
+            return None
+        return [*config.settings.token_policies, *await self.mapped_policies(storage, account[0], issued)]
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}

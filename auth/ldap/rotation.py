@@ -47,7 +47,7 @@ class LdapLogins(LoginRoutes):
         instead.
         """
         config, now = await self.config(storage), self.clock.time()
-        if config is None or not config.due or config.due > now:
+        if config is None or not config.due or not self.clock.is_due(config.due):
             return False
         if config.schedule.missed_window(config.due, now):
             _log.warning("%s: the rotation window for bindpass was missed", self.context.mount_point)

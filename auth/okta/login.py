@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated, Any
 
@@ -90,6 +90,14 @@ class OktaLogins(Members, ConfigRoutes):
         user = await req.once(lambda: self._authenticate(req, config, p))
         policies, groups = await self.resolve_policies_and_groups(req.storage, p.username, user.groups or ())
         return replace(config.settings.renewed(auth, policies), group_aliases=groups)
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        config = await self.config(storage)
+        if config is None:
+            return None
+        return [*config.settings.token_policies, *await self.mapped_policies(storage, account[0], issued)]
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}

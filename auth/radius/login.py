@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Annotated, Any
 
 from ...framework import Auth, Field, Params, Request, Response, update
@@ -65,6 +65,14 @@ class RadiusLogins(Users, ConfigRoutes):
         username = auth.internal["username"]
         await req.once(lambda: self._authenticate(config, username, auth.internal["password"]))
         return config.settings.renewed(auth, await self._user_policies(req.storage, config, username))
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        config = await self.config(storage)
+        if config is None:
+            return None
+        return [*config.settings.token_policies, *await self._user_policies(storage, config, account[0])]
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}

@@ -6,6 +6,7 @@ import asyncio
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from .. import terminal
 from ..command import ONE, Command
 from ..errors import CommandError
 from ..flags import Flag
@@ -52,7 +53,10 @@ async def _fetch_files(run: Invocation, *, secrets: bool) -> tuple[Files, Files]
     api = HttpApi(run.client)
     try:
         exporter = Exporter(api, in_namespace=api.namespace not in ("", "root/"))
-        return await exporter.files(), await exporter.secrets() if secrets else {}
+        files = await exporter.files()
+        for warning in exporter.warnings:
+            terminal.warn(warning)
+        return files, await exporter.secrets() if secrets else {}
     finally:
         api.close()
 

@@ -43,7 +43,7 @@ def export(run: Invocation) -> int:
         raise CommandError(f"No value found at {location.path('data')}")
     converted = {name: values.encode_json(value) for name, value in data.items() if not isinstance(value, str)}
     try:
-        text = dotenv.render(dict(sorted((data | converted).items())))
+        text = dotenv.render(dict(sorted((data | converted).items())), terminal.warn)
     except dotenv.DotenvError as error:
         raise CommandError(f"Cannot export {location.path('data')}: {error}", 1) from None
     if converted:

@@ -14,7 +14,7 @@ from ..invocation import Invocation
 # The Vault CLI's key order. Optional keys are omitted if the server omits them.
 _SEAL_KEYS = ("type", "initialized", "sealed", "t", "n", "progress", "nonce", "version")
 _OPTIONAL_KEYS = ("commit_date", "migration", "cluster_name", "cluster_id", "recovery_seal", "storage_type",
-                  "build_date", "removed_from_cluster", "caveau_version")  # fmt: skip
+                  "build_date", "removed_from_cluster", "caveau_version", "time_in_doubt")  # fmt: skip
 _STORAGE_PROBLEMS = {
     "storage_damaged": "Storage Damaged",
     "storage_writes_failing": "Storage Writes Failing",
@@ -47,6 +47,11 @@ def status(run: Invocation) -> int:
         raise CommandError(str(e), code) from e
     if any(map(seal.get, _STORAGE_PROBLEMS)):
         terminal.warn("\nThis server has a storage problem. Run `caveau operator verify` to see how to fix it.")
+    if seal.get("time_in_doubt"):
+        terminal.warn(
+            "\nThe server's clock has jumped, so purges and rotations are paused for up to an hour. If its time is "
+            "right, run `caveau write -f sys/clock/confirm`."
+        )
     if code and sys.stdout.isatty():
         from ..hints import hint_for_seal_status
 
@@ -104,6 +109,8 @@ def _status_rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str
         if seal.get(key)
     ]  # fmt: skip
     rows += [(title, True) for key, title in _STORAGE_PROBLEMS.items() if seal.get(key)]
+    if seal.get("time_in_doubt"):
+        rows.append(("Time In Doubt", True))
     if "version" in seal:
         rows.append(("HA Enabled", _is_ha_enabled(seal, leader)))
     if leader.get("ha_enabled"):

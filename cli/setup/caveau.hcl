@@ -31,7 +31,7 @@ initialize "setup" {
   request "policy" {
     operation = "update"
     path      = "sys/policies/acl/admin"
-    data      = { policy = "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"patch\", \"delete\", \"list\", \"scan\", \"subscribe\", \"sudo\"] }" }
+    data      = { policy = "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"patch\", \"delete\", \"list\", \"scan\", \"subscribe\", \"sudo\"] subscribe_event_types = [\"*\"] }" }
   }
   request "passwords" {
     operation = "update"

@@ -83,12 +83,15 @@ class LocalServer:
 
     def check_login(self, password: str) -> None:
         """Log in as ``admin``, up to the MFA prompt if there is one, and log out again. Raises APIError."""
+        if self._request("GET", "auth/userpass/users/admin")["token_bound_cidrs"]:
+            return  # the user may be meant to log in only from other machines
         response = self._client.with_settings(token="").write("auth/userpass/login/admin", {"password": password}) or {}
         if token := response["auth"]["client_token"]:
             try:
                 self._client.with_settings(token=token).request("GET", "sys/auth/userpass")
             finally:
-                self._client.write("auth/token/revoke", {"token": token})
+                if response["auth"]["token_type"] != "batch":  # those cannot be revoked
+                    self._client.write("auth/token/revoke", {"token": token})
 
     def enable_userpass(self) -> None:
         if "userpass/" not in self._request("GET", "sys/auth"):

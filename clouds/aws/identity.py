@@ -57,6 +57,7 @@ class AmbientCredentials:
         self._region, self._metadata, self._files_first = region, metadata, files_first
         self._profile, self._file, self._pod_role = profile, file, pod_role
         self._cached: ExpiringCredentials | None = None
+        self._resolved_at = 0.0
 
     async def get(self, clock: Clock, http: BaseHttpClient) -> Credentials | None:
         """Return the credentials, or None if there is no source. Raises ValueError if a source fails to provide
@@ -65,8 +66,9 @@ class AmbientCredentials:
         key, secret = os.environ.get("AWS_ACCESS_KEY_ID", ""), os.environ.get("AWS_SECRET_ACCESS_KEY", "")
         if key and secret and not (self._profile or _TOKEN_FILE_VARIABLE in self._pod_role):
             return Credentials(key, secret, os.environ.get("AWS_SESSION_TOKEN", ""))
-        if self._cached is None or clock.time() >= self._cached[1]:
-            self._cached = await self._resolve(clock.time(), http)
+        if self._cached is None or not self._resolved_at <= clock.time() < self._cached[1]:
+            self._resolved_at = clock.time()
+            self._cached = await self._resolve(self._resolved_at, http)
         return self._cached and self._cached[0]
 
     async def _resolve(self, now: float, http: BaseHttpClient) -> ExpiringCredentials | None:

@@ -87,14 +87,14 @@ class AzureClient:
     async def _get_token(self, api: str, audience: str) -> str:
         """Return an access token for an API. It is cached until shortly before it expires."""
         token, refresh_at = self._tokens.get(audience, ("", 0.0))
-        if refresh_at > self._clock.time():
+        if refresh_at > self._clock.monotonic():
             return token
         try:
             response = await self._fetch_token(api, audience)
         except json_api.ApiError as error:
             raise json_api.NoToken("Azure", error) from None
         token, lifetime = json_api.access_token("Azure", response)
-        self._tokens[audience] = token, self._clock.time() + lifetime - _EXPIRY_MARGIN_SECONDS
+        self._tokens[audience] = token, self._clock.monotonic() + lifetime - _EXPIRY_MARGIN_SECONDS
         return token
 
     async def _fetch_token(self, api: str, audience: str) -> Mapping[str, Any]:

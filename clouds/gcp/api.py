@@ -136,7 +136,7 @@ class GoogleClient:
 
     async def _get_access_token(self) -> str:
         """Return an access token. It is cached until shortly before it expires."""
-        now = self._clock.time()
+        now = self._clock.monotonic()
         if self._refresh_at <= now:
             key = self.config.credentials
             try:

@@ -196,7 +196,7 @@ class PasswordRotator(ABC, Generic[R]):
         """
 
         def is_not_due(record: R) -> bool:
-            return not 0 < record.due <= self.engine.clock.time()
+            return not (record.due and self.engine.clock.is_due(record.due))
 
         async def check_schedule(view: View) -> bool:
             record, now = await self.load_record(view, name), self.engine.clock.time()

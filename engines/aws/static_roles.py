@@ -179,7 +179,7 @@ class StaticRoleRoutes(ConfigRoutes):
         None.
         """
         role, now = await self.static_role(view, name), self.clock.time()
-        if role is None or role.due > now:
+        if role is None or not self.clock.is_due(role.due):
             return None
         if role.missed_window(role.due, now):
             _log.warning("the window to rotate the access key of the static role %s was missed", name)

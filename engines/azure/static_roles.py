@@ -213,7 +213,7 @@ class StaticRoleRoutes(CredentialRoutes):
         try:
             async with self.locks(f"static-roles/{name}"):
                 role = await self.current_static_role(name)
-                if role is None or not 0 < role.due <= self.clock.time():
+                if role is None or not role.due or not self.clock.is_due(role.due):
                     return
                 if role.secrets and role.secrets[-1]["starts"] == role.due:
                     self._notify_rotation(name)

@@ -77,7 +77,7 @@ class Provisioning(KeyRoutes):
         if account is None:
             await super().due(storage, id)
             return
-        if len(account.keys) < 2 or self.clock.time() < account.renewed + KEY_PROPAGATION_SECONDS:
+        if len(account.keys) < 2 or not self.clock.is_due(account.renewed + KEY_PROPAGATION_SECONDS):
             return
         google = await self.google(storage)
         try:

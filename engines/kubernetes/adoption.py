@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from dataclasses import fields
 from typing import Any
@@ -10,6 +9,7 @@ from typing import Any
 from ...framework import Engine
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.clients.kubernetes_api import path_of
+from ...framework.clock import system_time
 from ...framework.errors import InvalidRequest
 from ...framework.stored_record import tuples
 from ...framework.toolkit.stored_config import KEY
@@ -36,7 +36,7 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
             await new.put(f"role/{name}", role.dump())
             try:
                 role.check()
-                await validate_role_syntax(role, time.time())
+                await validate_role_syntax(role, system_time())
             except InvalidRequest as error:
                 new.warn(key, f"it was migrated, but must be corrected: {error}")
     for key in old.keys("wal/"):

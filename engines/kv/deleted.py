@@ -150,7 +150,7 @@ class DeletedRoutes(SecretTransfer):
         """Purge the deleted secret of the scheduled task ``id`` if its retention period has expired."""
         path = id.removeprefix(_RECORD_PREFIX)
         raw = await storage.get(_RECORD_PREFIX + path)
-        if raw is not None and _decode_record(raw)[0] <= self.clock.time():
+        if raw is not None and self.clock.is_due(_decode_record(raw)[0]):
             await self._purge(storage, path)
 
     async def _load_deleted(self, storage: ReadView, path: str) -> tuple[int, Secret]:

@@ -6,6 +6,7 @@ issuer of each is derived from the certificate itself.
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_network
@@ -26,12 +27,12 @@ from . import pem
 from .acme.adoption import adopt_acme
 from .aia import Urls
 from .authorities import USAGES, Authorities, Issuer, Key, new_key, without_crl_signing
-from .crl_builder import Revocation
 from .crl_store import DEFAULTS
 from .crl_store import SETTINGS as CRL_SETTINGS
 from .imports import merge_bundle
-from .issuance import issuing_authority_id, resolve_authority_id
 from .issuers import URL_FIELDS
+from .revocation_records import COPY, Revocation
+from .revocation_store import index_folders
 from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
 from .store import CERTIFICATES, CLUSTER, CRLS, REVOKED, ROLES, URLS, storage_name
 from .tidy import AutoTidyFields
@@ -87,6 +88,7 @@ async def adopt(engine: Pki, old: OldMount, new: NewMount) -> None:
     revoked = (storage_key.replace("revoked/", "certs/", 1) for storage_key in old.keys("revoked/"))
     stored = sum(1 for _ in old.keys("certs/")) + sum(old.get(storage_key) is None for storage_key in revoked)
     await new.count("certificates", stored, CERTIFICATES)
+    await new.run(engine.catch_up)
     await adopt_acme(engine, authorities, old, new)
 
 
@@ -226,14 +228,16 @@ async def _adopt_revocations(authorities: Authorities, old: OldMount, new: NewMo
         with skip_on_error(new, f"cert/{name}"):
             stored = old.json(storage_key)
             der = decode(stored["certificate_bytes"])
-            certificate = x509.load_der_x509_certificate(der)
-            authority = resolve_authority_id(authorities, certificate, issuing_authority_id(certificate))
-            revocation = Revocation(_revocation_time(stored), authority)
-            await new.put(REVOKED + name, revocation.encode())
-            await new.put(revocation.index_key(name), b"-")
-            if old.get(storage_key.replace("revoked/", "certs/", 1)) is None:
+            folders = index_folders(authorities, x509.load_der_x509_certificate(der))
+            if (stored_der := old.get(storage_key.replace("revoked/", "certs/", 1))) is None:
                 await new.put(CERTIFICATES + name, der)
-            changed[authority] = name
+            own_certificate = "" if stored_der in (None, der) else base64.b64encode(der).decode()
+            revocation = Revocation(_revocation_time(stored), folders[0], 0, own_certificate)
+            await new.put(REVOKED + name, Revocation.encode_record([revocation]))
+            for folder in folders:
+                value = revocation.index_value if folder == revocation.authority else COPY
+                await new.put(revocation.index_key(name, folder), value)
+                changed[folder] = name
     for authority, name in changed.items():
         await new.put(f"{CRLS}{authority}/changed", name.encode())
     await _continue_crl_numbers(authorities, old, new)

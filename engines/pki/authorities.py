@@ -15,6 +15,7 @@ from typing import Any, TypeVar, cast
 import orjson
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.hashes import Hash, HashAlgorithm
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
@@ -128,9 +129,28 @@ class Issuer:
         return subject_key_identifier(self.certificate)
 
     @cached_property
+    def ca(self) -> tuple[x509.Name, bytes]:
+        """The name and the public key, which identify a CA. A renewed or cross-signed CA has several issuers."""
+        return self.subject, self.spki
+
+    @cached_property
     def authority(self) -> str:
-        """Id for the subject and key. Issuers with the same id (certificates of the same CA) share a CRL."""
+        """The ID of the name and the key identifier, by which clients choose a CRL. It does not identify the CA."""
         return authority_id(self.certificate.subject, self.key_identifier)
+
+    def has_issued(self, certificate: x509.Certificate) -> bool:
+        """Return whether the CA of this issuer has signed ``certificate``."""
+        name = certificate.issuer
+        if name != self.subject:
+            return False
+        parent = self.certificate
+        if name.public_bytes() != self.subject.public_bytes():
+            # Another tool has encoded the name with other string types. Many clients ignore that, but the library
+            # verifies a signature only with a certificate that has exactly the same name.
+            validity = parent.not_valid_before_utc, parent.not_valid_after_utc
+            builder = x509.CertificateBuilder(name, name, parent.public_key(), 1, *validity)
+            parent = builder.sign(Ed25519PrivateKey.generate(), None)
+        return is_issued_by_parent(parent, certificate)
 
     @cached_property
     def _hashes(self) -> dict[str, tuple[bytes, bytes]]:
@@ -204,9 +224,17 @@ class Authorities:
             (issuer for issuer in self.issuers.values() if issuer.name == ref != ""), None
         )
 
-    def issuer_of_authority(self, authority: str) -> Issuer | None:
-        """Return one of the issuers with this authority ID, or None."""
-        return next((issuer for issuer in self.issuers.values() if issuer.authority == authority), None)
+    def issuers_of_authority(self, authority: str) -> list[Issuer]:
+        return [issuer for issuer in self.issuers.values() if issuer.authority == authority]
+
+    def issuers_of_ca(self, issuer: Issuer) -> list[Issuer]:
+        """Return all issuers with the name and the key of ``issuer``."""
+        return [other for other in self.issuers.values() if other.ca == issuer.ca]
+
+    def issuers_of_certificate(self, certificate: x509.Certificate) -> list[Issuer]:
+        """Return all issuers of the CA that has signed ``certificate``."""
+        signer = next((issuer for issuer in self.issuers.values() if issuer.has_issued(certificate)), None)
+        return self.issuers_of_ca(signer) if signer else []
 
     def require_issuer(self, ref: str) -> Issuer:
         """Like ``issuer``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
@@ -438,10 +466,18 @@ def subject_key_identifier(certificate: x509.Certificate) -> bytes:
 
 
 def authority_id(name: x509.Name, key_identifier: bytes) -> str:
-    """Return the ID of the CA with this subject and key identifier. It can be computed from any certificate it
-    issued.
-    """
     return hashlib.sha256(name.public_bytes() + key_identifier).hexdigest()[:32]
+
+
+def claimed_authority(certificate: x509.Certificate) -> str:
+    """Return the ``authority_id`` of the name and the key identifier that a certificate states for its issuer."""
+    try:
+        key_id = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
+    except (x509.ExtensionNotFound, ValueError):
+        key_id = None
+    if key_id is None and certificate.issuer == certificate.subject:
+        key_id = subject_key_identifier(certificate)
+    return authority_id(certificate.issuer, key_id or b"")
 
 
 def format_serial(number: int) -> str:

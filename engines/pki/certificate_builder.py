@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import secrets
-from time import time
 
 from cryptography import x509
 
+from ...framework.clock import system_time
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from . import der
@@ -117,7 +117,7 @@ def new_serial() -> int:
     It consists of a timestamp followed by 118 random bits. Consecutively issued certificates therefore have adjacent
     storage keys, which reduces the data written per certificate to a quarter.
     """
-    return (1 << 40 | int(time() * 256)) << 118 | secrets.randbits(118)
+    return (1 << 40 | int(system_time() * 256)) << 118 | secrets.randbits(118)
 
 
 def alternative_names(names: Names, subject: x509.Name) -> Extensions:

@@ -19,6 +19,7 @@ from .authorities import DEFAULT
 from .conditional_requests import conditional
 from .crl_store import DELTA, WHOLE, CrlStore
 from .keypairs import PublicKey, key_type_and_bits
+from .revocation_store import parse_certificate
 from .store import CERTIFICATES, REVOKED, storage_name
 
 _DER, _PEM = "application/pkix-cert", "application/pem-certificate-chain"
@@ -86,12 +87,12 @@ class CertRoutes(CrlStore):
         der = await self.stored_der(req.storage, p.serial)
         if der is None:
             raise NotFound
-        revocation = await self.revocation(req.storage, storage_name(p.serial))
-        if revocation is None:
+        certificate = parse_certificate(der)
+        if certificate is None or (revocation := await self.revocation_of(req.storage, certificate)) is None:
             return _certificate_data(der)
-        issuers = (await self.authorities(req.storage)).issuers.values()
-        issuer_ids = [issuer.id for issuer in issuers if issuer.authority == revocation.authority]
-        return {**_certificate_data(der, revocation.time), **({"issuer_id": issuer_ids[0]} if issuer_ids else {})}
+        issuers = (await self.authorities(req.storage)).issuers_of_certificate(certificate)
+        issuers.sort(key=lambda issuer: issuer.authority != revocation.authority)
+        return {**_certificate_data(der, revocation.time), **({"issuer_id": issuers[0].id} if issuers else {})}
 
     @read("cert/{serial:segment}/raw", auth=False)
     async def read_der(self, req: Request, p: Serial) -> Response:

@@ -5,19 +5,16 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 
-import orjson
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 from ...framework.records import dataclass
-from ...framework.stored_record import from_stored
 from . import der, signature_algorithms
 from .aia import distribution_points
 from .authorities import Issuer
 from .keypairs import PrivateKey
 from .pem import encode
 from .signature_algorithms import Algorithm
-from .store import REVOKED_BY
 from .x509_extensions import Extensions, extension_list
 
 REASONS = {
@@ -35,33 +32,6 @@ _ENTRIES_PER_CHUNK = 1000
 _BACKDATE_SECONDS = 30
 """CRLs are backdated by this many seconds, like certificates. A client with a slow clock would reject a CRL that is not
 yet valid, and with it every certificate."""
-
-
-@dataclass(frozen=True, slots=True)
-class Revocation:
-    """A stored revocation: its time in seconds since the epoch, the ID of the issuing CA, and the reason code."""
-
-    time: float
-    authority: str
-    reason: int = 0
-
-    @classmethod
-    def decode(cls, raw: bytes) -> Revocation:
-        return from_stored(cls, orjson.loads(raw))
-
-    @classmethod
-    def from_index_key(cls, key: str) -> Revocation:
-        """Parse the result of ``index_key``, which has the time in whole seconds."""
-        _, authority, name = key.split("/")
-        _, time, *reason = name.split(".")
-        return cls(int(time), authority, *map(int, reason))
-
-    def encode(self) -> bytes:
-        return orjson.dumps([self.time, self.authority, self.reason])
-
-    def index_key(self, name: str) -> str:
-        """Return the storage key that adds the certificate ``name`` to the CRL of its authority."""
-        return f"{REVOKED_BY}{self.authority}/{name}.{int(self.time)}{f'.{self.reason}' if self.reason else ''}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,11 +103,10 @@ def build_entry(name: str) -> x509.RevokedCertificate:
     return revoked_certificate(_parse_serial(serial), int(time), extensions)
 
 
-def revocations_missing_from(base_crl: bytes, time: int, names: Iterable[str]) -> list[str]:
-    """Return the revocations in ``names`` (see ``build_entry``) made at or after ``time`` that ``base_crl`` lacks."""
-    recent = [name for name in names if int(name.split(".")[1]) >= time]
-    listed_serials = {revoked.serial_number for revoked in x509.load_der_x509_crl(base_crl)} if recent else ()
-    return [name for name in recent if _parse_serial(name.split(".")[0]) not in listed_serials]
+def revocations_missing_from(base_crl: bytes, names: Iterable[str]) -> list[str]:
+    """Return the revocations in ``names`` (see ``build_entry``) that ``base_crl`` lacks."""
+    listed_serials = {revoked.serial_number for revoked in x509.load_der_x509_crl(base_crl)}
+    return [name for name in names if _parse_serial(name.split(".")[0]) not in listed_serials]
 
 
 def _parse_serial(serial: str) -> int:

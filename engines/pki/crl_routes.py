@@ -127,7 +127,7 @@ class CrlRoutes(CrlStore):
         return settings
 
     async def _rebuild_crls(self, storage: ReadView, kind: str) -> None:
-        """Rebuild the CRL (``kind`` is ``WHOLE`` or ``DELTA``) of every CA that can sign one."""
+        """Rebuild every CRL (``kind`` is ``WHOLE`` or ``DELTA``) that an issuer can sign."""
         authorities = await self.authorities(storage)
         rebuilt = set()
         for issuer in authorities.issuers.values():

@@ -1,6 +1,7 @@
 """The stored CRLs of a mount. A CRL that is out of date is rebuilt when it is requested.
 
-    crl/<authority>/state     JSON: the last CRL number; number, begin and end of each CRL; the settings used
+    crl/<authority>/state     JSON: the last CRL number; number, begin and end of each CRL; the settings and
+                              the issuers that they were built for
     crl/<authority>/whole     the complete CRL, in DER
     crl/<authority>/delta     the delta CRL, in DER
     crl/<authority>/changed   the last change, if the complete CRL is older
@@ -26,11 +27,13 @@ from ...framework.concurrency.offload import run_in_thread
 from ...framework.engine import Context
 from ...framework.errors import CaveauError, CorruptEntry, InvalidRequest
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import get_intact
 from ...framework.wire import parse_duration
 from . import crl_builder
 from .authorities import CRL_SIGNING, Authorities, Issuer
 from .crl_builder import CrlContents
 from .issuance import IssuanceBase
+from .revocation_store import foreign_entries
 from .signature_algorithms import named_algorithm, run_signing_in_thread
 from .store import CRLS, REVOKED_BY
 
@@ -43,10 +46,8 @@ DEFAULTS: dict[str, Any] = {
     "ocsp_expiry": "12h", "max_crl_entries": -1,
 }  # fmt: skip
 WHOLE, DELTA = "whole", "delta"
+_CLOCK_TOLERANCE_SECONDS = 5
 _RETRY_INTERVAL_SECONDS = 60  # Delay before a failed build is retried, while the stored CRL is valid.
-_DELTA_OVERLAP_SECONDS = 600
-"""Delta CRLs also consider revocations from this many seconds before the complete CRL was built, which may have missed
-them: a revocation is committed after its timestamp, and listing all revocations takes time."""
 
 
 class CannotSign(InvalidRequest):
@@ -58,8 +59,8 @@ class CrlStore(IssuanceBase):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._build_locks: dict[str, asyncio.Lock] = {}  # By CA ID.
-        self._last_failure: dict[str, float] = {}  # Time of the last failed build, by CA ID.
+        self._build_locks: dict[str, asyncio.Lock] = {}  # By authority ID.
+        self._last_failure: dict[str, float] = {}  # Time of the last failed build, by authority ID.
 
     async def crl_settings(self, storage: ReadView) -> dict[str, Any]:
         return {**DEFAULTS, **await self.settings(storage, SETTINGS)}
@@ -81,7 +82,7 @@ class CrlStore(IssuanceBase):
                     raise
                 return stored
             except CaveauError as error:  # For example, an external key is unreachable.
-                self._last_failure[issuer.authority] = self.clock.time()
+                self._last_failure[issuer.authority] = self.clock.monotonic()
                 if force or (stored := await self._fresh_crl(storage, issuer, kind)) is None:
                     raise
                 _log.warning(
@@ -108,9 +109,16 @@ class CrlStore(IssuanceBase):
         grace = (built["ends"] - built["begins"]) / 2
         if settings["auto_rebuild"]:
             grace = parse_duration(settings["auto_rebuild_grace_period"])
-        if now < self._last_failure.get(issuer.authority, -_RETRY_INTERVAL_SECONDS) + _RETRY_INTERVAL_SECONDS:
+        failed_at = self._last_failure.get(issuer.authority)
+        has_failed = failed_at is not None and self.clock.monotonic() < failed_at + _RETRY_INTERVAL_SECONDS
+        if has_failed:
             grace = 0
-        if now >= built["ends"] - grace:
+        # A CRL from an earlier release names no issuers, and is good enough only while it cannot be replaced.
+        issuer_ids = _issuer_ids(await self.authorities(storage), issuer)
+        if state[WHOLE].get("issuers", issuer_ids if has_failed else None) != issuer_ids:
+            return None
+        # Clients reject a CRL from a clock that was ahead.
+        if not built["begins"] - _CLOCK_TOLERANCE_SECONDS <= now < built["ends"] - grace:
             return None
         if await storage.get(prefix + "changed") is not None:
             if not settings["auto_rebuild"]:
@@ -124,14 +132,16 @@ class CrlStore(IssuanceBase):
     async def _build_crls(self, storage: ReadView, issuer: Issuer, kind: str) -> dict[str, bytes]:
         """Build and store the complete and the delta CRL, and return them by kind.
 
-        With ``auto_rebuild``, a request for the delta CRL reuses the stored complete CRL if the settings are unchanged.
+        With ``auto_rebuild``, a request for the delta CRL reuses the stored complete CRL, unless the settings or the
+        CA's issuers have changed.
         """
         prefix = f"{CRLS}{issuer.authority}/"
         changed = await storage.get(prefix + "changed")
         authorities, settings = await self.authorities(storage), await self.crl_settings(storage)
         self.crl_signer(authorities, issuer)
         # fails unless this is the active node
-        state = await self.transact(partial(_reserve_crl_numbers, prefix=prefix))
+        state = await self.transact(partial(_reserve_crl_numbers, authorities=authorities, issuer=issuer))
+        await self.complete_index(storage, authorities, issuer)
         revoked = [] if settings["disable"] else await self._list_revocations(storage, issuer)
         if 0 <= settings["max_crl_entries"] < len(revoked):
             raise InvalidRequest(f"{len(revoked)} certificates are revoked, which is more than max_crl_entries allows")
@@ -143,21 +153,17 @@ class CrlStore(IssuanceBase):
             kind == DELTA and settings["auto_rebuild"] and state["settings"] == _invalidating_settings(settings)
         )
         delta_revocations: list[str] = []
-        if delta_only and WHOLE in state:
+        issuer_ids = _issuer_ids(authorities, issuer)
+        if delta_only and state.get(WHOLE, {}).get("issuers") == issuer_ids:
             base_crl = await storage.get(prefix + WHOLE) or b""
-            delta_revocations = await run_in_thread(
-                crl_builder.revocations_missing_from,
-                base_crl,
-                int(state[WHOLE]["begins"]) - _DELTA_OVERLAP_SECONDS,
-                revoked,
-            )
+            delta_revocations = await run_in_thread(crl_builder.revocations_missing_from, base_crl, revoked)
         else:
             entries = await _build_entries(revoked)
             contents = CrlContents(
                 state["number"] - 1, now, next_update, entries, deltas=urls.delta_crl_distribution_points
             )
             built[WHOLE] = await self.sign_crl(authorities, issuer, contents)
-            state[WHOLE] = {"number": state["number"] - 1, "begins": now, "ends": next_update}
+            state[WHOLE] = {"number": state["number"] - 1, "begins": now, "ends": next_update, "issuers": issuer_ids}
         contents = CrlContents(
             state["number"], now, next_update, await _build_entries(delta_revocations), state[WHOLE]["number"]
         )
@@ -187,10 +193,9 @@ class CrlStore(IssuanceBase):
         return await run_signing_in_thread(key, crl_builder.sign, contents, signer, key, algorithm)
 
     def crl_signer(self, authorities: Authorities, issuer: Issuer) -> Issuer:
-        """Return ``issuer`` or another issuer of the same authority that may sign CRLs; raises CannotSign."""
-        siblings = (candidate for candidate in authorities.issuers.values() if candidate.authority == issuer.authority)
-        for candidate in (issuer, *siblings):
-            if can_sign_crls(authorities, candidate):
+        """Return ``issuer`` or another issuer that may sign the same CRL; raises CannotSign."""
+        for candidate in (issuer, *authorities.issuers_of_ca(issuer)):
+            if candidate.authority == issuer.authority and can_sign_crls(authorities, candidate):
                 return candidate
         raise CannotSign(  # "vault pki health-check" matches the start of this message.
             f"unable to find CRL for issuer {issuer.id}: it cannot sign any, because it has no key in "
@@ -208,7 +213,8 @@ class CrlStore(IssuanceBase):
         for name in filterfalse(crl_builder.INDEX_NAME.fullmatch, names):
             if await storage.get(prefix + name) is None:  # a damaged name can also look like a folder
                 raise CorruptEntry(prefix + name)
-        return names
+        foreign = {key.removeprefix(prefix) for key in await foreign_entries(storage, issuer)}
+        return list(filterfalse(foreign.__contains__, names))
 
 
 async def _build_entries(revoked: Sequence[str]) -> list[x509.RevokedCertificate]:
@@ -230,10 +236,19 @@ def _invalidating_settings(settings: dict[str, Any]) -> list[Any]:
     return [settings[name] for name in ("disable", "expiry", "auto_rebuild", "enable_delta")]
 
 
-async def _reserve_crl_numbers(view: View, prefix: str) -> dict[str, Any]:
-    """Reserve the next two CRL numbers of an authority, and return the state of its CRLs."""
-    raw = await view.get(prefix + "state")
+def _issuer_ids(authorities: Authorities, issuer: Issuer) -> list[str]:
+    """Return the IDs of a CA's issuers. If they change, the CA may have revocations that its CRLs have not seen."""
+    return sorted(other.id for other in authorities.issuers_of_ca(issuer))
+
+
+async def _reserve_crl_numbers(view: View, authorities: Authorities, issuer: Issuer) -> dict[str, Any]:
+    """Reserve the next two CRL numbers of a CA, and return the state of the issuer's CRLs."""
+    raw = await view.get(key := f"{CRLS}{issuer.authority}/state")
     state: dict[str, Any] = {"number": 0, "settings": []} if raw is None else orjson.loads(raw)
+    # All CRLs of a CA share one sequence of numbers (RFC 5280, section 5.2.3).
+    for other in authorities.issuers_of_ca(issuer):
+        if other_state := await get_intact(view, f"{CRLS}{other.authority}/state"):
+            state["number"] = max(state["number"], orjson.loads(other_state)["number"])
     state["number"] += 2
-    view.put(prefix + "state", orjson.dumps(state))
+    view.put(key, orjson.dumps(state))
     return state

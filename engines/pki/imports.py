@@ -59,7 +59,7 @@ class ImportRoutes(CaGenerationBase):
         authorities, data = await run_in_thread(merge_bundle, before, bundle)
         for id_ in data["imported_issuers"] or ():
             issuer = authorities.issuers[id_]
-            if (revoked := await self.revocation_of(req.storage, authorities, issuer.certificate)) is not None:
+            if (revoked := await self.revocation_of(req.storage, issuer.certificate)) is not None:
                 authorities = authorities.with_issuer(issuer.as_revoked(revoked.time))
         if authorities is not before:
             self.save_authorities(req.storage, authorities)

@@ -1,4 +1,4 @@
-"""Signs, stores and revokes certificates, for the routes of this engine and for ACME.
+"""Signs and stores certificates, for the routes of this engine and for ACME.
 
 Route classes inherit from ``IssuanceBase``. Its methods run in the transaction of their ``storage`` argument, and raise
 InvalidRequest with a message that explains what to change.
@@ -13,7 +13,6 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
-from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
@@ -23,24 +22,16 @@ from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ..external_keys import private_key
 from . import certificate_builder, constraints, name_policy, pem, subject, x509_extensions
-from .authorities import (
-    Authorities,
-    Issuer,
-    Key,
-    authority_id,
-    format_serial,
-    is_issued_by_parent,
-    subject_key_identifier,
-)
+from .authorities import Authorities, Issuer, Key, format_serial
 from .certificate_builder import CertificateTemplate
-from .crl_builder import Revocation
 from .csr_parser import SigningRequest, parse_csr
 from .keypairs import PrivateKey, PublicKey, key_type_and_bits
 from .lifetimes import Lifetime, MountTtls, compute_validity, limit_to_issuer_expiry
 from .names import Names, host_name
+from .revocation_store import RevocationStore
 from .role_fields import FLAGS, KEY_TYPES_WITHOUT_BITS, RoleFields
 from .signature_algorithms import algorithm
-from .store import CERTIFICATES, CRLS, REVOKED, Cluster, Store, storage_name
+from .store import Cluster
 from .x509_extensions import Extensions
 
 __all__ = ["Cluster", "IssuanceBase", "IssuedCertificate"]
@@ -77,8 +68,8 @@ class RequestedValidity:
     not_after: str = ""
 
 
-class IssuanceBase(Store):
-    """Base class with the certificate signing and revocation logic that the routes share."""
+class IssuanceBase(RevocationStore):
+    """Base class with the certificate signing logic that the routes share."""
 
     async def parse_verified_csr(self, der: bytes) -> SigningRequest:
         """Parse a signing request, and verify its signature. Raises InvalidRequest."""
@@ -89,16 +80,6 @@ class IssuanceBase(Store):
         if not is_signed:
             raise InvalidRequest("request signature invalid: the CSR was modified, or was not signed with its own key")
         return csr
-
-    async def revoke_serial(self, storage: View, serial: str, reason: int = 0) -> float:
-        """Revoke the stored certificate with this serial number, unless it is already revoked.
-
-        Returns the revocation time in seconds since the epoch. ``reason`` is a code from ``crl_builder.REASONS``.
-        """
-        certificate = await self.stored_certificate(storage, serial)
-        if certificate is None:
-            raise InvalidRequest(f"certificate with serial {serial[:128]} not found.")
-        return await self.revoke_certificate(storage, certificate, reason)
 
     async def has_role(self, storage: ReadView, name: str) -> bool:
         return await self.role(storage, name) is not None
@@ -252,85 +233,6 @@ class IssuanceBase(Store):
             if system
             else MountTtls(32 * _SECONDS_PER_DAY, 32 * _SECONDS_PER_DAY)
         )
-
-    async def revoke_certificate(self, storage: View, certificate: x509.Certificate, reason: int = 0) -> float:
-        """Record the revocation of a certificate, and return the revocation time in seconds since the epoch.
-
-        If it is the certificate of one of the mount's issuers, that issuer can no longer issue certificates.
-        """
-        name, der_ = storage_name(format_serial(certificate.serial_number)), certificate.public_bytes(Encoding.DER)
-        claimed_authority, authorities = issuing_authority_id(certificate), await self.authorities(storage)
-        authority = resolve_authority_id(authorities, certificate, claimed_authority)
-        tbs_bytes = certificate.tbs_certificate_bytes  # The same certificate can have several valid signatures.
-        active = (issuer for issuer in authorities.issuers.values() if not issuer.revoked)
-        if revoked_issuers := [issuer for issuer in active if issuer.certificate.tbs_certificate_bytes == tbs_bytes]:
-            for issuer in revoked_issuers:
-                authorities = authorities.with_issuer(issuer.as_revoked(self.clock.time()))
-            self.save_authorities(storage, authorities)
-        previous = await self.revocation(storage, name)
-        if previous and previous.authority == authority:
-            return previous.time
-        # This is stricter than ``revocation_of``, whose guess would let one CA take over the revocation of another.
-        if previous and previous.authority != claimed_authority:
-            raise InvalidRequest(
-                "cannot revoke the certificate: a revoked certificate from another issuer has the same serial number"
-            )
-        if await storage.get(CERTIFICATES + name) is None:
-            self.store_certificate(storage, name, der_)  # tidy needs to know when it expires
-        if previous:  # It was revoked under a CA ID that no issuer has, so no CRL lists it yet.
-            storage.delete(previous.index_key(name))
-        revocation = Revocation(previous.time if previous else self.clock.time(), authority, reason)
-        storage.put(REVOKED + name, revocation.encode())
-        storage.put(revocation.index_key(name), b"-", new=True)
-        storage.put(f"{CRLS}{authority}/changed", name.encode())
-        return revocation.time
-
-    async def revocation_of(
-        self, storage: ReadView, authorities: Authorities, certificate: x509.Certificate
-    ) -> Revocation | None:
-        """Like ``revocation``, but ignore that of another CA's certificate with the same serial number."""
-        serial = format_serial(certificate.serial_number)
-        revocation = await self.revocation(storage, storage_name(serial))
-        claimed_authority = issuing_authority_id(certificate)
-        authority = resolve_authority_id(authorities, certificate, claimed_authority)
-        if revocation is None or revocation.authority in (claimed_authority, authority):
-            return revocation
-        if issuer := authorities.issuer_of_authority(revocation.authority):
-            return revocation if is_issued_by_parent(issuer.certificate, certificate) else None
-        # The issuer has been deleted, so assume that the stored certificate is the revoked one.
-        stored = await self.stored_certificate(storage, serial)
-        return None if stored and stored.tbs_certificate_bytes != certificate.tbs_certificate_bytes else revocation
-
-    async def revocation(self, storage: ReadView, name: str) -> Revocation | None:
-        """Return the revocation of a certificate, or None if it is not revoked. ``name``: from ``storage_name``."""
-        raw = await storage.get(REVOKED + name)
-        return None if raw is None else Revocation.decode(raw)
-
-
-def issuing_authority_id(certificate: x509.Certificate) -> str:
-    """Compute the ``authority_id`` of the issuer from the certificate alone."""
-    try:
-        key_id = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-    except (x509.ExtensionNotFound, ValueError):
-        key_id = None
-    if key_id is None and certificate.issuer == certificate.subject:
-        key_id = subject_key_identifier(certificate)
-    return authority_id(certificate.issuer, key_id or b"")
-
-
-def resolve_authority_id(authorities: Authorities, certificate: x509.Certificate, claimed_authority: str) -> str:
-    """Return the ID of the CA in this mount that issued ``certificate``, falling back to ``claimed_authority``.
-
-    If no issuer has that ID, for example because the certificate lacks an authority key identifier, the issuer is found
-    by verifying the signature.
-    """
-    if authorities.issuer_of_authority(claimed_authority):
-        return claimed_authority
-    issuers = authorities.issuers.values()
-    return next(
-        (issuer.authority for issuer in issuers if is_issued_by_parent(issuer.certificate, certificate)),
-        claimed_authority,
-    )
 
 
 def _verifies_quickly(key: PublicKey) -> bool:

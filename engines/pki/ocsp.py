@@ -20,8 +20,8 @@ from ...framework.records import dataclass
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
 from ...framework.wire import parse_duration
-from .authorities import DEFAULT, Authorities, Issuer, format_serial, is_issued_by_parent
-from .crl_builder import REASONS, Revocation
+from .authorities import DEFAULT, Authorities, Issuer, format_serial
+from .crl_builder import REASONS
 from .crl_store import SETTINGS, CrlStore
 from .der import utc_datetime
 from .keypairs import PrivateKey
@@ -77,7 +77,7 @@ class OcspRoutes(CrlStore):
         cached = self._response_cache.get(body)
         if (
             cached is not None
-            and cached.expires_at > self.clock.time()
+            and 0 < cached.expires_at - self.clock.time() <= _CACHE_TTL_SECONDS
             and cached.dependencies == await self._read_dependencies(storage, cached.serial)
         ):
             return Response(body=cached.body, content_type=_CONTENT_TYPE)
@@ -105,7 +105,7 @@ class OcspRoutes(CrlStore):
         serial = storage_name(format_serial(request.serial_number))
         dependencies = await self._read_dependencies(storage, serial)
         now, ttl = self.clock.time(), parse_duration(settings["ocsp_expiry"])
-        revocation = await self._revocation_by(storage, authorities, subject, serial) if subject else None
+        revocation = await self.revocation_by(storage, authorities, subject, serial) if subject else None
         builder = ocsp.OCSPResponseBuilder().add_response_by_hash(
             issuer_name_hash=request.issuer_name_hash,
             issuer_key_hash=request.issuer_key_hash,
@@ -131,24 +131,6 @@ class OcspRoutes(CrlStore):
             )
         return Response(body=signed, content_type=_CONTENT_TYPE)
 
-    async def _revocation_by(
-        self, storage: ReadView, authorities: Authorities, ca: Issuer, serial: str
-    ) -> Revocation | None:
-        """Return the revocation of a serial number, unless it is for a certificate of another CA.
-
-        OCSP identifies a CA by its name and key. Comparing authority IDs is not enough, because a CA gets a new ID if
-        its certificate is reissued with another key identifier.
-        """
-        revocation = await self.revocation(storage, serial)
-        if revocation is None or revocation.authority == ca.authority:
-            return revocation
-        if issuer := authorities.issuer_of_authority(revocation.authority):
-            return revocation if (issuer.subject, issuer.spki) == (ca.subject, ca.spki) else None
-        # The issuer has been deleted, so only the certificate can show that it was another CA. If two CAs have used
-        # this serial number, the revocation then applies to the certificate that was stored first.
-        certificate = await self.stored_certificate(storage, serial)
-        return None if certificate and not is_issued_by_parent(ca.certificate, certificate) else revocation
-
     async def _read_dependencies(self, storage: ReadView, serial: str) -> tuple[bytes | None, ...]:
         """Return the stored values that a response depends on. ``serial`` is in the form of ``storage_name``."""
         return await storage.get(REVOKED + serial), await storage.get(AUTHORITIES), await storage.get(SETTINGS)
@@ -165,7 +147,7 @@ def _find_ocsp_signer(authorities: Authorities, subject: Issuer | None) -> Issue
     if subject is None:
         candidates = [default] if (default := authorities.issuer(DEFAULT)) else []
     else:
-        candidates = [issuer for issuer in authorities.issuers.values() if issuer.authority == subject.authority]
+        candidates = [subject, *authorities.issuers_of_ca(subject)]
     signers = (issuer for issuer in candidates if "ocsp-signing" in issuer.usage and issuer.key_id in authorities.keys)
     return next(signers, None)
 

@@ -1,64 +1,40 @@
 """Checks and rebuilds revocations and CRLs after storage damage. See ``store.py`` for the keys.
 
-A revocation is stored twice, as a record and as the name of an index entry, so either can replace the other. They can
-disagree: a revocation moves to another authority if its CA is replaced and the certificate is revoked again, and an
-outdated page can bring back its former entries.
-
-A lost entry is rebuilt from the best version that is left. The repair reports lost writes, unless all versions agree,
-one of them is an intact entry, and their authority has an issuer.
+A revocation is stored twice, in the record of its serial number and as an index entry, so either can replace the other.
+A repair only adds: a record gains each revocation that the index has, and the index each one that a record has. It
+reports lost writes unless a serial number has exactly one revocation, and that comes from an intact entry.
 """
 
 from __future__ import annotations
 
-from enum import IntEnum, auto
-from typing import NamedTuple
+from collections.abc import Sequence
 
 import orjson
 
 from ...framework.repair import Fate, LostEntry, RepairRules
 from ...framework.storage import ReadView
-from ...framework.toolkit.intact_reads import get_intact, is_stored
-from .authorities import Authorities
-from .crl_builder import INDEX_NAME, Revocation
-from .store import AUTHORITIES, CERTIFICATES, CRLS, REVOKED, REVOKED_BY
+from ...framework.toolkit.intact_reads import IntactView, get_intact, is_stored
+from .crl_builder import INDEX_NAME
+from .revocation_records import COPY, Revocation, serial_of
+from .revocation_store import mark_changed, read_revocations
+from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_BY
 
 _NAMES_PER_SERIAL = 8
-"""A certificate has one name in the index, but damaged ones may precede it."""
-
-
-class _Source(IntEnum):
-    """Where a version of a revocation was found, from the least to the most reliable."""
-
-    DAMAGED_INDEX = auto()
-    OLDER_COPY = auto()
-    INDEX = auto()
-    RECORD = auto()
-
-
-class _Version(NamedTuple):
-    """A better version compares greater. A revocation moves only away from an authority that has no issuer."""
-
-    has_issuer: bool
-    source: _Source
-    index_key: str
-    revocation: Revocation
+"""A certificate has one name in a folder of the index, but damaged ones may precede it."""
 
 
 class PkiRules(RepairRules):
     async def missing(self, storage: ReadView, key: str) -> list[str]:
         if not key.startswith((REVOKED, REVOKED_BY)):
             return []
-        serial = _serial(key)
-        record = await storage.get(REVOKED + serial)
-        recorded_key = Revocation.decode(record).index_key(serial) if record else None
-        index_key = key if key.startswith(REVOKED_BY) else recorded_key
-        if index_key is None or (index_key == recorded_key and await is_stored(storage, index_key)):
+        serial = serial_of(key)
+        recorded = [revocation.index_key(serial) for revocation in await read_revocations(storage, serial)]
+        if key.startswith(REVOKED):
+            return [index_key for index_key in recorded if not await is_stored(storage, index_key)]
+        # A copy can outlive its record, because earlier releases do not tidy it.
+        if key in recorded or await get_intact(storage, key) == COPY:
             return []
-        # Only the best version needs its other entry. Otherwise, two versions would replace each other forever.
-        versions = await _find_versions(storage, key)
-        if not versions or versions[0].index_key != index_key:
-            return []
-        return [REVOKED + serial if key == index_key else index_key]
+        return [REVOKED + serial] if key in (await _find_revocations(storage, serial))[0] else []
 
     async def rebuild(self, lost: LostEntry) -> Fate | None:
         if lost.key.startswith(CRLS):
@@ -69,24 +45,29 @@ class PkiRules(RepairRules):
 
 
 async def _rebuild_revocation(lost: LostEntry) -> Fate | None:
-    storage, key = lost.storage, lost.key
-    if not (versions := await _find_versions(storage, key, lost.older)):
-        return None
-    best = versions[0]
-    if key == REVOKED + _serial(key):
-        storage.put(key, best.revocation.encode())
-    elif key == best.index_key or lost.older:
-        storage.put(key, b"-")
-        folder = CRLS + Revocation.from_index_key(key).authority
-        if await is_stored(storage, f"{folder}/state"):
-            await _reset_crls(lost, folder)
-        storage.put(f"{folder}/changed", key.encode())  # a build that is in progress overwrites the state
+    storage, key, serial = lost.storage, lost.key, serial_of(lost.key)
+    is_record = key.startswith(REVOKED)
+    older: list[Revocation] = []
+    if lost.older and lost.older != COPY:
+        older = Revocation.decode_record(lost.older) if is_record else [Revocation.from_index(key, lost.older)]
+    revocations, fate = await _find_revocations(storage, serial, older)
+    if is_record:
+        if not revocations or key != REVOKED + serial:
+            return None
+        storage.put(key, Revocation.encode_record(list(revocations.values())))
+        return fate
+    authority = key.split("/")[1]
+    is_copy = any(revocation.index_key(serial, authority) == key for revocation in revocations.values())
+    if key in revocations:
+        storage.put(key, revocations[key].index_value)
+    elif is_copy and await storage.list(f"{CRLS}{authority}/"):
+        storage.put(key, COPY)
     else:  # the damage may be in the key itself
         return None
-    all_agree = all(version.index_key == best.index_key for version in versions)
-    if all_agree and best.source >= _Source.INDEX and best.has_issuer:
-        return Fate.REPAIRED
-    return Fate.FROM_SNAPSHOT if best.source is _Source.OLDER_COPY else Fate.REBUILT
+    if await is_stored(storage, f"{CRLS}{authority}/state"):
+        await _reset_crls(lost, CRLS + authority)
+    mark_changed(storage, authority, key)  # a build that is in progress overwrites the state
+    return fate
 
 
 async def _reset_crls(lost: LostEntry, folder: str) -> None:
@@ -97,47 +78,39 @@ async def _reset_crls(lost: LostEntry, folder: str) -> None:
     lost.storage.put(f"{folder}/state", orjson.dumps({"number": number, "settings": []}))
 
 
-async def _find_versions(storage: ReadView, key: str, older: bytes | None = None) -> list[_Version]:
-    """Return the versions of the revocation at ``key``, the best first. ``older`` is an earlier value of that entry."""
-    serial = _serial(key)
-    found = await _find_in_index(storage, serial)
-    if record := await get_intact(storage, REVOKED + serial):
-        found.append((_Source.RECORD, Revocation.decode(record)))
-    if older:
-        copy = Revocation.decode(older) if key.startswith(REVOKED) else Revocation.from_index_key(key)
-        found.append((_Source.OLDER_COPY, copy))
-    raw = await get_intact(storage, AUTHORITIES)
-    authorities = {issuer.authority for issuer in Authorities.decode(raw).issuers.values()} if raw else set()
-    versions = (
-        _Version(revocation.authority in authorities, source, revocation.index_key(serial), revocation)
-        for source, revocation in found
-    )
-    return sorted(versions, reverse=True)
+async def _find_revocations(
+    storage: ReadView, serial: str, older: Sequence[Revocation] = ()
+) -> tuple[dict[str, Revocation], Fate]:
+    """Return the revocations of a serial number by their index keys, and how reliable they are.
+
+    ``older`` are those from an earlier value of a lost entry.
+    """
+    intact, damaged = await read_revocations(IntactView(storage), serial), []
+    has_record = bool(intact)
+    for folder in await storage.list(REVOKED_BY):
+        for name in await storage.list(REVOKED_BY + folder, f"{serial}.", _NAMES_PER_SERIAL):
+            if not name.startswith(f"{serial}."):
+                break
+            key = REVOKED_BY + folder + name
+            if (value := await get_intact(storage, key)) is None:
+                damaged += [Revocation.from_index(key)] if await _is_plausible(storage, folder, name) else []
+            elif value != COPY:
+                intact.append(Revocation.from_index(key, value))
+    revocations: dict[str, Revocation] = {}
+    for revocation in (*intact, *older, *(() if has_record else damaged)):
+        revocations.setdefault(revocation.index_key(serial), revocation)
+    if intact:
+        return revocations, Fate.REPAIRED if len(revocations) == 1 else Fate.REBUILT
+    return revocations, Fate.FROM_SNAPSHOT if older else Fate.REBUILT
 
 
-async def _find_in_index(storage: ReadView, serial: str) -> list[tuple[_Source, Revocation]]:
-    return [
-        (source, Revocation.from_index_key(REVOKED_BY + folder + name))
-        for folder in await storage.list(REVOKED_BY)
-        for name in await storage.list(REVOKED_BY + folder, f"{serial}.", _NAMES_PER_SERIAL)
-        if name.startswith(f"{serial}.") and (source := await _index_source(storage, folder, name))
-    ]
-
-
-async def _index_source(storage: ReadView, folder: str, name: str) -> _Source | None:
-    """Classify an index entry. Nothing authenticates the key of a damaged one, so all its parts must be plausible."""
-    if await get_intact(storage, REVOKED_BY + folder + name) is not None:
-        return _Source.INDEX
-    is_plausible = (
+async def _is_plausible(storage: ReadView, folder: str, name: str) -> bool:
+    """Check each part of the key of a damaged index entry, because nothing authenticates it."""
+    return bool(
         INDEX_NAME.fullmatch(name)
         and await storage.list(CRLS + folder)
-        and await is_stored(storage, CERTIFICATES + _serial(name))
+        and await is_stored(storage, CERTIFICATES + serial_of(name))
     )
-    return _Source.DAMAGED_INDEX if is_plausible else None
-
-
-def _serial(key: str) -> str:
-    return key.rpartition("/")[2].partition(".")[0]
 
 
 # Either entry of a revocation may be its last trace, so both count as restrictions.

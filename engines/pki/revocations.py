@@ -14,10 +14,9 @@ from ...framework.params import Field, Params
 from ...framework.routes import update
 from ...framework.toolkit.kv_backend import noop_handler
 from . import pem
-from .authorities import Issuer, format_serial, is_issued_by_parent, spki
+from .authorities import Issuer, format_serial, spki
 from .crl_store import CrlStore, can_sign_crls
 from .fields import PathIssuer
-from .issuance import issuing_authority_id, resolve_authority_id
 from .issuers import describe_issuer, pss_warnings
 from .keypairs import check_key
 
@@ -64,14 +63,13 @@ class RevocationRoutes(CrlStore):
         issuer = authorities.require_issuer(p.issuer_ref)
         warnings = pss_warnings(issuer)
         if not issuer.revoked:
-            issuer = issuer.as_revoked(self.clock.time())
+            issuer = issuer.as_revoked(self.clock.earliest())
             authorities = authorities.with_issuer(issuer)
             self.save_authorities(req.storage, authorities)
-            parents = authorities.parents(issuer)
-            if parents and not issuer.self_signed:
+            if not issuer.self_signed:
                 await self.revoke_certificate(req.storage, issuer.certificate)
             warnings += _revoked_issuer_warnings(
-                issuer, alone=not parents, default=issuer.id == authorities.default_issuer
+                issuer, alone=not authorities.parents(issuer), default=issuer.id == authorities.default_issuer
             )
         return Response(data=describe_issuer(authorities, issuer), warnings=warnings)
 
@@ -90,9 +88,7 @@ class RevocationRoutes(CrlStore):
             certificate = pem.certificate(p.certificate)
             serial = format_serial(certificate.serial_number)
             stored = await self.stored_certificate(req.storage, serial)
-            if stored != certificate and not any(
-                is_issued_by_parent(ca.certificate, certificate) for ca in authorities.issuers.values()
-            ):
+            if stored != certificate and not authorities.issuers_of_certificate(certificate):
                 raise InvalidRequest(
                     "unable to verify signature on presented cert from any present issuer in this mount; certificates"
                     " from previous CAs will need to have their issuing CA and key re-imported if revocation is"
@@ -110,7 +106,7 @@ class RevocationRoutes(CrlStore):
 
     async def _revoke_and_respond(self, req: Request, certificate: x509.Certificate) -> Response:
         """Revoke ``certificate`` and build the response. An expired one is skipped unless the CRL settings allow it."""
-        expired = certificate.not_valid_after_utc.timestamp() < self.clock.time()
+        expired = certificate.not_valid_after_utc.timestamp() < self.clock.earliest()
         if expired and not (await self.crl_settings(req.storage))["allow_expired_cert_revocation"]:
             return Response(
                 warnings=[
@@ -125,9 +121,7 @@ class RevocationRoutes(CrlStore):
             for issuer in authorities.issuers.values()
             if issuer.certificate == certificate and not issuer.revoked
         ]
-        authority = resolve_authority_id(authorities, certificate, issuing_authority_id(certificate))
-        ca_issuers = [issuer for issuer in authorities.issuers.values() if issuer.authority == authority]
-        if not any(can_sign_crls(authorities, issuer) for issuer in ca_issuers):
+        if not any(can_sign_crls(authorities, issuer) for issuer in authorities.issuers_of_certificate(certificate)):
             warnings.append("No CRL lists this certificate, because its issuer cannot sign any: see its usage and key.")
         time = await self.revoke_certificate(req.storage, certificate)
         data: dict[str, Any] = {

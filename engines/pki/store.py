@@ -5,10 +5,10 @@ config/<name>            settings of the mount: urls, cluster, crl, auto-tidy
 role/<name>              the fields of a role
 cel-role/<name>          the program of a CEL role
 cert/<serial>            an issued certificate, in DER; the serial number has "-" between its bytes
-revoked/<serial>         when a certificate was revoked, the id of the authority that issued it, and the reason
-revoked-by/<authority>/  the entries of its CRL, as names without content: ``<serial>.<seconds since the epoch>``, and
+revoked/<serial>         the revocations of the certificates with this serial number (``Revocation``)
+revoked-by/<authority>/  the index of a CRL's entries, whose names are ``<serial>.<seconds since the epoch>``, and
                          ``.<reason>`` if there is one
-crl/<authority>/         its CRLs as they were last built, and ``changed`` if something was revoked since
+crl/<authority>/         the CRLs as they were last built, and ``changed`` if something was revoked since
 """
 
 from __future__ import annotations

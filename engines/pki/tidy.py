@@ -7,6 +7,7 @@ until the server is sealed.
 from __future__ import annotations
 
 import asyncio
+import base64
 import logging
 from collections.abc import Iterable
 from dataclasses import field
@@ -14,7 +15,6 @@ from secrets import SystemRandom
 from typing import Annotated, Any
 
 import orjson
-from cryptography import x509
 
 from ...framework.clock import rfc3339
 from ...framework.concurrency import tasks
@@ -28,7 +28,8 @@ from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
 from ...framework.wire import SECONDS, parse_duration
 from .crl_store import CrlStore
-from .store import CERTIFICATES, CRLS, REVOKED
+from .revocation_store import delete_revocations, parse_certificate, read_revocations
+from .store import CERTIFICATES, REVOKED
 
 SETTINGS = "config/auto-tidy"
 AUTO_TIDY_TASK_ID = "tidy"
@@ -119,7 +120,7 @@ class TidyRoutes(CrlStore):
         self._run: TidyRun | None = None
         self._task: asyncio.Task[None] | None = None
         self._last_auto_tidy_time = 0.0
-        self._start_time = self.clock.time()
+        self._loaded_at = self.clock.monotonic()
 
     @update("tidy")
     async def tidy(self, req: Request, p: TidyFields) -> Response:
@@ -188,14 +189,14 @@ class TidyRoutes(CrlStore):
         A run that became due before the mount was loaded is first delayed by a random startup backoff.
         """
         stored = await self.settings(storage, SETTINGS)
-        if id != AUTO_TIDY_TASK_ID or not stored.get("enabled") or self.clock.time() < stored["next"]:
+        if id != AUTO_TIDY_TASK_ID or not stored.get("enabled") or not self.clock.is_due(stored["next"]):
             await super().due(storage, id)
             return
         settings = _validate_settings(await self._auto_tidy_settings(storage))
-        if stored["next"] < self._start_time:
+        if stored["next"] < (loaded_at := self.clock.time_at(self._loaded_at)):
             backoff_range = settings["min_startup_backoff_duration"], settings["max_startup_backoff_duration"]
             wait = SystemRandom().uniform(*backoff_range)
-            if (when := self._start_time + wait) > self.clock.time():
+            if (when := loaded_at + wait) > self.clock.time():
                 self._save_schedule(storage, stored, when)
                 return
         self._start_tidy(settings, auto=True)
@@ -287,7 +288,7 @@ class TidyRoutes(CrlStore):
 
     async def _tidy_certificate(self, storage: View, run: TidyRun, name: str) -> bool:
         """Remove an expired or unreadable certificate, unless it was revoked; return whether it was removed."""
-        expired = await self._is_expired(storage, name, run.settings["safety_buffer"])
+        expired = self._is_expired(await storage.get(CERTIFICATES + name), run.settings["safety_buffer"])
         remove = run.settings["tidy_invalid_certs"] if expired is None else expired and run.settings["tidy_cert_store"]
         if not remove or await storage.get(REVOKED + name) is not None:
             return False
@@ -295,29 +296,26 @@ class TidyRoutes(CrlStore):
         return True
 
     async def _tidy_revoked(self, storage: View, run: TidyRun, name: str) -> bool:
-        """Remove a revoked certificate and its revocation if it has expired; return whether it was removed."""
-        revocation = await self.revocation(storage, name)
-        if revocation is None or not await self._is_expired(storage, name, run.settings["revoked_safety_buffer"]):
+        """Remove the revocations of a serial number if all its certificates have expired; return whether they had."""
+        revocations = await read_revocations(storage, name)
+        own_certificates = [base64.b64decode(each.certificate) for each in revocations if each.certificate]
+        certificates = [await storage.get(CERTIFICATES + name), *own_certificates]
+        if not all(self._is_expired(der, run.settings["revoked_safety_buffer"]) for der in certificates):
             return False
-        storage.delete(REVOKED + name)
-        storage.delete(revocation.index_key(name))
+        await delete_revocations(storage, name, revocations)
         storage.delete(CERTIFICATES + name)
-        storage.put(f"{CRLS}{revocation.authority}/changed", name.encode())
         return True
 
-    async def _is_expired(self, storage: View, name: str, buffer: int) -> bool | None:
+    def _is_expired(self, der: bytes | None, buffer: int) -> bool | None:
         """Return whether a certificate expired more than ``buffer`` seconds ago; None if it cannot be read."""
-        raw = await storage.get(CERTIFICATES + name)
-        try:
-            expiry = x509.load_der_x509_certificate(raw or b"").not_valid_after_utc.timestamp()
-        except ValueError:
-            return None
-        return expiry + buffer < self.clock.time()
+        certificate = parse_certificate(der)
+        cutoff = self.clock.earliest() - buffer
+        return None if certificate is None else certificate.not_valid_after_utc.timestamp() < cutoff
 
     async def _tidy_issuers(self, storage: View, run: TidyRun) -> None:
         """Remove issuers that expired more than ``issuer_safety_buffer`` ago, except the default issuer."""
         authorities = before = await self.authorities(storage)
-        cutoff = self.clock.time() - run.settings["issuer_safety_buffer"]
+        cutoff = self.clock.earliest() - run.settings["issuer_safety_buffer"]
         for issuer in list(authorities.issuers.values()):
             if issuer.expires_at < cutoff and issuer.id != authorities.default_issuer:
                 authorities = authorities.without_issuer(issuer)

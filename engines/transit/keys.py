@@ -205,10 +205,10 @@ class KeyRoutes(KeyStore):
     async def due(self, storage: View, id: str) -> None:
         """Rotate a key when its rotation period has passed."""
         key = await self.find(storage, id)
-        if key is None or not 0 < key.rotates <= (now := self.clock.time()):
+        if key is None or not key.rotates or not self.clock.is_due(key.rotates):
             return
         if key.soft_deleted or (key.imported_key and not key.allow_rotation):  # Check again after the next period.
-            self.save_with_rotation(storage, key, now + key.auto_rotate_period)
+            self.save_with_rotation(storage, key, self.clock.time() + key.auto_rotate_period)
         else:
             await self.rotate(storage, key)
 

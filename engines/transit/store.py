@@ -94,6 +94,7 @@ class KeyStore(Engine):
 
     def save_with_rotation(self, storage: View, key: Key, when: float) -> None:
         """Save the key, and schedule its next rotation (``when`` is in seconds since the epoch; 0 for never)."""
+        when = min(when, self.clock.time() + key.auto_rotate_period)  # the clock may have been ahead before
         if when != key.rotates:
             system = self.context.system
             assert system is not None

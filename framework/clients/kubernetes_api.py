@@ -98,10 +98,10 @@ class ApiServer:
         """Return a client that trusts the current CA certificates. The files of this server's pod are read again every
         minute. Raises ApiError."""
         cluster = self.cluster
-        if self._client is not None and abs(self._clock.time() - self._files_read_at) <= _REREAD_SECONDS:
+        if self._client is not None and self._clock.monotonic() - self._files_read_at <= _REREAD_SECONDS:
             return self._client
         if self._client is not None:
-            self._files_read_at = self._clock.time()  # concurrent requests keep using the current client
+            self._files_read_at = self._clock.monotonic()  # concurrent requests keep using the current client
         trusted, token = cluster.kubernetes_ca_cert, ""
         if not cluster.disable_local_ca_jwt:
             pod_ca = await pod_file("ca.crt")
@@ -119,7 +119,7 @@ class ApiServer:
             trusted = trusted or pod_ca or self._trusted
             if not trusted:  # the client would trust every CA of the system
                 raise ApiError(f"{SERVICE_ACCOUNT_DIRECTORY}/ca.crt cannot be read")
-        self._pod_token, self._files_read_at = token, self._clock.time()
+        self._pod_token, self._files_read_at = token, self._clock.monotonic()
         if self._client is None or trusted != self._trusted:
             self._client, self._trusted = HttpClient(trusted), trusted
             self._clients.append(self._client)

@@ -7,12 +7,15 @@ URL, or keyword/value pairs such as ``host=db user=app dbname=shop``. The tests 
 from __future__ import annotations
 
 import configparser
+import logging
 import os
 import re
 from collections.abc import Callable, Mapping
 from urllib.parse import parse_qsl, quote, unquote
 
 from ..errors import InvalidRequest
+
+_log = logging.getLogger("caveau.framework.postgresql_url")
 
 _VARIABLES = {
     "application_name": "PGAPPNAME",
@@ -128,8 +131,17 @@ def with_defaults(params: Mapping[str, str], *, restricted: bool = False) -> dic
         merged = {name: value for name, value in merged.items() if name not in ("service", "options")}
     if os.environ.get("PGREQUIRESSL", "").startswith("1"):
         merged.setdefault("sslmode", "require")
-    if service := params.get("service") or merged.get("service"):
-        merged |= _read_service(service)
+    if "options" in merged and "options" not in params:
+        _log.warning("PGOPTIONS applies to the connection_url: unset it if it is meant for another application")
+    if "service" in params:
+        merged |= _read_service(params["service"])
+    elif "service" in merged:
+        try:
+            merged |= _read_service(merged["service"])
+        except InvalidRequest as error:  # the server may have inherited the variable, but not the user's service file
+            _log.warning("PGSERVICE is ignored: %s", error)
+        else:
+            _log.warning("PGSERVICE applies to the connection_url: unset it if it is meant for another application")
     merged |= params
     merged.pop("service", None)
     return merged

@@ -14,7 +14,7 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 from urllib.parse import urlencode
 
 import asyncpg
@@ -29,6 +29,7 @@ _log = logging.getLogger("caveau.framework.postgresql_url")
 COMMAND_TIMEOUT_SECONDS = 60.0
 """A connection that is silent for this time counts as broken."""
 NOT_WRITABLE = "the database does not accept writes: is it a replica, or read-only?"
+_IS_WRITABLE_SQL = "current_setting('transaction_read_only') = 'off'"
 _NUMERIC_DEFAULTS = {
     "connect_timeout": 5,  # seconds for each address; 0: no limit
     "keepalives": 1,
@@ -59,8 +60,9 @@ _NOT_SUPPORTED: dict[str, tuple[str, ...]] = {
     "sslcrldir": (),
 }
 """Unsupported parameters, each with the values that need no support and are therefore accepted."""
-_NEXT_HOST_ERRORS = (OSError, asyncpg.CannotConnectNowError, asyncpg.ConnectionDoesNotExistError)
-"""As in libpq, any other error, such as a wrong password, is final."""
+_NEXT_HOST_ERRORS = (OSError, asyncpg.CannotConnectNowError, asyncpg.PostgresConnectionError)
+"""The last includes a pooler that cannot reach its database. As in libpq, a rejected login or any other error is final.
+"""
 VERIFIED = ("verify-ca", "verify-full")
 """The values of ``sslmode`` that require a certificate from a trusted CA."""
 _SYSTEM_CA_BUNDLES = (
@@ -74,6 +76,31 @@ file.
 """
 NO_HOST = "local socket"
 """The ``host`` of a connection string without one: the environment of the server then decides."""
+
+
+class Endpoint(NamedTuple):
+    """One address of a host. ``address`` is empty for a Unix socket."""
+
+    host: str
+    port: int
+    address: str
+
+
+Prepare = Callable[[asyncpg.Connection, Endpoint], Awaitable[None]]
+
+
+def is_login_rejected(error: BaseException) -> bool:
+    """Return whether the database or a pooler has rejected the user or the password."""
+    # PgBouncer uses one SQLSTATE for all of its errors, so only the message distinguishes these.
+    return isinstance(error, asyncpg.InvalidAuthorizationSpecificationError) or (
+        isinstance(error, asyncpg.ProtocolViolationError)
+        and str(error).endswith(("authentication failed", "no such user"))
+    )
+
+
+async def is_true(connection: asyncpg.Connection, condition: str) -> bool:
+    """Evaluate an SQL condition without a prepared statement, which would stay in a session that a pooler shares."""
+    return bool(await connection.execute(f"SELECT 1 WHERE {condition}") != "SELECT 0")
 
 
 class Url:
@@ -117,9 +144,7 @@ class Url:
         """Session settings that let the database detect a dead client, mirroring the client's socket options."""
         return {f"tcp_{name.removeprefix('tcp_')}": str(self._numbers[name]) for name in _SOCKET_OPTIONS}
 
-    async def connect(
-        self, prepare: Callable[[asyncpg.Connection], Awaitable[None]] | None = None, **options: Any
-    ) -> asyncpg.Connection:
+    async def connect(self, prepare: Prepare | None = None, **options: Any) -> asyncpg.Connection:
         """Connect to the first address that accepts writes, starting with the one that did so last.
 
         ``prepare`` runs on the new connection within ``connect_timeout``, because a pooler accepts logins even if it
@@ -138,10 +163,12 @@ class Url:
             for address in sorted(addresses, key=lambda address: address != self._last_address):
                 try:
                     async with asyncio.timeout(timeout):
-                        connection = await self._connect_to(host, port, address, prepare, options)
+                        connection = await self._connect_if_writable(Endpoint(host, port, address), prepare, options)
                 except asyncpg.TargetServerAttributeNotMatched:
                     failure = asyncpg.InterfaceError(NOT_WRITABLE)
                 except _NEXT_HOST_ERRORS as error:
+                    if is_login_rejected(error):
+                        raise
                     failure = error
                 else:
                     self._hosts = sorted(self._hosts, key=lambda other: other != (host, port))
@@ -149,23 +176,35 @@ class Url:
                     return connection
         raise failure
 
-    async def _connect_to(
-        self,
-        host: str,
-        port: int,
-        address: str,
-        prepare: Callable[[asyncpg.Connection], Awaitable[None]] | None,
-        options: Mapping[str, Any],
+    async def _connect_if_writable(
+        self, endpoint: Endpoint, prepare: Prepare | None, options: Mapping[str, Any]
     ) -> asyncpg.Connection:
+        connection = await self.connect_to(endpoint, **options)
+        try:
+            # A pooler repeats the status that it saw at its first login, even after a promotion, so only a query is
+            # reliable. But a query can wait for a free session, and the timeout allows for that only with ``prepare``.
+            is_assumed_writable = prepare is None and _reports_writable(connection)
+            if not (is_assumed_writable or await is_true(connection, _IS_WRITABLE_SQL)):
+                raise asyncpg.TargetServerAttributeNotMatched(NOT_WRITABLE)
+            if prepare is not None:
+                await prepare(connection, endpoint)
+        except BaseException:
+            connection.terminate()
+            raise
+        return connection
+
+    async def connect_to(self, endpoint: Endpoint, **options: Any) -> asyncpg.Connection:
+        """Log in at one address, without a timeout and whether or not it accepts writes."""
+        host, port, address = endpoint
         replace_context = self._without_client_cert if self._omit_client_cert and "ssl" not in options else None
         try:
-            connection = await asyncpg.connect(
+            return await asyncpg.connect(
                 self._text,
                 host=host or None,
                 port=port,
                 timeout=None,
                 command_timeout=COMMAND_TIMEOUT_SECONDS,
-                target_session_attrs="read-write",
+                target_session_attrs="any",
                 server_settings=self._settings,
                 loop=_LoopProxy(address, self._set_socket_options, replace_context, self._files),
                 **options,
@@ -174,13 +213,6 @@ class Url:
             raise
         except ValueError as error:  # asyncpg's ClientConfigurationError
             raise invalid_url(str(error)) from None
-        try:
-            if prepare is not None:
-                await prepare(connection)
-        except BaseException:
-            connection.terminate()
-            raise
-        return connection
 
     def _without_client_cert(self, context: ssl.SSLContext) -> ssl.SSLContext:
         """Return a copy of asyncpg's TLS context without a client certificate."""
@@ -255,6 +287,12 @@ class _LoopProxy:
         return await self._loop.start_tls(transport, protocol, context, **options)
 
 
+def _reports_writable(connection: asyncpg.Connection) -> bool:
+    """Return whether the status at login says that the database accepts writes. It needs PostgreSQL 14."""
+    status = connection.get_settings()
+    return all(getattr(status, name, "") == "off" for name in ("in_hot_standby", "default_transaction_read_only"))
+
+
 async def _resolve(host: str, port: int) -> list[str]:
     """Return the IP addresses of a host, or one empty string for a Unix socket. Raises OSError and InvalidRequest."""
     if not host or host.startswith("/"):
@@ -291,10 +329,14 @@ def _normalize_params(params: dict[str, str], written: Mapping[str, str]) -> Non
     ``written`` are those from the connection string itself.
     """
     if params.get("channel_binding") == "require":
-        raise invalid_url(
-            "channel_binding=require is not supported: use sslmode=verify-full instead, which also prevents "
-            "man-in-the-middle attacks"
-        )
+        if params.get("sslmode") == "disable" and "channel_binding" not in written:
+            raise invalid_url("sslmode=disable contradicts channel_binding=require in PGCHANNELBINDING or the service")
+        # asyncpg has no channel binding. A verified certificate prevents the same man-in-the-middle attacks.
+        del params["channel_binding"]
+        params["sslmode"] = "verify-full"
+        _log.warning("channel binding is not supported, so channel_binding=require means sslmode=verify-full")
+    if "hostaddr" not in written and params.pop("hostaddr", ""):
+        _log.warning("hostaddr in PGHOSTADDR or the service is not supported, and has no effect")
     for name, harmless in _NOT_SUPPORTED.items():
         if name in params and params.pop(name) not in harmless:
             hint = f", only {' and '.join(harmless)}" if harmless else ""

@@ -8,6 +8,8 @@ from email.utils import parsedate_to_datetime
 from secrets import randbelow
 from typing import Any
 
+from ..clock import system_time
+
 TIMEOUT, _TOO_MANY_REQUESTS, _UNAVAILABLE = 408, 429, 503
 TRANSIENT_STATUSES = frozenset({500, 502, 503, 504})
 """The statuses of transient server errors in cloud APIs."""
@@ -115,6 +117,6 @@ def _parse_retry_after(retry_after: str) -> float | None:
     if text.isascii() and text.isdigit():
         return float(text)
     try:
-        return max(parsedate_to_datetime(text).timestamp() - time.time(), 0.0)
+        return max(parsedate_to_datetime(text).timestamp() - system_time(), 0.0)
     except (ValueError, OverflowError):
         return None

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any, Self
 
+from ..clock import system_time
 from ..errors import InvalidRequest
 from ..formats import cron
 from ..params import Field, Params
@@ -100,7 +100,7 @@ def normalize_schedule_changes(changes: Mapping[str, Any]) -> dict[str, Any]:
 def _check_expression(expression: str) -> None:
     """Raise InvalidRequest unless ``expression`` is a valid cron expression with a known time zone."""
     try:
-        cron.next_time(expression, time.time())
+        cron.next_time(expression, system_time())
     except cron.UnknownTimeZone as error:
         raise InvalidRequest(
             f"rotation_schedule has the unknown time zone {str(error)[:64]!r}: use an IANA name, such as Europe/Paris"

@@ -5,13 +5,12 @@ from __future__ import annotations
 import hashlib
 import logging
 import re
-import time
 from collections.abc import Sequence
 from typing import Any, Final, NamedTuple
 
 import orjson
 
-from ...framework.clock import rfc3339
+from ...framework.clock import rfc3339, system_time
 
 _log = logging.getLogger(__name__)
 
@@ -137,7 +136,7 @@ def _format_create_action(entry: bytes, rejection: str | None) -> bytes:
     """
     document_id = hashlib.blake2b(entry, digest_size=16).hexdigest().encode()
     match = _TIME.match(entry)
-    timestamp = match[1] if match else orjson.dumps(rfc3339(time.time()))
+    timestamp = match[1] if match else orjson.dumps(rfc3339(system_time()))
     if rejection is None:
         return _CREATE_ACTION % (document_id, timestamp, _EMPTY_EVENT, b"," + entry[1:])
     text = {"original": entry.decode("utf-8", "replace").rstrip("\n"), "reason": rejection}

@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Self
 
+from ...framework.clock import system_time_ns
 from ...framework.errors import InvalidRequest
 from ..telemetry.logs.logs import rotated_files
 from . import page_cache
@@ -85,7 +86,7 @@ class FileDevice:
             raise
         identity = (file_stat.st_dev, file_stat.st_ino)
         if identity != self._identity:
-            self._opened_at = time.time()
+            self._opened_at = time.monotonic()
         self._fd, self._identity, self._size = fd, identity, file_stat.st_size
         self._torn = self._regular and _has_partial_last_line(self._path)
         self._disk = DiskMonitor.for_file(self._path, fd) if self._regular else None
@@ -145,7 +146,7 @@ class FileDevice:
             return False
         if self._rotate_bytes and self._size and self._size + extra_bytes > self._rotate_bytes:
             return True
-        return bool(self._rotate_seconds and self._size and time.time() - self._opened_at >= self._rotate_seconds)
+        return bool(self._rotate_seconds and self._size and time.monotonic() - self._opened_at >= self._rotate_seconds)
 
     def _rotate(self) -> None:
         """Rename the log with a timestamp suffix, open a new one, and delete the oldest rotated files beyond the
@@ -153,10 +154,10 @@ class FileDevice:
         """
         path = self._path.resolve()  # do not rename a symbolic link
         try:
-            path.rename(path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}"))
+            path.rename(path.with_name(f"{path.stem}-{system_time_ns()}{path.suffix}"))
         except OSError as error:  # an oversized file is better than failing requests
             _log.error("failed to rotate audit log %s, so it will keep growing: %s", path, error.strerror)
-            self._size, self._opened_at = 0, time.time()
+            self._size, self._opened_at = 0, time.monotonic()
             return
         self.start_networking()
         if self._keep:

@@ -56,7 +56,7 @@ class Admission:
         secret = os.urandom(proof.SECRET_BYTES)
         wrapped = await (await self._challenge_seal()).wrap(secret)
         self._challenges.pop(node, None)
-        self._challenges[node] = self._cluster.clock.time() + _CHALLENGE_TTL_SECONDS, secret
+        self._challenges[node] = self._cluster.clock.monotonic() + _CHALLENGE_TTL_SECONDS, secret
         if len(self._challenges) > _MAX_CHALLENGES:
             # Anyone can request challenges, so rejecting new ones would let anyone keep real nodes from joining.
             del self._challenges[next(iter(self._challenges))]
@@ -136,7 +136,7 @@ class Admission:
         now = self._cluster.clock.time()
         if not request.token:
             expires_at, secret = self._challenges.pop(request.server_id, (0.0, b""))
-            if expires_at <= now:
+            if expires_at <= self._cluster.clock.monotonic():
                 raise InvalidRequest(f"no expected answer for the server id provided: {request.server_id[:64]}")
             return secret, {}
         key = JOIN_TOKEN_PREFIX + request.token

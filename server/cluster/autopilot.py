@@ -65,7 +65,7 @@ class MemberHealth:
     """The health of one member.
 
     ``seconds_since_contact`` is the time since the leader last heard from it. ``last_index`` is the index of its last
-    log entry. ``stable_since`` is the Unix time at which ``healthy`` last changed.
+    log entry. ``stable_since`` is the monotonic time at which ``healthy`` last changed.
     """
 
     server: Server
@@ -128,18 +128,17 @@ class Autopilot:
 
     def check_health(self, settings: AutopilotSettings) -> list[MemberHealth]:
         """Evaluate and return the health of every member, and record when it changed."""
-        status, now = self._cluster.engine.status, self._cluster.clock.time()
+        status, now = self._cluster.engine.status, self._cluster.clock.monotonic()
         peers = {peer.id: peer for peer in status.peers}
         health = []
         for server in status.configuration.servers:
             is_self = server.id == status.node
             peer = peers.get(server.id)
-            # the clock may be set back
-            first_seen = self._first_seen[server.id] = min(self._first_seen.get(server.id, now), now)
+            first_seen = self._first_seen.setdefault(server.id, now)
             damaged = status.damaged if is_self else peer is not None and peer.damaged
             healthy = not damaged and (is_self or (peer is not None and _is_healthy(peer, status, settings)))
             before = self._health_since.get(server.id)
-            if before is None or before[0] != healthy or before[1] > now:
+            if before is None or before[0] != healthy:
                 before = self._health_since[server.id] = healthy, now
             health.append(
                 MemberHealth(
@@ -171,7 +170,7 @@ class Autopilot:
 
     async def _promote(self, members: list[MemberHealth], settings: AutopilotSettings) -> bool:
         """Promote the first non-voter that has been healthy long enough and may vote. Returns whether there was one."""
-        now = self._cluster.clock.time()
+        now = self._cluster.clock.monotonic()
         for member in members:
             stable = member.healthy and now - member.stable_since >= settings.server_stabilization_time
             if (

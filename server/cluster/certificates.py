@@ -4,6 +4,9 @@ The CA is created when the server is initialized, and is stored behind the barri
 certificate and renews it long before it expires. The CA itself does not expire (RFC 5280 section 4.1.2.5), since
 nothing outside the cluster has a reason to trust it. A node's ID is the only DNS name in its certificate.
 
+Nodes ignore the dates of each other's certificates, because a wrong clock must not split the cluster. The dates are
+still set, for nodes of earlier releases. Only the certificate in ``peer.json`` expires, since its key is on disk.
+
 Rotation replaces the CA with a new one of the same name. The old CA cross-signs the new key (RFC 4210 section 4.4, "new
 with old"). Nodes send that certificate along with their own, so that nodes that know only the old CA trust them. Nodes
 that know the new CA still trust the old one. So the nodes need not switch at the same time.
@@ -38,7 +41,8 @@ CA_OVERLAP_SECONDS = CERT_TTL_SECONDS + 3600.0
 RENEW_BEFORE_SECONDS = CERT_TTL_SECONDS / 3
 """Seconds before its expiry at which a node's certificate is renewed."""
 MAX_CLOCK_SKEW = timedelta(hours=1)
-"""Allowed difference between the clocks of two nodes."""
+"""The difference between the clocks of two nodes that earlier releases tolerate."""
+_X509_V_FLAG_NO_CHECK_TIME = 0x200000  # the ssl module has no name for this flag of OpenSSL
 _NO_EXPIRY = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
@@ -222,6 +226,12 @@ def get_admission_id(certificate: Mapping[str, Any]) -> str:
     return str(subject.get("serialNumber", ""))
 
 
+def is_expired_peer_certificate(certificate: Mapping[str, Any], now: float) -> bool:
+    """Return whether a certificate from ``SSLSocket.getpeercert`` is that of a ``peer.json``, and has expired."""
+    not_before, not_after = (ssl.cert_time_to_seconds(certificate[name]) for name in ("notBefore", "notAfter"))
+    return not_after - not_before > 2 * CERT_TTL_SECONDS and not_after <= now
+
+
 def _pem(*certificates: x509.Certificate | None) -> bytes:
     return b"".join(cert.public_bytes(serialization.Encoding.PEM) for cert in certificates if cert is not None)
 
@@ -244,4 +254,5 @@ def _create_context(side: int) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False  # peers are identified by their certificates, not by their addresses
     context.verify_mode = ssl.CERT_REQUIRED
+    context.verify_flags |= _X509_V_FLAG_NO_CHECK_TIME
     return context

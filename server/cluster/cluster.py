@@ -228,6 +228,7 @@ class Cluster(ClusterNode):
     async def set_credentials(self, credentials: Credentials) -> None:
         """Use ``credentials`` for all new connections between nodes."""
         await super().set_credentials(credentials)
+        self.store.transport.identify = self.identify
         self.store.transport.set_contexts(self.tls.client(ALPN), self.tls.server)
 
     async def renew_certificate(self) -> None:
@@ -247,8 +248,7 @@ class Cluster(ClusterNode):
         if credentials is None:
             return False
         outdated = self.peer_unseal is not None and self.peer_unseal.outdated
-        # Other nodes reject a certificate that is not yet valid, which happens if this node's clock was ahead when it
-        # was issued.
+        # Earlier releases reject a certificate that is not yet valid, because this node's clock was ahead.
         return (
             outdated or not credentials.not_before <= self.clock.time() < credentials.not_after - RENEW_BEFORE_SECONDS
         )

@@ -50,9 +50,7 @@ class HaLock(Role):
         await self._store.announce(self._server.config.api_addr)
         self.active_since = self._server.clock.time()
 
-    async def handle(
-        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
-    ) -> Response:
+    async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Handle the request if this server holds the lock or it is a public status request. Otherwise, redirect to the
         active server with a 307.
 

@@ -121,9 +121,9 @@ class Joiner:
         credentials = Credentials.from_pem(key, certificate.encode(), ca_pem.encode())
         issued, now = credentials.not_before + MAX_CLOCK_SKEW.total_seconds(), cluster.clock.time()
         if abs(issued - now) > MAX_CLOCK_SKEW.total_seconds():
-            _log.error(
-                "clock skew detected: the time is %s on this node and %s in the cluster; nodes will "
-                "reject each other's certificates until the clocks are corrected",
+            _log.warning(
+                "clock skew detected: the time is %s on this node and %s in the cluster; the nodes will disagree "
+                "about when tokens expire until the clocks are corrected",
                 rfc3339(int(now)),
                 rfc3339(issued),
             )

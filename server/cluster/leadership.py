@@ -3,6 +3,9 @@
 The ``ClusterEngine`` elects the leader, and ``RoleSwitcher`` then reloads the stored data for this node's new role.
 Requests wait until that is done, except those about the node itself. A node that is no longer the leader cannot commit
 anything.
+
+A forwarded request names a leadership term, and only the leader of that term executes it. Any other node rejects it
+instead of passing it on, because only the node that is connected to the client knows whether it has reported a failure.
 """
 
 from __future__ import annotations
@@ -16,17 +19,19 @@ from time import monotonic
 from typing import TYPE_CHECKING, Protocol
 
 from ...framework import Response
+from ...framework.concurrency import tasks
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
     NeedsLeader,
     NoActiveNode,
-    NotActive,
+    OutcomeUnknown,
     Sealed,
     StorageDamaged,
     StoredByNewer,
     StoreError,
     Unavailable,
+    WrongTerm,
 )
 from ...storage.barrier import CorruptEntry
 from ...storage.raft.interface import Configuration, Server
@@ -54,8 +59,6 @@ if TYPE_CHECKING:
 _WAIT_TIMEOUT_SECONDS = 5.0  # how long a request waits for a leader, or for this node to catch up
 _POLL_INTERVAL_SECONDS = 0.02  # between attempts to reach the active node
 _DRAIN_TIMEOUT_SECONDS = 2.0  # for in-flight requests, before a leadership transfer
-_TRANSFER_GRACE_SECONDS = 2.0  # until all nodes have learned of a leadership transfer
-_REMOVE_PEER_PATH = "sys/storage/raft/remove-peer"
 _FORWARD_HEADER, _NO_FORWARDING_HEADER = "X-Vault-Forward", "X-Vault-No-Request-Forwarding"
 
 
@@ -118,7 +121,8 @@ class Leadership(Role):
         self._seal_task: asyncio.Task[None] | None = None
         self._active_requests = 0  # requests that this node is handling as the active node
         self._transfer: asyncio.Future[None] | None = None
-        self._transfer_grace_until = 0.0  # loop time by which all nodes know the target of the last leadership transfer
+        self._term = engine.status.term  # with PostgreSQL, the epoch
+        self._term_ended = asyncio.Event()  # set and replaced when ``_term`` changes
         engine.subscribe(self)
 
     def start_forwarding(self, cluster: ClusterNode) -> None:
@@ -148,7 +152,6 @@ class Leadership(Role):
                 await asyncio.sleep(_POLL_INTERVAL_SECONDS)
             await self._cluster.step_down()
         finally:
-            self._transfer_grace_until = loop.time() + _TRANSFER_GRACE_SECONDS
             self._transfer.set_result(None)
             self._transfer = None
 
@@ -196,6 +199,7 @@ class Leadership(Role):
     def on_leader_ready(self, term: int) -> None:
         """Record that this node is now the leader, and start switching the server to the active role."""
         self.failure = ""
+        self._set_term(term)
         self._set_leader(self.node)
         self._switcher.schedule()
 
@@ -205,11 +209,17 @@ class Leadership(Role):
         """
         self.failure = ""
         self._switcher.on_leadership_lost()
+        self._set_term(term)
         if leader is not None:
             self._set_leader(leader.id)
         else:
             self._leaderless_since = min(self._leaderless_since, monotonic())
         self._switcher.schedule()
+
+    def _set_term(self, term: int) -> None:
+        if term != self._term:
+            self._term_ended.set()
+            self._term, self._term_ended = term, asyncio.Event()
 
     def _set_leader(self, leader: str) -> None:
         """Record the current leader, and drop the forwarding connections to the previous one if it changed."""
@@ -234,25 +244,18 @@ class Leadership(Role):
 
     # Requests
 
-    async def handle(
-        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
-    ) -> Response:
+    async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Handle a request here or forward it to the active node.
 
-        If there is no active node, retry for a few seconds, because the first leader found may be transferring
-        leadership.
+        While no node has started it, retry for a few seconds, to outlast an election or a leadership transfer.
         """
         loop = asyncio.get_running_loop()
         if self._transfer is not None and not self._server.is_node_local(logical_request):
             await asyncio.wait({self._transfer})
-        now = loop.time()
-        # Just after a leadership transfer, other nodes still forward requests to this one. Forward those again instead
-        # of rejecting them.
-        forwarded = forwarded and now > self._transfer_grace_until
-        deadline = now + _WAIT_TIMEOUT_SECONDS
+        deadline = loop.time() + _WAIT_TIMEOUT_SECONDS
         while True:
             try:
-                return await self._dispatch(request, logical_request, forwarded=forwarded)
+                return await self._dispatch(request, logical_request)
             except NoActiveNode:
                 if loop.time() > deadline:
                     raise NoActiveNode(self._no_quorum_message()) from None
@@ -260,7 +263,6 @@ class Leadership(Role):
                 can_repeat = logical_request.op in READ_OPERATIONS and not self._server.is_node_local(logical_request)
                 if not (can_repeat and loop.time() < deadline and self.healer and await self.healer.step_down()):
                     raise
-                forwarded = False
             try:
                 await self._engine.read_index()
             except StoreError:
@@ -276,11 +278,11 @@ class Leadership(Role):
         voters = len(self._engine.status.configuration.voters)
         return f"this node cannot reach {len(missing)} of the {voters} voters; see the server log for their names"
 
-    async def _dispatch(self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool) -> Response:
+    async def _dispatch(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Make one attempt to handle a request where ``_route_request`` directs it, and forward it if it turns out to
         need the leader.
         """
-        match await self._route_request(logical_request, forwarded=forwarded):
+        match await self._route_request(logical_request, request.term):
             case _Routing.LOCAL:
                 try:
                     return await self._server.handle(logical_request)
@@ -301,11 +303,11 @@ class Leadership(Role):
                     return await self._handle_as_standby(logical_request)
         return await self._forward(request, logical_request)
 
-    async def _route_request(self, request: LogicalRequest, *, forwarded: bool) -> _Routing:
+    async def _route_request(self, request: LogicalRequest, term: int | None) -> _Routing:
         """Decide whether to handle a request locally, as the active node or as a standby, or to forward it.
 
         Waits for a pending role change and, on a standby, for read consistency. Raises Unavailable if no node can
-        handle the request now, and NotActive if it was already forwarded to this standby.
+        handle the request now, and WrongTerm if it was forwarded for a ``term`` in which this node does not lead.
         """
         if self._server.namespaces is None and not self.failure:
             return _Routing.LOCAL  # the node is sealed
@@ -320,12 +322,12 @@ class Leadership(Role):
         await self._switcher.wait_until_ready()
         if (namespaces := self._server.namespaces) is None:
             raise Sealed
-        if namespaces.active:
+        if namespaces.active and term in (None, self._term):
             return _Routing.ACTIVE
-        if forwarded:
+        if term is not None:
             # Other nodes can learn that this node was elected before it is ready to lead. The request waits until then.
             leader = self._engine.leader
-            raise NoActiveNode if leader is not None and leader.id == self.node else NotActive
+            raise NoActiveNode if not namespaces.active and leader is not None and leader.id == self.node else WrongTerm
         if (
             not self.standby_reads
             or (self.healer is not None and self.healer.is_damaged)
@@ -364,7 +366,12 @@ class Leadership(Role):
             # Catching up is how such a leader learns that it was replaced. What it loaded as the leader is stale then.
             if not (is_current and engine.is_leader and epoch == self._switcher.epoch):
                 raise NeedsLeader
-        response = await self._server.handle(request)
+        term = self._term
+        try:
+            response = await self._server.handle(request)
+        except OutcomeUnknown:
+            await self._wait_for_end_of(term)
+            raise
         if not reads or request.outcome.wrote:
             response.headers = {**response.headers, **self.index.header}
         return response
@@ -419,6 +426,8 @@ class Leadership(Role):
         """Forward a request to the active node, or redirect the client there with 307 if the client has disabled
         forwarding or the active node cannot receive forwarded requests.
         """
+        if request.term is not None:
+            raise WrongTerm
         if self._forwarder is None:
             raise Unavailable("this node is not active and cannot reach the active node; try again")
         cluster = self._cluster
@@ -427,13 +436,21 @@ class Leadership(Role):
             if not address or (cluster is not None and cluster.must_redirect and address == cluster.config.api_addr):
                 raise Unavailable("this node is not active and does not know the API address of the active node")
             return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
-        leader = self._engine.leader
+        term = self._term
         try:
-            return await self._forwarder.send(request, logical_request)
-        except Unavailable as error:
-            if logical_request.path != _REMOVE_PEER_PATH or self._engine.leader == leader:
-                raise
-            raise NoActiveNode from error  # the old leader transferred leadership in order to be removed, so retry
+            return await self._forwarder.send(request, logical_request, term)
+        except OutcomeUnknown:
+            await self._wait_for_end_of(term)
+            raise
+
+    async def _wait_for_end_of(self, term: int) -> None:
+        """Wait, for a limited time, until a write that is in doubt can no longer be committed in ``term``.
+
+        The client reads as soon as it gets the error, and must be able to rely on the result. Its write may still be on
+        the way to the leader, or from there to the database.
+        """
+        if self._term <= term and not self.is_sole_writer:
+            await tasks.wait_at_most(_WAIT_TIMEOUT_SECONDS, self._term_ended)
 
     async def leader_address(self) -> str:
         """Return the API address that the active node reports for clients, or an empty string if it is not known."""

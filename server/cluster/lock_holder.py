@@ -39,9 +39,7 @@ class LockHolder(Role):
         await self._store.wait_until_locked()
         return True
 
-    async def handle(
-        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
-    ) -> Response:
+    async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         route = self._server.node_local_route(logical_request)
         if route is None or route.auth:
             await self._store.wait_until_locked()

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import socket
 from abc import abstractmethod
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any, TypeVar
 from urllib.parse import urlsplit
@@ -30,7 +30,7 @@ from ...storage.raft.transport.tls import node_id_of, set_tcp_user_timeout
 from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
 from ..http.response import Handle
 from ..seal.unseal import SealCore
-from .certificates import Credentials, TlsContexts
+from .certificates import Credentials, TlsContexts, is_expired_peer_certificate
 from .engine import ClusterEngine
 from .hello import CallbackProtocol, NodeInfo
 from .port import FORWARD_ALPN, HELLO, ClusterPort
@@ -124,10 +124,17 @@ class ClusterNode(Listener):
         """
         self.port.protocols[FORWARD_ALPN] = protocol
 
+    def identify(self, certificate: Mapping[str, Any]) -> str:
+        """Return the node ID in the certificate of a peer. Raises ValueError if it has none, or is not accepted."""
+        node = node_id_of(certificate)
+        if is_expired_peer_certificate(certificate, self.clock.earliest()):
+            raise ValueError(f"node {node} was down for too long to be unsealed by its peers")
+        return node
+
     def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
         """Return the member at the other end of a connection to the cluster port, or None if it has been removed."""
         try:
-            node = node_id_of(transport.get_extra_info("peercert") or {})
+            node = self.identify(transport.get_extra_info("peercert") or {})
         except ValueError:
             return None
         return self.engine.status.configuration.find(node)

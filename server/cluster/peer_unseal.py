@@ -85,9 +85,8 @@ class PeerUnseal:
         except (OSError, ValueError, TypeError, KeyError) as error:
             _log.warning("failed to read %s, so peers cannot unseal this node: %s", self._file, error)
             return
-        if credentials.not_after <= self._cluster.clock.time():
+        if credentials.not_after <= self._cluster.clock.time():  # the peers decide, since this clock may be wrong
             _log.warning("this node was down for too long to be unsealed by its peers: unseal it with key shares")
-            return
         await self._cluster.set_credentials(credentials)
         await self._cluster.start_networking()
         self._request_task = asyncio.create_task(self._retry_until_unsealed(), name="request the root key from peers")

@@ -1,8 +1,8 @@
 """Forwards requests to the active node, over a connection that only cluster members can open.
 
-The HTTP request and its response are forwarded unchanged. Three headers are added to the request, which the active node
-trusts because a member sends them: the client's address, its certificates, and the request ID, so that the audit logs
-of both nodes show the same ID.
+The HTTP request and its response are forwarded unchanged. Headers are added to the request, which the active node
+trusts because a member sends them: the client's address, its certificates, the request ID, so that the audit logs of
+both nodes show the same ID, and the leadership term in which the request is valid.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import base64
 import socket
 import struct
 from collections.abc import AsyncIterator, Callable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
@@ -19,13 +20,14 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from ...framework import Response
-from ...framework.errors import NoActiveNode, NotActive, StoreError, Unavailable
+from ...framework.errors import NoActiveNode, NotActive, OutcomeUnknown, StoreError, Unavailable
 from ...framework.records import dataclass
 from ..access.requests.request import LogicalRequest
 from ..config import ListenerConfig
 from ..config.directives import settings_when_forwarded
 from ..http.connection import Server
 from ..http.http_request import HttpRequest
+from ..http.outcome import NOT_STARTED, OUTCOME
 from ..http.response import Handle, HttpResponse, build_error_response
 from .standby_routing import READ_OPERATIONS
 
@@ -34,14 +36,16 @@ if TYPE_CHECKING:
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
-_CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER = (
+_CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER, _TERM_HEADER = (
     "X-Caveau-Client",
     "X-Caveau-Client-Certificate",
     "X-Caveau-Request-Id",
+    "X-Caveau-Term",
 )
 _FORWARDING_HEADERS: Final = frozenset(
-    {_CLIENT_HEADER.lower(), _CERTIFICATES_HEADER.lower(), _REQUEST_ID_HEADER.lower()}
+    name.lower() for name in (_CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER, _TERM_HEADER)
 )
+_MAX_TERM_DIGITS = 20
 _HOP_BY_HOP_HEADERS: Final = frozenset(
     {"connection", "content-length", "expect", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
 )
@@ -88,11 +92,8 @@ class _Connection:
 class RequestForwarder:
     """Forwards requests to the active node. On the active node, accepts them."""
 
-    def __init__(self, connector: LeaderConnector, *, can_partition: bool = True) -> None:
-        """Create a forwarder. ``can_partition`` says whether the connection can be interrupted for longer than a client
-        waits.
-        """
-        self._connector, self._can_partition = connector, can_partition
+    def __init__(self, connector: LeaderConnector) -> None:
+        self._connector = connector
         self._server: Server | None = None
         self._idle: list[_Connection] = []
         self._busy: set[_Connection] = set()
@@ -119,34 +120,38 @@ class RequestForwarder:
     def _abort(self, connections: set[_Connection]) -> None:
         """Abort those of ``connections`` that still have a request in flight."""
         for connection in connections & self._busy:
-            connection.writer.transport.abort()
+            _reset_connection(connection)
 
-    async def send(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
-        """Forward a request and return the active node's response, even if it is an error.
+    async def send(self, request: HttpRequest, logical_request: LogicalRequest, term: int | None = None) -> Response:
+        """Forward a request, for the leader of ``term`` only, and return the response even if it is an error.
 
-        A read is retried if a reused connection fails. Raises NoActiveNode if no connection can be opened, and
-        Unavailable if no response arrives.
+        A read is retried if a reused connection fails. Raises NoActiveNode if the request was not started and can be
+        sent again, and ClientGone. If no response arrives, raises OutcomeUnknown, or Unavailable for a read.
         """
-        raw_request = _serialize_request(request, logical_request)
-        reads = logical_request.op in READ_OPERATIONS
+        raw_request, stream = _serialize_request(request, logical_request, term), logical_request.content
         while True:
-            connection = await (self._acquire_connection() if logical_request.content is None else self._connect())
-            fresh = not connection.used
-            if self._can_partition:
-                request.protocol.on_disconnect = partial(_reset_connection, connection)
+            connection = await (self._acquire_connection() if stream is None else self._connect())
+            # The receiver treats the end of this connection as the departure of the client.
+            request.protocol.on_abandoned = partial(_reset_connection, connection)
             try:
-                return await self._exchange(
-                    connection, raw_request, logical_request.content, expect_body=request.method != "HEAD"
-                )
+                try:
+                    await logical_request.confirm_client()
+                except BaseException:
+                    _reset_connection(connection)
+                    raise
+                response = await self._exchange(connection, raw_request, stream, expect_body=request.method != "HEAD")
             except (OSError, EOFError, TimeoutError, ValueError) as error:
-                if reads and not fresh:
+                request.protocol.require_waiting()
+                if logical_request.op not in READ_OPERATIONS:
+                    raise OutcomeUnknown("the active node did not respond") from error
+                if connection.used:
                     continue
-                consequence = (
-                    "nothing was read" if reads else "the write may or may not have been stored: read the data to check"
-                )
-                raise Unavailable(f"the active node did not respond, and {consequence}; try again") from error
+                raise Unavailable("the active node did not respond, and nothing was read; try again") from error
             finally:
-                request.protocol.on_disconnect = None
+                request.protocol.on_abandoned = None
+            if response.status == 503 and response.headers.get(OUTCOME) == NOT_STARTED and stream is None:
+                raise NoActiveNode
+            return response
 
     async def _acquire_connection(self) -> _Connection:
         """Return an idle connection from the pool, or open a new one."""
@@ -238,7 +243,7 @@ class RequestForwarder:
     def _drop_connection(self, connection: _Connection) -> None:
         """Abort a forwarding connection, and stop tracking it as busy."""
         self._busy.discard(connection)
-        connection.writer.transport.abort()
+        _reset_connection(connection)
 
     async def _read_chunks(self, connection: _Connection) -> AsyncIterator[bytes]:
         """Yield the chunks of a response (RFC 9112, section 7.1) as they arrive.
@@ -304,14 +309,14 @@ def _reset_connection(connection: _Connection) -> None:
     partition heals, when its client is gone.
     """
     transport = connection.writer.transport
-    transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER_ZERO)
+    if not transport.is_closing() and (connected := transport.get_extra_info("socket")) is not None:
+        with suppress(OSError):  # the socket of a TLS transport can be closed before the transport is
+            connected.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, _LINGER_ZERO)
     transport.abort()
 
 
-def _serialize_request(request: HttpRequest, logical_request: LogicalRequest) -> bytes:
-    """Serialize a request for forwarding, without hop-by-hop headers and with the client's address, certificates and
-    request ID.
-    """
+def _serialize_request(request: HttpRequest, logical_request: LogicalRequest, term: int | None) -> bytes:
+    """Serialize a request for forwarding, without hop-by-hop headers and with the forwarding headers."""
     body = request.body
     lines = [f"{request.method} {request.raw_path} HTTP/1.1"]
     lines += [
@@ -326,6 +331,8 @@ def _serialize_request(request: HttpRequest, logical_request: LogicalRequest) ->
         encoded = ",".join(base64.b64encode(certificate).decode() for certificate in logical_request.peer_certificates)
         lines.append(f"{_CERTIFICATES_HEADER}: {encoded}")
     lines.append(f"{_REQUEST_ID_HEADER}: {logical_request.id}")
+    if term is not None:
+        lines.append(f"{_TERM_HEADER}: {term}")
     if logical_request.content is not None:
         lines.append("Transfer-Encoding: chunked")
     elif body:
@@ -373,6 +380,9 @@ async def handle_forwarded_request(request: HttpRequest, handle: Handle) -> Http
     )
     request.protocol.set_client(address, int(port or 0), certificates)
     request_id = headers.get(_REQUEST_ID_HEADER, "")
+    term = headers.get(_TERM_HEADER, "")  # a node of 0.3.0 sends none, but passes on that of a client
+    if term.isdecimal() and len(term) <= _MAX_TERM_DIGITS:
+        request.term = int(term)
     request.headers = CIMultiDictProxy(
         CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _FORWARDING_HEADERS)
     )

@@ -87,10 +87,6 @@ class Role:
         fail silently, so it is no basis for authorizing a request.
         """
 
-    def handle(
-        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
-    ) -> Awaitable[Response]:
-        """Handle a request here, or pass it to the active server. ``forwarded`` means that it comes from a node that
-        considers this one active.
-        """
+    def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Awaitable[Response]:
+        """Handle a request here, or pass it to the active server."""
         return self._server.handle(logical_request)

@@ -11,7 +11,7 @@ import asyncio
 import logging
 from typing import Any
 
-from ...framework.clock import rfc3339
+from ...framework.clock import is_from_future, rfc3339
 from ...framework.errors import InvalidRequest, Sealed
 from . import certificates
 from .autopilot import Autopilot
@@ -91,24 +91,28 @@ class CaRotation:
 
     async def run_maintenance(self) -> None:
         """Rotate the CA or remove the previous one, if either is due. Call this on the leader. Raises StoreError."""
-        now = self._cluster.clock.time()
         if self._derived:
             await self._replace_ca()
-        elif now < self.ca.not_before:
-            _log.warning("the cluster CA is not valid yet: the clock was ahead when it was created")
-            await self._replace_ca()  # now, while the other nodes are still connected; new connections would fail
         elif not self.ca.has_previous:
-            if self._period and self.ca.created_at + self._period <= now:
+            if self._period and self._is_older_than(self._period):
                 await self.rotate()
-        elif self.ca.created_at + certificates.CA_OVERLAP_SECONDS <= now and await self._all_members_healthy(now):
+        elif self._is_older_than(certificates.CA_OVERLAP_SECONDS) and await self._all_members_healthy():
             await self._store_ca(self.ca.without_previous())
             _log.warning("the previous cluster CA is no longer trusted: %s", self.ca.describe())
             await self._cluster.renew_certificate()
 
-    async def _all_members_healthy(self, now: float) -> bool:
+    def _is_older_than(self, seconds: float) -> bool:
+        """Return whether the CA certainly has this age, or was created by a clock that was ahead."""
+        clock, created_at = self._cluster.clock, self.ca.created_at
+        return not clock.is_in_doubt and (
+            created_at + seconds <= clock.time() or is_from_future(created_at, clock.time())
+        )
+
+    async def _all_members_healthy(self) -> bool:
         """Return whether every other member has replicated the new CA and been healthy for a minute. Warn once about
         each that has not.
         """
+        now = self._cluster.clock.monotonic()
         missing = {
             member.server.id
             for member in self._autopilot.check_health(await self._autopilot.settings())

@@ -97,6 +97,10 @@ class Recipient:
     def __init__(self, tenant: SubscriberScope, token: TokenEntry, acl: ACL) -> None:
         self._tenant, self._token, self._acl = tenant, token, acl
 
+    @property
+    def has_event_rule(self) -> bool:
+        return self._acl.has_event_rule()
+
     def may_subscribe(self, request: LogicalRequest) -> bool:
         """Return whether the token may start, or continue, the subscription that ``request`` describes."""
         path = self._tenant.acl_path(self._token, request.path)

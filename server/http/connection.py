@@ -11,17 +11,18 @@ import logging
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from math import inf
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from ..access.requests.request import InFlightRequest
 from ..config import ListenerConfig
 from .busy_poll import BusyPoll
+from .client_presence import ClientPresence
 from .head_cache import HeadCache
 from .http_request import HTTP_1_1, HttpRequest
 from .outbox import Outbox
 from .parsing import BadHttp
-from .receiving import RequestReceiver
 from .request_body import NO_BODY
 from .response import HttpResponse, build_error_response
 
@@ -33,47 +34,29 @@ _NO_HEADERS: CIMultiDictProxy[str] = CIMultiDictProxy(CIMultiDict())
 _HEAD_CACHE_TTL_SECONDS = 60.0
 """Seconds after which cached headers are discarded, because they contain tokens."""
 _CANCEL_TIMEOUT_SECONDS = 0.1  # how long cancelled requests get to finish
+_PAUSE_SECONDS = 1.0  # if a timer is this late, the process was paused
 
 
-class Connection(RequestReceiver):
+class Connection(ClientPresence):
     """One HTTP/1.1 connection.
 
-    ``half_closed`` is true if the client has sent its last request and is waiting for responses. ``exceeded_timeout``
-    is the timeout in seconds for which the current request was cancelled, or 0. ``has_no_limit`` exempts the current
-    request from that timeout, because it streams data. ``forwarded`` counts the consecutive requests that another
-    process has handled. ``closes_next`` makes the next response the last, with ``Connection: close``. ``on_disconnect``
-    is called when the client disconnects, and ``on_idle`` is called with the connection after each response.
+    ``has_no_limit`` exempts the current request from ``max_request_duration``, because it streams data. ``forwarded``
+    counts the consecutive requests that another process has handled. ``closes_next`` makes the next response the last,
+    with ``Connection: close``. ``on_idle`` is called with the connection after each response.
     """
 
     __slots__ = (
-        "_idle_since",
-        "_request",
-        "_server",
-        "_started",
-        "_task",
-        "closes_next",
-        "exceeded_timeout",
-        "forwarded",
-        "half_closed",
-        "has_no_limit",
-        "on_disconnect",
-        "on_idle",
-        "outbox",
+        "_idle_since", "_server", "_started", "_task", "closes_next", "forwarded", "has_no_limit", "on_idle",
         "request_id",
     )  # fmt: skip
 
     def __init__(self, server: Server, behind_proxy: tuple[str, int] | None = None) -> None:
-        super().__init__(server.loop, server.head_cache, server.busy_poll, behind_proxy)
+        super().__init__(server.loop, server.head_cache, server.busy_poll, server.outbox, behind_proxy)
         self._server = server
-        self.outbox = server.outbox
         self._task: asyncio.Task[None] | None = None
-        self._request: HttpRequest | None = None  # the request that is being handled
         self._started = 0.0  # when the current request was started
         self._idle_since = 0.0  # when the last response was sent
-        self.half_closed = False
-        self.exceeded_timeout = 0.0
         self.has_no_limit = False
-        self.on_disconnect: Callable[[], object] | None = None
         self.on_idle: Callable[[Connection], object] | None = None
         self.forwarded = 0
         self.request_id = ""  # the id of the last request
@@ -84,9 +67,9 @@ class Connection(RequestReceiver):
         return self._server.config
 
     @property
-    def disconnected(self) -> bool:
-        """Whether the client has closed the connection. TCP does not distinguish that from closing only its half."""
-        return self.transport is None or self.half_closed
+    def _was_paused(self) -> bool:
+        # A request that waited in the socket during a pause is started shortly after it.
+        return self._server.was_paused_since(self._started - _PAUSE_SECONDS)
 
     # Event loop callbacks
 
@@ -102,19 +85,10 @@ class Connection(RequestReceiver):
             self.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
-        """Call ``on_disconnect`` if it is set, and notify the listener that the connection has closed."""
+        """Notify the listener that the connection has closed."""
         super().connection_lost(exc)
-        if self.on_disconnect is not None:
-            self.on_disconnect()
         assert self._task is not None
         self._server.disconnected(self, self._task)
-
-    def eof_received(self) -> bool:
-        """Handle EOF from the client, and return whether to keep the connection open for outstanding responses."""
-        self.outbox.flush()  # it may hold a response
-        awaits_response = self._parser.between_requests and (self.next_request is not None or self.is_handling)
-        self.half_closed = awaits_response and not (self._discarding or self.file < 0 or self.on_disconnect)
-        return self.half_closed
 
     # Request handling
 
@@ -242,6 +216,7 @@ class Connection(RequestReceiver):
         is_cancellable = self._request is not None and not (self.exceeded_timeout or self.has_no_limit)
         if is_cancellable and max_duration and now - self._started > max_duration and self._task is not None:
             self.exceeded_timeout = max_duration
+            self._abandon_request()
             self._task.cancel()
         if self._arriving_since:
             self.check_read_timeout(now, limits)
@@ -273,6 +248,8 @@ class Server:
         self.closing = False
         self._sweeper: asyncio.TimerHandle | None = None
         self._sweep_interval = _sweep_interval_for(config)
+        self._sweep_due = inf
+        self._resumed_at = -inf  # after the last pause
         self._cache_cleared_at = self.loop.time()
 
     def __call__(self, client: tuple[str, int] | None = None) -> Connection:
@@ -291,11 +268,18 @@ class Server:
 
     def start(self) -> None:
         """Schedule the next timeout sweep."""
+        self._sweep_due = self.loop.time() + self._sweep_interval
         self._sweeper = self.loop.call_later(self._sweep_interval, self._sweep)
+
+    def was_paused_since(self, since: float) -> bool:
+        """Return whether the event loop has stood still after the loop time ``since``."""
+        return self._resumed_at > since or self.loop.time() > self._sweep_due + _PAUSE_SECONDS
 
     def _sweep(self) -> None:
         """Enforce the timeouts of all connections, clear the head cache if it is due, and schedule the next sweep."""
         now = self.loop.time()
+        if self.was_paused_since(now):
+            self._resumed_at = now
         for connection in tuple(self.connections):
             connection.check_timeouts(now, self.config)
         if now - self._cache_cleared_at > _HEAD_CACHE_TTL_SECONDS:

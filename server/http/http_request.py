@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from multidict import CIMultiDictProxy
 
 from ...framework.records import dataclass
+from ..access.requests.request import ClientConnection
 from ..config import ListenerConfig
 from .outbox import Outbox
 from .request_body import RequestBody
@@ -54,7 +55,7 @@ class CachedHead:
     target: Target | None = None
 
 
-class RequestConnection(Protocol):
+class RequestConnection(ClientConnection, Protocol):
     """The part of a connection that request handlers may use. See ``Connection`` and its base classes for details."""
 
     # The client
@@ -65,8 +66,6 @@ class RequestConnection(Protocol):
     def certificates(self) -> tuple[bytes, ...]: ...
     @property
     def listener(self) -> ListenerConfig: ...
-    @property
-    def disconnected(self) -> bool: ...
     def set_client(self, client: str, port: int, certificates: tuple[bytes, ...]) -> None: ...
 
     # Sending and receiving
@@ -75,7 +74,6 @@ class RequestConnection(Protocol):
     outbox: Outbox
     writing_paused: bool
     half_closed: bool
-    on_disconnect: Callable[[], object] | None
 
     async def drained(self) -> None: ...
     def switch_protocol(self, receiver: Callable[[bytes], object]) -> None: ...
@@ -96,7 +94,8 @@ class HttpRequest:
     ``content`` is the body as a stream. ``inline_body`` is the body if it arrived together with a cached head, and
     ``body`` is the part that has been read. ``cached_head`` is the entry in the head cache. ``response_started`` is
     true once a response has begun, so that no other can be sent. ``expects_continue`` is true while the client may be
-    waiting for ``100 Continue``. ``reservation`` is the memory reserved for a large body.
+    waiting for ``100 Continue``. ``reservation`` is the memory reserved for a large body. ``early_bytes`` is how much
+    of the response was sent to probe the client. ``term`` is the leadership term for which a node has forwarded it.
     """
 
     method: str
@@ -112,6 +111,12 @@ class HttpRequest:
     expects_continue: bool = False
     body: bytes = b""
     reservation: BodyReservation | None = None
+    early_bytes: int = 0
+    term: int | None = None
+
+    def without_early_bytes(self, response: bytes) -> bytes:
+        """Return the part of the next response that remains to be sent."""
+        return response[self.early_bytes :]
 
     def send_continue(self) -> None:
         """Send ``100 Continue`` if the client is waiting for it (RFC 9110 section 10.1.1).
@@ -122,4 +127,5 @@ class HttpRequest:
             self.expects_continue = False
             if not self.content.total_bytes:
                 self.protocol.outbox.flush()  # the response to the previous request
-                self.protocol.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+                self.protocol.transport.write(self.without_early_bytes(b"HTTP/1.1 100 Continue\r\n\r\n"))
+                self.early_bytes = 0

@@ -12,10 +12,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
-from time import time
 
 import orjson
 
+from ...framework.clock import system_time
 from .http_request import HTTP_1_0, HttpRequest
 
 HSTS = "max-age=31536000; includeSubDomains"
@@ -98,7 +98,8 @@ class HttpResponse:
         """Serialize the status line, headers and body, with a fast path for a plain 200 response."""
         if self.status == 200 and not self.headers and self.keep_alive is None and request.cached_head is not None:
             self.keep_alive = request.response_started = True
-            return serialize_ok_response(self.body)
+            text = serialize_ok_response(self.body)
+            return request.without_early_bytes(text) if request.early_bytes else text
         if self.status in _BODILESS_STATUSES:
             return self._serialize_head(request, "")
         head = self._serialize_head(request, f"Content-Length: {len(self.body)}\r\n")
@@ -116,8 +117,8 @@ class HttpResponse:
         elif request.version == HTTP_1_0:
             framing += "Connection: keep-alive\r\n"
         request.response_started = True
-        text = f"{head}{framing}Date: {_http_date(int(time()))}\r\n\r\n"
-        return text.encode("utf-8", "surrogateescape")
+        text = f"{head}{framing}Date: {_http_date(int(system_time()))}\r\n\r\n"
+        return request.without_early_bytes(text.encode("utf-8", "surrogateescape"))
 
     @staticmethod
     def _require_transport(request: HttpRequest) -> asyncio.Transport:
@@ -176,7 +177,7 @@ class StreamingResponse(HttpResponse):
 
 def serialize_ok_response(body: bytes) -> bytes:
     """Serialize the most common response: status 200 with a JSON body and no extra headers."""
-    return _plain_head(int(time()), len(body)) + body
+    return _plain_head(int(system_time()), len(body)) + body
 
 
 @lru_cache(64)

@@ -8,10 +8,10 @@ import re
 import ssl
 import sys
 from contextlib import suppress
-from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
+from ...framework.clock import system_datetime
 from ...framework.tls.trust import diagnose_pem_file
 from ..config import ConfigError, ListenerConfig
 from . import key_exchange
@@ -132,7 +132,7 @@ def check_dates(listener: ListenerConfig) -> None:
         certificate = x509.load_pem_x509_certificate(Path(listener.tls_cert_file).read_bytes())
     except (OSError, ValueError):  # OpenSSL has accepted it
         return
-    not_before, not_after, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, datetime.now(UTC)
+    not_before, not_after, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, system_datetime()
     path = listener.tls_cert_file
     if now > not_after:
         _log.warning("clients will reject the certificate in %s: it expired at %s. Replace it", path, not_after)

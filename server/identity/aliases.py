@@ -10,7 +10,8 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
-from .base import METADATA, AliasFormatter, check_metadata, list_response
+from ..access.requests.quota_enforcement import forbid_reserve
+from .base import METADATA, AliasFormatter, check_metadata, find_by_alias, list_response
 from .credentials import Event, revoke
 from .directory import Directory, T
 from .mfa.requirements import release_members, save_entity
@@ -44,7 +45,7 @@ class GroupAliasParams(Params):
 
 
 class AliasRoutes(Engine):
-    @update("entity-alias", "entity-alias/id/{id}", "alias", "alias/id/{id}")
+    @update("entity-alias", "entity-alias/id/{id}", "alias", "alias/id/{id}", restricts=True)
     async def write_alias(self, req: AccountRequest, p: AliasParams) -> dict[str, Any] | None:
         """Create an entity alias, or update the one with the given ID, or with the given mount and name.
 
@@ -63,11 +64,12 @@ class AliasRoutes(Engine):
         elif not p.name or not p.mount_accessor:
             raise InvalidRequest("'id' or 'mount_accessor' and 'name' must be provided")
         else:
-            owner = await identity.entities.by_alias(view, p.mount_accessor, p.name)
+            owner = await find_by_alias(req, identity.entities, p.mount_accessor, p.name)
             alias = None if owner is None else owner.alias_on(p.mount_accessor)
         if p.mount_accessor:
             AliasFormatter(req).require_mount(p.mount_accessor)
         if owner is None or alias is None:
+            forbid_reserve(req.logical_request)
             return await self._create_alias(req, p, custom_metadata or {})
         return await self._update_alias(req, p, owner, alias, custom_metadata)
 
@@ -111,11 +113,11 @@ class AliasRoutes(Engine):
                 if target is owner
                 else "Alias cannot be updated as the given entity already has an alias for this mount "
             )
-        name_owner = await entities.by_alias(view, alias.mount_accessor, alias.name)
+        name_owner = await find_by_alias(req, entities, alias.mount_accessor, alias.name)
         if name_owner is not None and name_owner.alias_on(alias.mount_accessor) != old:
             raise InvalidRequest("alias with combination of mount accessor and name already exists")
         alias = replace(alias, last_update_time=self.clock.time())
-        if (target.id, alias.mount_accessor, alias.name.lower()) != (owner.id, old.mount_accessor, old.name.lower()):
+        if target.id != owner.id or not AliasFormatter(req).is_same_login(alias, old):
             await revoke(req, Event.ALIAS_REMOVED, owner, {old.mount_accessor})
         if target.id != owner.id:
             await save_entity(req, owner.without_alias(old.id), owner)
@@ -129,8 +131,8 @@ class AliasRoutes(Engine):
         alias = existing(owner.alias(p.id))
         return AliasFormatter(req).format_alias(alias, owner.id) | {"namespace_id": req.tenant.namespace.id}
 
-    @delete("entity-alias/id/{id}", loses="details")
-    @delete("alias/id/{id}", "persona/id/{id}")
+    @delete("entity-alias/id/{id}", loses="details", restricts=True)
+    @delete("alias/id/{id}", "persona/id/{id}", restricts=True)
     async def delete_alias(self, req: AccountRequest, p: AliasId) -> None:
         """Delete an alias. The next login with its name creates a new entity."""
         entities = req.tenant.identity.entities
@@ -145,7 +147,7 @@ class AliasRoutes(Engine):
 
     # Group aliases
 
-    @update("group-alias", "group-alias/id/{id}")
+    @update("group-alias", "group-alias/id/{id}", restricts=True)
     async def write_group_alias(self, req: AccountRequest, p: GroupAliasParams) -> dict[str, Any]:
         """Set the alias of an external group, or update the alias with the given ID.
 
@@ -171,7 +173,7 @@ class AliasRoutes(Engine):
                 raise InvalidRequest("invalid group ID given in 'canonical_id'")
             if target.type != EXTERNAL:
                 raise InvalidRequest("alias can't be set on an internal group")
-        name_owner = await groups.by_alias(view, p.mount_accessor, p.name)
+        name_owner = await find_by_alias(req, groups, p.mount_accessor, p.name)
         if (
             name_owner is not None
             and name_owner.alias is not None
@@ -197,7 +199,7 @@ class AliasRoutes(Engine):
         data = AliasFormatter(req).format_alias(existing(group.alias), group.id)
         return data | {"custom_metadata": None, "namespace_id": req.tenant.namespace.id}
 
-    @delete("group-alias/id/{id}", loses="details")
+    @delete("group-alias/id/{id}", loses="details", restricts=True)
     async def delete_group_alias(self, req: AccountRequest, p: AliasId) -> None:
         """Delete a group alias. Members are removed from the group at their next login."""
         group = await req.tenant.identity.groups.by_alias_id(req.root, p.id)
@@ -220,7 +222,7 @@ async def _list_aliases(req: AccountRequest, owners: Directory[T]) -> Response:
 async def _set_group_alias(req: AccountRequest, group: Group, alias: Alias | None, stored: Group | None) -> None:
     """Store a group with a different alias, or without one. ``stored`` is None for a new group."""
     old = group.alias
-    if old and (alias is None or (alias.mount_accessor, alias.name.lower()) != (old.mount_accessor, old.name.lower())):
+    if old and (alias is None or not AliasFormatter(req).is_same_login(alias, old)):
         await release_members(req, group, (), [group.id])
     new = replace(group, alias=alias, last_update_time=req.tenant.clock.time(), modify_index=group.modify_index + 1)
     await req.tenant.identity.groups.save(req.root, new, stored)

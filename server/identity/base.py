@@ -9,11 +9,11 @@ from typing import Annotated, Any, Protocol
 from ...framework import Field, Params, Response
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
-from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, PAIRS
 from ..access.policy.policies import normalize_policy_names
+from ..access.requests.quota_enforcement import forbid_reserve
 from ..access.requests.request import CoreRequest
-from ..mounts.mounts import Mount
+from ..mounts.mounts import Mount, MountEntry
 from .directory import Directory, T
 from .records import Alias
 
@@ -46,6 +46,16 @@ class AliasFormatter:
     def format_summary(self, alias: Alias) -> dict[str, str]:
         """Format an alias for a list of entities or groups."""
         return {"id": alias.id, "name": alias.name, **self.describe_mount(alias)}
+
+    def entry(self, accessor: str) -> MountEntry | None:
+        """Return the entry of the mount with this accessor, or None if it no longer exists."""
+        return mount.entry if (mount := self._mounts.get(accessor)) else None
+
+    def is_same_login(self, first: Alias, second: Alias) -> bool:
+        """Return whether the same logins match both aliases. A disabled mount may be case-sensitive."""
+        entry = self.entry(first.mount_accessor)
+        names = {entry.canonical_alias(alias.name) if entry else alias.name for alias in (first, second)}
+        return first.mount_accessor == second.mount_accessor and len(names) == 1
 
     def require_mount(self, accessor: str) -> None:
         """Raise InvalidRequest if no mount has this accessor."""
@@ -144,6 +154,8 @@ async def find_update_target(
         raise InvalidRequest(not_found_message)
     if by_id is not None and by_name is not None and by_name.id != by_id.id:
         raise InvalidRequest(f"{directory.kind} name is already in use")
+    if by_id is None and by_name is None:
+        forbid_reserve(req.logical_request)
     return by_id or by_name
 
 
@@ -170,7 +182,12 @@ class LookupParams(Params):
     alias_mount_accessor: Annotated[str, Field("Accessor of the alias's mount.")] = ""
 
 
-async def look_up(directory: Directory[T], view: ReadView, p: LookupParams) -> T | None:
+async def find_by_alias(req: CoreRequest, directory: Directory[T], accessor: str, name: str) -> T | None:
+    """Return the entity or group that a login with this name on the mount with this accessor would get, or None."""
+    return await directory.by_alias(req.root, accessor, name, AliasFormatter(req).entry(accessor))
+
+
+async def look_up(req: CoreRequest, directory: Directory[T], p: LookupParams) -> T | None:
     """Find an entity or group by ID, name or alias. Raises InvalidRequest unless the request has exactly one
     criterion.
     """
@@ -182,7 +199,7 @@ async def look_up(directory: Directory[T], view: ReadView, p: LookupParams) -> T
     if len(criteria) > 1:
         raise InvalidRequest("query parameter conflict; please supply distinct set of query parameters")
     if p.alias_id:
-        return await directory.by_alias_id(view, p.alias_id)
+        return await directory.by_alias_id(req.root, p.alias_id)
     if p.alias_name:
-        return await directory.by_alias(view, p.alias_mount_accessor, p.alias_name)
-    return await directory.find(view, p.id, p.name)
+        return await find_by_alias(req, directory, p.alias_mount_accessor, p.alias_name)
+    return await directory.find(req.root, p.id, p.name)

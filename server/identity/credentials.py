@@ -13,22 +13,24 @@ from enum import Enum
 from functools import partial
 from typing import Final
 
-from ...framework.errors import NotFound, PermissionDenied, StorageDamaged, Unavailable, UnsupportedPath
+from ...framework.errors import StorageDamaged
 from ...framework.records import dataclass
 from ...framework.storage import View
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store
-from ...storage.transaction import on_commit
-from ..access.requests.subrequests import Subrequests, transactional
+from ..access.requests.subrequests import Subrequests
 from ..access.tokens.tokens import TokenStore
 from .mfa.changes import remove_factors
 from .records import Entity
 from .refresh_grants import SESSIONS_FOLDER, RefreshGrant
 from .scope import AccountRequest, AccountScope
-from .sessions import caller_lineage, revoke_sessions, sessions_of
+from .sessions import MAX_EXAMINED_TOKENS, caller_sessions, revoke_all_sessions
 
 _BATCH_SIZE: Final = 200  # tokens that one transaction revokes after a repair
-_NAMESPACE_UNREACHABLE: Final = (Unavailable, NotFound, UnsupportedPath)  # it is locked, or is being deleted
+_UNCOUNTED_WARNING: Final = (
+    f"The user has more than {MAX_EXAMINED_TOKENS} tokens, so not all sessions were counted. All of them are rejected "
+    "from now on, and are deleted in the background."
+)
 
 
 class Event(Enum):
@@ -56,8 +58,8 @@ class Event(Enum):
 class Revocation:
     """An event for one entity, in the transaction ``view``, and what it has revoked.
 
-    ``mounts`` limits it to what was obtained through the auth mounts with these accessors. ``spared`` has the keys of
-    the tokens whose sessions stay valid. ``req`` is None only for events that need no permission.
+    ``mounts`` limits it to what was obtained through the auth mounts with these accessors. ``spared`` has the hashes of
+    the sessions that stay valid. ``req`` is None only for events that need no permission.
     """
 
     tenant: AccountScope
@@ -68,6 +70,7 @@ class Revocation:
     is_own: bool = False
     spared: Collection[str] = ()
     sessions: int = 0
+    warnings: list[str] = field(default_factory=list)
     webhooks: dict[str, bool] = field(default_factory=dict)  # by path: whether the caller could disable it
 
     def covers(self, mount_accessor: str) -> bool:
@@ -95,9 +98,9 @@ class Kind:
 
 async def _revoke_sessions(r: Revocation) -> None:
     assert r.req is not None
-    sessions = [session for session in await sessions_of(r.req, r.entity, r.mounts) if session.key not in r.spared]
-    await revoke_sessions(r.req, sessions, is_own=r.is_own)
-    r.sessions = len(sessions)
+    r.sessions, is_complete = await revoke_all_sessions(r.req, r.entity, r.mounts, r.spared, is_own=r.is_own)
+    if not is_complete:
+        r.warnings.append(_UNCOUNTED_WARNING)
 
 
 async def _revoke_all_tokens(store: Store, tokens: TokenStore, prefixes: Sequence[str]) -> None:
@@ -117,7 +120,7 @@ async def _revoke_all_batch_tokens(store: Store, tokens: TokenStore, prefixes: S
 
 
 async def _discard_pending_logins(r: Revocation) -> None:
-    on_commit(r.view, partial(r.tenant.mfa_logins.discard, {r.entity.id, *r.entity.merged}))
+    r.tenant.identity.login_generations.advance(r.view, r.entity.id)
 
 
 async def _revoke_refresh_tokens(r: Revocation) -> None:
@@ -147,14 +150,19 @@ async def _remove_factors(r: Revocation) -> None:
     await remove_factors(r.req, r.entity.id)
 
 
-async def _disable_webhooks(r: Revocation) -> None:
+async def _revoke_webhooks(r: Revocation) -> None:
     assert r.req is not None
-    for full_path in r.tenant.webhooks_owned_by({r.entity.id, *r.entity.merged}):
+    entity_ids = {r.entity.id, *r.entity.merged}  # a webhook keeps the ID that its owner had before a merge
+    for entity_id in entity_ids:
+        r.tenant.identity.webhook_generations.advance(r.view, entity_id)
+    for full_path in r.tenant.webhooks_owned_by(entity_ids):
         path = full_path.removeprefix(r.tenant.namespace.path)
-        r.webhooks[path] = False
-        with suppress(PermissionDenied, *_NAMESPACE_UNREACHABLE):  # reported instead of preventing the event
-            await Subrequests(r.req).send("update", path, {"enabled": False}, transactional("write_webhook"))
+        below, folder, name = path.partition("sys/events/webhooks/")
+        if Subrequests(r.req).may("update", folder + name, {"enabled": False}, below=below):  # or else it is not named
             r.webhooks[path] = True
+    # The generation stops them, but earlier releases ignore it. They are disabled only after the commit, because an
+    # owner who keeps rewriting a webhook would otherwise make the transaction fail.
+    r.req.after_commit.append(partial(r.tenant.disable_webhooks, entity_ids))
 
 
 _ALL_SESSIONS: Final = {Event.SESSIONS_REVOKED, Event.PASSWORD_CHANGED, Event.PASSWORD_RESET, Event.LOST_PHONE}
@@ -180,7 +188,7 @@ KINDS: Final = (
         "A user whose auth method issues batch tokens",
         revoked_by={Event.REPAIRED},
         revoke_all=_revoke_all_batch_tokens,
-        invalid_after=_DELETION,
+        invalid_after={*_ALL_SESSIONS, *_DELETION},
         suspended_by={Event.DISABLED},
     ),
     Kind(
@@ -188,7 +196,11 @@ KINDS: Final = (
         "A service token or its batch token, if their policies allow it",
         invalid_after={*TOKEN.revoked_by, Event.LOGGED_OUT, Event.AUTH_DISABLED},
     ),
-    Kind("Lease of a batch token from a login", "A batch token whose policies allow it"),
+    Kind(
+        "Lease of a batch token from a login",
+        "A batch token whose policies allow it",
+        invalid_after=TOKEN.revoked_by,
+    ),
     Kind(
         "Orphan token or wrapping token",
         "A token whose policies allow it",
@@ -248,17 +260,18 @@ KINDS: Final = (
     Kind(
         "Second factor: TOTP key, recovery code or passkey",
         "A direct login with proof of a current factor, or an MFA administrator",
-        revoked_by={*_DELETION, Event.LOST_PHONE},
+        revoked_by={Event.LOST_PHONE},
         revoke=_remove_factors,
+        invalid_after=_DELETION,  # see entity_deletion.release_entity
         suspended_by={Event.DISABLED},
     ),
     Kind(
         "Webhook",
         "A token that may write the webhook and subscribe to its events",
-        revoked_by={Event.OFFBOARDED},
-        revoke=_disable_webhooks,
+        revoked_by={*_RECOVERY, Event.OFFBOARDED},
+        revoke=_revoke_webhooks,
         invalid_after={Event.DELETED},
-        suspended_by={Event.DISABLED},
+        suspended_by={Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED},
     ),
     Kind("ID token or identity token", "An application with an authorization code, or a token with an entity"),
     Kind("AppRole secret ID, or a certificate without a lease", "A token whose policies allow it"),
@@ -273,16 +286,18 @@ async def revoke(
     An event that revokes sessions spares the caller's. It raises PermissionDenied unless the caller may use
     auth/token/revoke-accessor, or ``is_own`` says that the caller has proved to be the user.
     """
-    spared = await caller_lineage(req) if event in TOKEN.revoked_by else ()
+    spared = await caller_sessions(req, entity) if event in TOKEN.revoked_by else ()
     revocation = Revocation(req.tenant, req.root, entity, mounts, req, is_own, spared)
     await _apply(event, revocation)
+    if event is Event.DELETED:
+        await req.tenant.session_revocations.forget(req.root, entity)
     return revocation
 
 
 async def revoke_for_alias(req: AccountRequest, event: Event, name: str) -> None:
     """Report an event for a user of the request's auth mount. The auth method has authorized it."""
     accessor = req.mount.entry.accessor
-    if (entity := await req.tenant.identity.entities.by_alias(req.root, accessor, name)) is not None:
+    if (entity := await req.tenant.identity.entities.by_alias(req.root, accessor, name, req.mount.entry)) is not None:
         # Knowing one password gives no authority over the entity's other logins, such as those with an AppRole.
         await revoke(req, event, entity, {accessor} if event is Event.PASSWORD_CHANGED else None, is_own=True)
 

@@ -16,7 +16,8 @@ from ...framework.storage import ReadView, View
 from ...framework.toolkit.folder import Folder
 from ...framework.toolkit.intact_reads import get_intact
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
-from .records import Entity, Group, name_key
+from ..mounts.mounts import MountEntry
+from .records import Entity, Group, exact_name_key, name_key
 
 T = TypeVar("T", bound=Entity | Group)
 _BATCH_SIZE = 100  # members or grant records that are removed per transaction
@@ -42,9 +43,20 @@ class Directory(Folder[T]):
     async def by_name(self, view: ReadView, name: str) -> T | None:
         return await self._get_by_index(view, self._names + name_key(name))
 
-    async def by_alias(self, view: ReadView, accessor: str, name: str) -> T | None:
-        """Return the record that has the alias ``name`` on the mount with this accessor, or None."""
-        return await self._get_by_index(view, f"{self._alias_names}{accessor}/{name_key(name)}")
+    async def by_alias(self, view: ReadView, accessor: str, name: str, mount: MountEntry | None = None) -> T | None:
+        """Return the record that has the alias ``name`` on the mount with this accessor, or None.
+
+        If no alias has exactly this name, one that differs in case counts, unless ``mount`` distinguishes the two.
+        """
+        shared_key, exact_key = self._alias_name_keys(accessor, name)
+        record = await self._get_by_index(view, exact_key)
+        # An older node may have renamed the alias without deleting this entry.
+        if record is not None and alias_name(record, accessor) == name:
+            return record
+        record = await self._get_by_index(view, shared_key)
+        if record is None or mount is None:
+            return record
+        return record if mount.canonical_alias(alias_name(record, accessor)) == mount.canonical_alias(name) else None
 
     async def alias_accessors(self, view: ReadView) -> list[str]:
         """Return the accessors of the mounts that have aliases, including mounts that no longer exist."""
@@ -70,18 +82,38 @@ class Directory(Folder[T]):
         self.put(view, new.id, new)
         before, after = set() if old is None else self._index_keys(old), self._index_keys(new)
         await self._unlink(view, new.id, before - after)
-        for index_key in after - before:
-            view.put(index_key, new.id.encode())
+        await self._link(view, new, after - before)
 
     async def remove(self, view: View, record: T) -> None:
         """Delete an entity or group and its index entries."""
         self.delete(view, record.id)
         await self._unlink(view, record.id, self._index_keys(record))
 
-    def take_over_index(self, view: View, record: T, removed: T) -> None:
+    async def take_over_index(self, view: View, record: T, removed: T) -> None:
         """Point the index entries that ``removed`` had taken from ``record``, while that was damaged, back to it."""
-        for index_key in self._index_keys(record) & self._index_keys(removed):
+        await self._link(view, record, self._index_keys(record) & self._index_keys(removed))
+
+    async def _link(self, view: View, record: T, index_keys: set[str]) -> None:
+        """Write these index entries of a record, but only one of the two for the name of an alias.
+
+        Names that differ only in case share an entry, which is the only one that releases before 0.4.0 read. The first
+        alias takes it, and any other gets the entry for its exact name. The index is thus the same whether a mount is
+        case-sensitive or not, and needs no conversion when that changes.
+        """
+        for alias in record.aliases:
+            keys = shared_key, exact_key = self._alias_name_keys(alias.mount_accessor, alias.name)
+            if not index_keys.isdisjoint(keys):
+                holder = await self._get_by_index(view, shared_key)
+                used, unused = keys if holder is None or holder.id == record.id else (exact_key, shared_key)
+                if await view.get(unused) == record.id.encode():
+                    view.delete(unused)
+                index_keys = (index_keys - {unused}) | {used}
+        for index_key in index_keys:
             view.put(index_key, record.id.encode())
+
+    def _alias_name_keys(self, accessor: str, name: str) -> tuple[str, str]:
+        folder = f"{self._alias_names}{accessor}/"
+        return folder + name_key(name), folder + exact_name_key(name)
 
     async def _unlink(self, view: View, id_: str, index_keys: Iterable[str]) -> None:
         """Delete index entries of a record, except those that another has taken while the record was damaged."""
@@ -114,11 +146,11 @@ class Directory(Folder[T]):
             pass
 
     def _index_keys(self, record: T) -> set[str]:
-        """Return the keys of all index entries that point to a record."""
+        """Return the keys of all index entries that can point to a record."""
         keys = {self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)}
         keys |= {f"{self._grants}{grant.mount}/{record.id}" for grant in record.grants}
         for alias in record.aliases:
-            keys |= {self._aliases + alias.id, f"{self._alias_names}{alias.mount_accessor}/{name_key(alias.name)}"}
+            keys |= {self._aliases + alias.id, *self._alias_name_keys(alias.mount_accessor, alias.name)}
         return keys
 
 
@@ -214,6 +246,11 @@ class GroupStore(Directory[Group]):
                 groups[id_] = group
                 queue += group.parents
         return groups
+
+
+def alias_name(record: Entity | Group, accessor: str) -> str:
+    """Return the name of a record's alias on the mount with this accessor, or ""."""
+    return next((alias.name for alias in record.aliases if alias.mount_accessor == accessor), "")
 
 
 def _without(ids: tuple[str, ...], id_: str) -> tuple[str, ...]:

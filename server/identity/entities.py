@@ -20,7 +20,8 @@ from .base import (
     requested_fields,
 )
 from .credentials import Event, revoke
-from .mfa.requirements import release_entity, save_entity
+from .entity_deletion import release_entity
+from .mfa.requirements import save_entity
 from .records import Entity, display_policies, new_id
 from .scope import AccountRequest
 
@@ -50,7 +51,7 @@ class BatchParams(Params):
 
 
 class EntityRoutes(Engine):
-    @update("entity", "entity/id/{id}", "entity/name/{name:some}")
+    @update("entity", "entity/id/{id}", "entity/name/{name:some}", revokes=True)
     async def write_entity(self, req: AccountRequest, p: EntityParams) -> dict[str, Any] | Response:
         """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values.
 
@@ -78,12 +79,12 @@ class EntityRoutes(Engine):
         """Create or update an entity. This is the legacy name of the entity endpoint."""
         return await self.write_entity(req, p)
 
-    @read("entity/id/{id}", "entity/name/{name:some}")
+    @read("entity/id/{id}", "entity/name/{name:some}", restricts=True)  # a revocation needs the ID for a name
     async def read_entity(self, req: AccountRequest, p: IdOrName) -> dict[str, Any]:
         """Read an entity, including its aliases and groups."""
         return await format_entity(req, await req.tenant.identity.entities.find(req.root, p.id, p.name))
 
-    @delete("entity/id/{id}", "entity/name/{name:some}", loses="details")
+    @delete("entity/id/{id}", "entity/name/{name:some}", loses="details", revokes=True)
     async def delete_entity(self, req: AccountRequest, p: IdOrName) -> None:
         """Delete an entity and its aliases. Its tokens become invalid."""
         identity = req.tenant.identity
@@ -92,7 +93,7 @@ class EntityRoutes(Engine):
             await revoke(req, Event.DELETED, entity)
             await identity.delete(req.root, entity)
 
-    @update("entity/batch-delete")
+    @update("entity/batch-delete", revokes=True)
     async def delete_entities(self, req: AccountRequest, p: BatchParams) -> None:
         """Delete several entities. Unknown IDs are ignored."""
         if not p.entity_ids:
@@ -122,7 +123,7 @@ class EntityRoutes(Engine):
     @update("lookup/entity", writes=False)
     async def lookup_entity(self, req: AccountRequest, p: LookupParams) -> dict[str, Any] | None:
         """Look up an entity by ID, name or alias."""
-        entity = await look_up(req.tenant.identity.entities, req.root, p)
+        entity = await look_up(req, req.tenant.identity.entities, p)
         return None if entity is None else await format_entity(req, entity)
 
 

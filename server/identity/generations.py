@@ -1,6 +1,7 @@
 """Revokes the credentials of an entity that cannot be looked up by that entity.
 
-Such a credential records the entity's current *generation*, and is rejected once the generation has changed.
+Such a credential records the entity's current *generation*, and is rejected once the generation has changed. Tokens
+have the same mechanism in ``access/tokens/generations.py``, where a revocation can also spare some of them.
 
     identity/generation/<kind>/<entity>    a random value; absent until the first revocation
 """

@@ -45,7 +45,7 @@ class GroupParams(Params):
 
 
 class GroupRoutes(Engine):
-    @update("group", "group/id/{id}", "group/name/{name:some}")
+    @update("group", "group/id/{id}", "group/name/{name:some}", restricts=True)
     async def write_group(self, req: AccountRequest, p: GroupParams) -> dict[str, Any] | None:
         """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
         groups, view, now = req.tenant.identity.groups, req.root, self.clock.time()
@@ -67,7 +67,7 @@ class GroupRoutes(Engine):
         """Read a group, including its members."""
         return await format_group(req, await req.tenant.identity.groups.find(req.root, p.id, p.name))
 
-    @delete("group/id/{id}", "group/name/{name:some}", loses="details")
+    @delete("group/id/{id}", "group/name/{name:some}", loses="details", restricts=True)
     async def delete_group(self, req: AccountRequest, p: IdOrName) -> None:
         """Delete a group. Its members lose its policies immediately."""
         groups = req.tenant.identity.groups
@@ -98,7 +98,7 @@ class GroupRoutes(Engine):
     @update("lookup/group", writes=False)
     async def lookup_group(self, req: AccountRequest, p: LookupParams) -> dict[str, Any] | None:
         """Look up a group by ID, name or alias."""
-        group = await look_up(req.tenant.identity.groups, req.root, p)
+        group = await look_up(req, req.tenant.identity.groups, p)
         return None if group is None else await format_group(req, group)
 
 

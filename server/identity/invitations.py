@@ -14,7 +14,7 @@ from dataclasses import field
 from typing import Annotated, Any, Final
 
 from ...framework import Engine, Field, Params, Request, delete, update
-from ...framework.clock import rfc3339
+from ...framework.clock import is_from_future, rfc3339
 from ...framework.errors import InvalidCredentials, InvalidRequest, existing
 from ...framework.wire import MAP
 from ...storage.prefix import PrefixView
@@ -85,7 +85,7 @@ class InvitationRoutes(Engine):
         req.tenant.identity.invitations.delete(req.root, entity_id)
         return _format_account(req, invitation, mount)
 
-    @delete("entity/id/{id}/invitation", loses="details")
+    @delete("entity/id/{id}/invitation", loses="details", restricts=True)
     async def withdraw_invitation(self, req: AccountRequest, p: EntityId) -> None:
         """Withdraw the pending invitation of an entity."""
         req.tenant.identity.invitations.delete(req.root, p.id)
@@ -135,7 +135,9 @@ async def _validate_invitation(req: AccountRequest, token: str) -> tuple[str, In
         if issuer != await _issuer(req, namespace, issuer_id):
             raise InvalidRequest(_INVALID_MESSAGE)
     entity = await identity.entities.get(req.root, entity_id)
-    if entity is not None and not entity.disabled and req.tenant.clock.time() < invitation.expire_time:
+    now = req.tenant.clock.time()
+    is_valid = now < invitation.expire_time and not is_from_future(invitation.expire_time - _LIFETIME_SECONDS, now)
+    if entity is not None and not entity.disabled and is_valid:
         for mount, alias in password_logins(req, entity):
             if (alias.mount_accessor, alias.name.lower()) == (invitation.mount_accessor, invitation.username):
                 return entity_id, invitation, mount

@@ -9,6 +9,7 @@ from ...framework.errors import CaveauError
 from ..access.logins.logins import issue_login_token
 from ..access.requests.quota_enforcement import enforce_lease_quota
 from ..access.requests.request import CoreRequest
+from .alias_case import check_case
 from .mfa.scope import MfaLoginScope
 
 if TYPE_CHECKING:
@@ -41,6 +42,8 @@ async def log_in(req: CoreRequest[EntityLoginScope], response: Response) -> None
     role = await enforce_lease_quota(req, login=True) if req.tenant.quotas.limits_leases else ""
     profile = None
     if auth.alias_name:
+        if warnings := await check_case(req.tenant.identity, req.root, req.mount.entry, auth):
+            response.warnings = [*response.warnings, *warnings]
         profile = await req.tenant.identity.login(
             req.root, req.mount.entry, auth.alias_name, auth.alias_meta, auth.group_aliases, auth.new_alias_custom
         )

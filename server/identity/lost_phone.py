@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
-from ...framework import Engine, update
+from ...framework import Engine, Response, update
 from ..access.requests.subrequests import Subrequests
 from .credentials import Event, revoke
 from .mfa.records import PASSKEY_METHOD_ID
@@ -17,8 +17,8 @@ _TOTP_PATH: Final = "identity/mfa/method/totp"
 
 
 class LostPhoneRoutes(Engine):
-    @update("entity/id/{id}/lost-phone")
-    async def reset_lost_phone(self, req: AccountRequest, p: EntityId) -> dict[str, Any]:
+    @update("entity/id/{id}/lost-phone", revokes=True)
+    async def reset_lost_phone(self, req: AccountRequest, p: EntityId) -> Response:
         """Delete all TOTP keys and passkeys of an entity, and revoke its sessions except the caller's.
 
         If a login enforcement requires a code even from users without a key, the response contains a new key. The
@@ -40,7 +40,7 @@ class LostPhoneRoutes(Engine):
         for method_id in await _required_methods(req, entity, set(methods)):
             data = {"method_id": method_id, "entity_id": entity.id}
             new_keys.append((await subrequests.send("update", f"{_TOTP_PATH}/admin-generate", data)).data)
-        return {"new_keys": new_keys, "revoked_sessions": revoked.sessions}
+        return Response({"new_keys": new_keys, "revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
 
 
 async def _required_methods(req: AccountRequest, entity: Entity, totp_methods: set[str]) -> list[str]:

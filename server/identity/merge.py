@@ -72,8 +72,7 @@ class MergeRoutes(Engine):
         if dropped := {alias.mount_accessor for alias in target.aliases if alias.id in drop_ids}:
             await revoke(req, Event.ALIAS_REMOVED, target, dropped)
         merged = replace(target, aliases=tuple(alias for alias in target.aliases if alias.id not in drop_ids))
-        for source in sources:
-            await merge_factors(req, source, target)
+        await merge_factors(req, sources, target, drop_ids)
         await save_entity(req, merged, target)
         for source in sources:
             await revoke(req, Event.MERGED, source)

@@ -1,6 +1,6 @@
 """``identity/entity/id/ID/offboard``: removes a user's access in one operation, and reports what remains.
 
-Everything in the store changes in the request's transaction. Leases can only be revoked after the commit, because they
+The user loses all access in the request's transaction. Leases can only be revoked after the commit, because they
 involve other systems. The server keeps retrying those that fail, as it does for any revoked token.
 """
 
@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Coroutine, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -19,9 +19,7 @@ from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import (
     CaveauError,
     InvalidRequest,
-    NotFound,
     PermissionDenied,
-    UnsupportedPath,
     existing,
 )
 from ...framework.toolkit.kv_backend import noop_handler
@@ -29,18 +27,20 @@ from ..access.leases.leases import Leases
 from ..access.leases.revocations import Revocations
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
-from ..access.tokens.entry import TokenEntry
 from ..mounts.layout import Namespace
 from ..mounts.mounts import Mount
 from .credentials import Event, revoke
-from .mfa.requirements import release_entity
+from .entity_deletion import deletion_change
+from .mfa.changes import ADMINISTRATOR
 from .oidc.assignments import AssignmentRoutes
+from .passkeys.accounts import read_account
 from .records import Entity
 from .scope import AccountScope
-from .sessions import EntityId, all_logins, caller_lineage, entity_by_id, tokens_of
+from .sessions import EntityId, all_logins, caller_sessions, entity_by_id, first_tokens_of
 
 _MAX_SECRETS: Final = 1000
 _MAX_LEASES: Final = 1000  # The response waits for at most this many leases to be revoked.
+_MAX_TOKENS: Final = 1000  # whose leases are listed
 _LEASE_WAIT_SECONDS: Final = 20.0  # well below the timeout of clients
 _CONCURRENT_REVOCATIONS: Final = 8
 _PENDING_REASON: Final = "its revocation has not finished yet, and continues in the background"
@@ -66,7 +66,7 @@ OffboardingRequest = CoreRequest[OffboardingScope]
 
 
 class OffboardingRoutes(AssignmentRoutes):
-    @update("entity/id/{id}/offboard")
+    @update("entity/id/{id}/offboard", revokes=True)
     async def offboard_entity(self, req: OffboardingRequest, p: EntityId) -> Response:
         """Delete an entity and its userpass users, and revoke its credentials and leases.
 
@@ -76,26 +76,22 @@ class OffboardingRoutes(AssignmentRoutes):
         Each item of not_revoked has a reason, and one of the kinds lease, login, oidc_client, webhook and batch_tokens.
         The response waits up to 20 seconds for the first 1,000 leases. Deleting the userpass users, disabling webhooks
         and listing secrets (which needs sys/internal/acl/who-can) are skipped and reported if the caller may not do so.
+        The entity is only disabled if a remaining login would lose its MFA and the caller may not use admin-destroy.
         """
         entity, subrequests = await entity_by_id(req, p.id), Subrequests(req)
         entity_path = f"identity/entity/id/{entity.id}"
-        tokens = await tokens_of(req, entity)
-        lineage = await caller_lineage(req)
-        if req.caller.entity_id in (entity.id, *entity.merged) or any(token.key in lineage for token in tokens):
+        if await caller_sessions(req, entity):
             raise InvalidRequest("you cannot offboard yourself, or the entity whose token created your token")
         await subrequests.send("delete", entity_path, handler=noop_handler)  # fail before the expensive steps
-        await release_entity(req, entity)  # the subrequest would hide which permission is missing
 
         secrets, warnings = await _readable_secrets(req, entity)
-        leases, complete = await _collect_leases(req, tokens)
+        leases, complete = await _collect_leases(req, entity)
         remaining = await self._oidc_client_sessions(req, entity) + await _delete_logins(req, entity)
         if not complete:
-            remaining.append(
-                _report_item("lease", "", f"there are more than {_MAX_LEASES}; they are revoked in the background")
-            )
+            remaining.append(_report_item("lease", "", "the rest are revoked in the background"))
         revoked = await revoke(req, Event.OFFBOARDED, entity)
         remaining += [_report_item("webhook", "", _WEBHOOK_REASON) for done in revoked.webhooks.values() if not done]
-        await subrequests.send("delete", entity_path)
+        remaining += await _delete_entity(req, entity)
 
         # Each lease is reported as pending until it is gone. A wrapped response is stored before that.
         pending = {lease: _report_item("lease", _lease_name(req, *lease), _PENDING_REASON) for lease in leases}
@@ -108,7 +104,7 @@ class OffboardingRoutes(AssignmentRoutes):
             "revoked_sessions": revoked.sessions,
         }
         req.after_commit.append(partial(_revoke_leases, req, pending, remaining, report))
-        return Response(report, warnings=warnings)
+        return Response(report, warnings=[*warnings, *revoked.warnings])
 
     async def _oidc_client_sessions(self, req: OffboardingRequest, entity: Entity) -> Remaining:
         """Report the OIDC clients that may still hold their own session for the entity."""
@@ -148,33 +144,35 @@ async def _delete_logins(req: OffboardingRequest, entity: Entity) -> Remaining:
         if mount is None:
             reason = "remove the account where it is managed, or it can log in again as a new entity"
             remaining.append(_report_item("login", name, reason))
-        elif (account := await _read_account(req, mount, alias.name)) is not None:
+        elif (account := await read_account(req.root, mount, alias.name)) is not None:
             token_type += account["token_type"]
             if not await _delete_account(req, mount, f"users/{alias.name}"):
                 reason = "you do not have permission to delete this user, who can still log in"
                 remaining.append(_report_item("login", name, reason))
         if "batch" in token_type:
-            reason = "its batch tokens are rejected from now on, but their leases last until they expire"
+            reason = "its batch tokens are revoked, but leases from before version 0.4.0 last until they expire"
             remaining.append(_report_item("batch_tokens", name, reason))
     return remaining
 
 
-async def _read_account(req: OffboardingRequest, mount: Mount, alias_name: str) -> Any:
-    """Return the userpass user of an alias, or None. An alias can have a name that no user can have."""
-    if "/" in alias_name:
-        return None
-    try:
-        return (await mount.call_engine(req.root, "read", f"users/{alias_name}")).data
-    except (NotFound, InvalidRequest, UnsupportedPath):
-        return None
+async def _delete_entity(req: OffboardingRequest, entity: Entity) -> Remaining:
+    """Delete the entity. If that needs a permission for MFA that the caller lacks, disable it and report that instead,
+    so that users cannot prevent their offboarding by turning on 2FA."""
+    if not (path := ADMINISTRATOR.missing_permission(req, await deletion_change(req, entity))):
+        await Subrequests(req).send("delete", f"identity/entity/id/{entity.id}")
+        return []
+    await revoke(req, Event.DISABLED, entity)
+    disabled = replace(entity, disabled=True, last_update_time=req.tenant.clock.time())
+    await req.tenant.identity.entities.save(req.root, disabled, entity)
+    reason = (
+        "the entity is disabled, which blocks all its logins, but not deleted: they would lose their MFA, so deleting "
+        f"it requires the capability update for {path}"
+    )
+    return [_report_item("login", "", reason)]
 
 
 async def _delete_account(req: OffboardingRequest, mount: Mount, path: str) -> bool:
-    """Delete a userpass user, and return whether the caller was allowed to.
-
-    Raises PermissionDenied instead if the mount is disabled. Nobody could delete that user afterwards without first
-    restoring the mount, which would let the user log in again without a second factor.
-    """
+    """Delete a userpass user, even in a disabled mount, and return whether the caller was allowed to."""
     subrequests = Subrequests(req, mount.point)
     if any(enabled.entry.uuid == mount.entry.uuid for enabled in req.tenant.router):
         with suppress(PermissionDenied):
@@ -182,31 +180,30 @@ async def _delete_account(req: OffboardingRequest, mount: Mount, path: str) -> b
             return True
         return False
     if not subrequests.may_if_enabled(mount, "delete", path):
-        raise PermissionDenied(
-            "permission denied: the user has an account in a disabled auth method, so this request requires the "
-            f"capability delete for {mount.point}{path}"
-        )
+        return False
     await mount.call_engine(req.root, "delete", path)
     return True
 
 
-async def _collect_leases(req: OffboardingRequest, tokens: Sequence[TokenEntry]) -> tuple[list[tuple[str, str]], bool]:
-    """Return the (namespace ID, lease ID) pairs of the leases of these tokens and their descendants, and whether the
-    list is complete.
+async def _collect_leases(req: OffboardingRequest, entity: Entity) -> tuple[list[tuple[str, str]], bool]:
+    """Return the (namespace ID, lease ID) pairs of the leases of the entity's tokens and their descendants, and whether
+    the list is complete.
 
-    Descendants can belong to other entities and namespaces.
+    Descendants can belong to other entities and namespaces. The list is only for the report, so it is bounded, and is
+    read outside the transaction.
     """
     tenant, yielder = req.tenant, CooperativeYield()
+    tokens, is_complete = await first_tokens_of(req, entity)
     keys = [token.key for token in tokens]
     seen, leases = set(keys), list[tuple[str, str]]()
-    while keys and len(leases) <= _MAX_LEASES:
+    while keys and len(leases) <= _MAX_LEASES and len(seen) <= _MAX_TOKENS:
         key = keys.pop()
-        leases += await tenant.leases.owned_by(req.root, key, _MAX_LEASES + 1)
-        children = set(await req.root.list(tenant.tokens.children(key))) - seen
+        leases += await tenant.leases.owned_by(tenant.store, key, _MAX_LEASES + 1)
+        children = set(await tenant.store.list(tenant.tokens.children(key), limit=_MAX_TOKENS + 1)) - seen
         seen |= children
         keys += children
         await yielder.maybe_yield()
-    return leases[:_MAX_LEASES], len(leases) <= _MAX_LEASES
+    return leases[:_MAX_LEASES], is_complete and not keys and len(leases) <= _MAX_LEASES
 
 
 def _lease_name(req: OffboardingRequest, namespace_id: str, lease_id: str) -> str:

@@ -31,6 +31,11 @@ def name_key(name: str) -> str:
     return hashlib.blake2b(name.lower().encode("utf-8", "surrogatepass"), digest_size=20).hexdigest()
 
 
+def exact_name_key(name: str) -> str:
+    """Like ``name_key``, but case-sensitive. No name has a ``name_key`` that is equal to the result."""
+    return hashlib.blake2b(name.encode("utf-8", "surrogatepass"), digest_size=20, person=b"exact").hexdigest()
+
+
 def _decode_fields(raw: bytes) -> dict[str, Any]:
     """Decode the fields of an entity or group, including its grants."""
     values = tuples(orjson.loads(raw))
@@ -75,6 +80,7 @@ class Entity(StoredRecord):
     merged: tuple[str, ...] = ()  # ids of entities that were merged into this one
     written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see display_policies
     grants: tuple[KvGrant, ...] = later_field((), ignorable=True)  # they only add access, so ignoring them is safe
+    is_revoking: bool = later_field(False)  # see ``session_revocations``
 
     def alias(self, id_: str) -> Alias | None:
         return next((alias for alias in self.aliases if alias.id == id_), None)

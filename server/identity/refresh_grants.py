@@ -15,10 +15,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import field
 from typing import Final
 
+from ...framework.clock import Clock
 from ...framework.records import dataclass
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord, later_field
-from ..access.expiry.expiry_index import is_due
 from ..access.tokens.entry import TokenEntry
 from ..mounts.layout import token_namespace_prefix
 
@@ -63,10 +63,10 @@ class RefreshGrants:
     def delete(self, view: View, entity_id: str, name: str) -> None:
         view.delete(self._folder(entity_id) + name)
 
-    async def add(self, view: View, entity_id: str, name: str, grant: RefreshGrant) -> None:
+    async def add(self, view: View, entity_id: str, name: str, grant: RefreshGrant, now: float) -> None:
         """Store a new grant. Deletes the entity's expired grants and, at the limit, the least recently used one."""
         grants = await self._items(view, entity_id)
-        unexpired = [other for other in grants if grants[other].expire_time > grant.creation_time]
+        unexpired = [other for other in grants if grants[other].expire_time > now]
         unexpired.sort(key=lambda other: grants[other].rotation_time, reverse=True)
         for other in grants.keys() - unexpired[: MAX_GRANTS_PER_ENTITY - 1]:
             self.delete(view, entity_id, other)
@@ -88,14 +88,14 @@ class RefreshGrants:
         return f"{self._prefix}identity/refresh-grant/{entity_id}/"
 
 
-async def revoke_session_grants(view: View, tokens: Sequence[TokenEntry], now: float) -> None:
+async def revoke_session_grants(view: View, tokens: Sequence[TokenEntry], clock: Clock) -> None:
     """Revoke the grants of the sessions among ``tokens``, which are being deleted.
 
     A session that has merely expired keeps its grants. Otherwise, using an application would require keeping Caveau's
     own UI open.
     """
     owners = [(token, await view.get(_session_key(token.key))) for token in tokens if token.entity_id]
-    revoked = {token.key for token in tokens if not (token.expire_time and is_due(token.expire_time, now))}
+    revoked = {token.key for token in tokens if not (token.expire_time and clock.is_due(token.expire_time))}
     for token, entity_id in owners:
         if entity_id is None:
             continue

@@ -10,6 +10,7 @@ from .mfa.scope import FactorScope
 if TYPE_CHECKING:
     from ..access.tokens.entry import TokenEntry
     from .mfa.login import LoginMfa
+    from .session_revocations import SessionRevocations
     from .store import IdentityStore
 
 
@@ -27,8 +28,11 @@ class AccountScope(IdentityScope, FactorScope, Protocol):
     def identity(self) -> IdentityStore: ...
     @property
     def mfa_logins(self) -> LoginMfa: ...
+    @property
+    def session_revocations(self) -> SessionRevocations: ...
     async def token_tenant(self, token: TokenEntry) -> IdentityScope: ...
     def webhooks_owned_by(self, entity_ids: set[str]) -> list[str]: ...
+    async def disable_webhooks(self, entity_ids: set[str]) -> None: ...
 
 
 IdentityRequest = CoreRequest[IdentityScope]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 from ...framework import Engine, Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
@@ -13,7 +13,15 @@ from ..access.tokens.entry import TokenEntry
 from .credentials import Event, revoke
 from .records import Entity
 from .scope import AccountRequest
-from .sessions import EntityId, caller_lineage, entity_by_id, password_logins, revoke_sessions, sessions_of
+from .sessions import (
+    EntityId,
+    authorize_batch_revocation,
+    caller_sessions,
+    entity_by_id,
+    password_logins,
+    revoke_session,
+    sessions_of,
+)
 
 _MAX_LISTED_SESSIONS: Final = 1000
 
@@ -28,7 +36,7 @@ class EntityRevokeParams(EntityId, RevokeParams):
 
 
 class SessionRoutes(Engine):
-    @read("self/sessions", any_token=True, node="active")
+    @read("self/sessions", any_token=True, own_account=True, node="active")
     async def list_own_sessions(self, req: AccountRequest, p: NoParams) -> Response:
         """List the sessions of the caller's entity, newest first.
 
@@ -37,13 +45,13 @@ class SessionRoutes(Engine):
         identity/self/sessions/revoke. Batch and orphan tokens are not sessions.
         """
         entity, mounts = await _authorize_own_sessions(req, "list", "sys/leases/lookup/{login}/")
-        return await _sessions_response(req, await sessions_of(req, entity, mounts))
+        return await _sessions_response(req, entity, await sessions_of(req, entity, mounts))
 
-    @update("self/sessions/revoke", any_token=True)
-    async def revoke_own_sessions(self, req: AccountRequest, p: RevokeParams) -> dict[str, Any]:
+    @update("self/sessions/revoke", any_token=True, own_account=True)
+    async def revoke_own_sessions(self, req: AccountRequest, p: RevokeParams) -> Response:
         """Revoke one session of the caller's entity, or all others, with their child tokens and leases."""
         entity, mounts = await _authorize_own_sessions(req, "update", "sys/leases/revoke/{login}/session")
-        return {"revoked_sessions": await _revoke(req, p, entity, mounts, is_own=True)}
+        return await _revoke(req, p, entity, mounts, is_own=True)
 
     @read("entity/id/{id}/sessions", node="active")
     async def list_entity_sessions(self, req: AccountRequest, p: EntityId) -> Response:
@@ -51,7 +59,8 @@ class SessionRoutes(Engine):
 
         The caller must also be allowed to list auth/token/accessors and to use auth/token/lookup-accessor.
         """
-        sessions = await sessions_of(req, await entity_by_id(req, p.id))
+        entity = await entity_by_id(req, p.id)
+        sessions = await sessions_of(req, entity)
         subrequests, accessors = Subrequests(req), [session.accessor for session in sessions]
         listed = await subrequests.send("list", "auth/token/accessors/", handler=constant_handler({"keys": accessors}))
         visible = set(listed.data["keys"])
@@ -60,32 +69,32 @@ class SessionRoutes(Engine):
             await subrequests.send(
                 "update", "auth/token/lookup-accessor", {"accessor": session.accessor}, constant_handler({})
             )
-        return await _sessions_response(req, sessions)
+        return await _sessions_response(req, entity, sessions)
 
-    @update("entity/id/{id}/sessions/revoke")
-    async def revoke_entity_sessions(self, req: AccountRequest, p: EntityRevokeParams) -> dict[str, Any]:
+    @update("entity/id/{id}/sessions/revoke", revokes=True)
+    async def revoke_entity_sessions(self, req: AccountRequest, p: EntityRevokeParams) -> Response:
         """Revoke one session of an entity, or all of them, with their child tokens and leases.
 
         The caller must also be allowed to use auth/token/revoke-accessor.
         """
-        return {"revoked_sessions": await _revoke(req, p, await entity_by_id(req, p.id))}
+        entity = await entity_by_id(req, p.id)
+        if p.all:
+            # The other routes that revoke batch tokens need a stronger permission, such as that to set the password.
+            await authorize_batch_revocation(req, entity)
+        return await _revoke(req, p, entity)
 
 
 async def _revoke(
     req: AccountRequest, p: RevokeParams, entity: Entity, mounts: Collection[str] | None = None, *, is_own: bool = False
-) -> int:
-    """Revoke the sessions that a request selects, and return their number. Raises InvalidRequest unless the request has
-    either a valid accessor or ``all``.
-    """
+) -> Response:
+    """Revoke the sessions that a request selects. Raises InvalidRequest unless it has a valid accessor or ``all``."""
     if bool(p.accessor) == p.all:
         raise InvalidRequest("provide either accessor or all=true")
     if p.all:
-        return (await revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)).sessions
-    sessions = [session for session in await sessions_of(req, entity, mounts) if session.accessor == p.accessor]
-    if not sessions:
-        raise InvalidRequest("the entity has no session with this accessor")
-    await revoke_sessions(req, sessions, is_own=is_own)
-    return len(sessions)
+        revoked = await revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
+        return Response({"revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
+    await revoke_session(req, entity, p.accessor, mounts, is_own=is_own)
+    return Response({"revoked_sessions": 1})
 
 
 async def _authorize_own_sessions(
@@ -113,9 +122,9 @@ async def _authorize_own_sessions(
     return entity, mounts
 
 
-async def _sessions_response(req: AccountRequest, sessions: Sequence[TokenEntry]) -> Response:
+async def _sessions_response(req: AccountRequest, entity: Entity, sessions: Sequence[TokenEntry]) -> Response:
     """Build the response that lists sessions, marking the caller's as current."""
-    current = await caller_lineage(req)
+    current = await caller_sessions(req, entity)
     entries = [
         {
             "accessor": session.accessor,

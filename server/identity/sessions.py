@@ -1,27 +1,32 @@
 """Finds and revokes the sessions of an entity.
 
 A session is a service token of the entity that is not a child of another one of its tokens, usually the result of a
-login. Revoking it revokes its child tokens and all their leases. Batch tokens are not stored, so they are not sessions.
+login. Revoking it revokes its child tokens and all their leases. Batch tokens are not stored, so they cannot be listed
+or revoked individually.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import zip_longest
 from typing import Annotated, Final
 
 from ...framework import Field, Params
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import existing
-from ...framework.storage import View
-from ...storage.store import MAX_ATTEMPTS
+from ...framework.errors import InvalidRequest, existing
 from ..access.requests.subrequests import Subrequests, constant_handler
+from ..access.tokens.anchors import is_anchor, needs_anchor, own_anchor
 from ..access.tokens.entry import TokenEntry
+from ..access.tokens.generations import ALL_MOUNTS
 from ..mounts.mounts import Mount, MountEntry
 from .mfa.status import auth_mounts
 from .records import Alias, Entity
 from .scope import AccountRequest
 
-_BATCH_SIZE: Final = 100  # sessions that one transaction revokes
+MAX_EXAMINED_TOKENS: Final = 500
+"""How many tokens a revocation reads to count them, so that its duration does not depend on their number."""
+_REVOKE_PATH: Final = "auth/token/revoke-accessor"
 
 
 class EntityId(Params):
@@ -57,57 +62,143 @@ async def all_logins(req: AccountRequest, entity: Entity) -> list[tuple[MountEnt
 
 
 async def tokens_of(req: AccountRequest, entity: Entity) -> list[TokenEntry]:
-    """Return all stored tokens of an entity and of those that were merged into it, even expired ones."""
-    tenant, tokens, yielder = req.tenant, list[TokenEntry](), CooperativeYield()
-    ids = (entity.id, *entity.merged)
-    for key in await tenant.tokens.by_entity.keys(tenant.store, req.root, tenant.namespace.prefix, ids):
-        if (token := await tenant.tokens.for_revocation(req.root, key)) is not None:
-            tokens.append(token)
+    """Return all stored tokens of an entity and of those that were merged into it, even expired ones.
+
+    This reads outside the transaction, which the entity could otherwise make conflict by renewing a token.
+    """
+    tenant = req.tenant
+    keys = await tenant.tokens.by_entity.keys(tenant.store, tenant.namespace.prefix, _ids(entity))
+    return [token async for token in _read_tokens(req, keys) if not is_anchor(token.key)]
+
+
+async def first_tokens_of(req: AccountRequest, entity: Entity) -> tuple[list[TokenEntry], bool]:
+    """Return up to ``MAX_EXAMINED_TOKENS`` stored tokens of an entity, with its anchors, and whether that is all.
+
+    This is for what a revocation reports. It reads outside the transaction, so it conflicts with nothing.
+    """
+    tenant, keys = req.tenant, list[str]()
+    for entity_id in _ids(entity):
+        async for key in tenant.tokens.by_entity.walk(tenant.store, tenant.namespace.prefix, entity_id):
+            if len(keys) > MAX_EXAMINED_TOKENS:
+                break
+            keys.append(key)
+    tokens = [token async for token in _read_tokens(req, keys[:MAX_EXAMINED_TOKENS])]
+    return tokens, len(keys) <= MAX_EXAMINED_TOKENS
+
+
+async def _read_tokens(req: AccountRequest, keys: Iterable[str]) -> AsyncIterator[TokenEntry]:
+    yielder = CooperativeYield()
+    for key in keys:
+        if (token := await req.tenant.tokens.for_revocation(req.tenant.store, key)) is not None:
+            yield token
         await yielder.maybe_yield()
-    return tokens
 
 
 async def sessions_of(req: AccountRequest, entity: Entity, mounts: Collection[str] | None = None) -> list[TokenEntry]:
-    """Return the unexpired sessions of an entity, newest first. ``mounts`` selects auth mounts by their accessors."""
-    tokens, now = await tokens_of(req, entity), req.tenant.clock.time()
-    keys = {token.key for token in tokens}
-    sessions = [token for token in tokens if token.parent not in keys and not 0 < token.expire_time <= now]
-    if mounts is not None:
-        points = tuple(mount.point for mount in req.tenant.router if mount.entry.accessor in mounts)
-        sessions = [session for session in sessions if session.path.startswith(points)]
+    """Return the valid sessions of an entity, newest first. ``mounts`` selects auth mounts by their accessors."""
+    sessions = await _sessions_among(req, entity, await tokens_of(req, entity), _mount_points(req, mounts))
     return sorted(sessions, key=lambda token: token.creation_time, reverse=True)
 
 
-async def revoke_sessions(req: AccountRequest, sessions: Sequence[TokenEntry], *, is_own: bool) -> None:
-    """Revoke sessions. Those that do not fit into the request's transaction are revoked before the response is sent.
-
-    Unless they are the caller's own, this raises PermissionDenied if the caller may not revoke each by its accessor.
-    """
-    if not is_own:
-        for session in sessions:
-            data = {"accessor": session.accessor}
-            await Subrequests(req).send("update", "auth/token/revoke-accessor", data, constant_handler({}))
-    trees = req.tenant.tokens.trees
-
-    async def revoke_batch(view: View, start: int) -> None:
-        for session in sessions[start : start + _BATCH_SIZE]:
-            await trees.revoke(view, session.key)
-
-    async def finish() -> None:
-        for start in range(_BATCH_SIZE, len(sessions), _BATCH_SIZE):
-            await req.tenant.store.run(revoke_batch, MAX_ATTEMPTS, start)
-        for session in sessions:
-            await trees.wait_until_revoked(session.key)
-
-    await revoke_batch(req.root, 0)
-    req.after_commit.append(finish)
-
-
-async def caller_lineage(req: AccountRequest) -> set[str]:
-    """Return the keys of the caller's token and its ancestors. Revoking any of them would revoke the caller."""
-    keys, token, yielder = {req.caller.key}, req.token, CooperativeYield()
-    while token is not None and token.parent:
-        keys.add(token.parent)
-        token = await req.tenant.tokens.by_key(req.root, token.parent)
+async def _sessions_among(
+    req: AccountRequest, entity: Entity, candidates: Iterable[TokenEntry], points: Mapping[str, str]
+) -> list[TokenEntry]:
+    """Return those of an entity's tokens that are valid sessions from the auth mounts at ``points``."""
+    tokens, store, now = req.tenant.tokens, req.tenant.store, req.tenant.clock.earliest()
+    sessions, yielder = list[TokenEntry](), CooperativeYield()
+    prefixes = tuple(points.values())
+    for token in candidates:
         await yielder.maybe_yield()
-    return keys
+        if is_anchor(token.key) or not token.path.startswith(prefixes) or 0 < token.expire_time <= now:
+            continue
+        parent = await tokens.for_revocation(store, token.parent) if token.parent else None
+        if (parent is None or parent.entity_id not in _ids(entity)) and await tokens.unless_revoked(store, token):
+            sessions.append(token)
+    return sessions
+
+
+async def revoke_session(
+    req: AccountRequest, entity: Entity, accessor: str, mounts: Collection[str] | None, *, is_own: bool
+) -> None:
+    """Revoke one session. Raises InvalidRequest if the entity has none with this accessor.
+
+    Unless it is the caller's own, this raises PermissionDenied if the caller may not revoke it by its accessor.
+    """
+    trees, token = req.tenant.tokens.trees, await req.tenant.tokens.by_accessor(req.root, accessor, to_revoke=True)
+    candidates = [token] if token is not None and token.entity_id in _ids(entity) else []
+    sessions = await _sessions_among(req, entity, candidates, _mount_points(req, mounts))
+    if not sessions:
+        raise InvalidRequest("the entity has no session with this accessor")
+    if not is_own:
+        await _authorize(req, [accessor])
+    await trees.revoke(req.root, sessions[0].key)
+    req.after_commit.append(partial(trees.wait_until_revoked, sessions[0].key))
+
+
+async def revoke_all_sessions(
+    req: AccountRequest, entity: Entity, mounts: Collection[str] | None, spared: Collection[str], *, is_own: bool
+) -> tuple[int, bool]:
+    """Revoke an entity's sessions except ``spared``. Returns their number, and whether all of them were counted.
+
+    Unless they are the caller's own, this raises PermissionDenied if the caller may not revoke them by their accessors.
+    """
+    revocations, points = req.tenant.session_revocations, _mount_points(req, mounts)
+    tokens, is_complete = await first_tokens_of(req, entity)
+    sessions = [token for token in await _sessions_among(req, entity, tokens, points) if token.key not in spared]
+    if not is_own:
+        # The sessions that were not examined need a rule that allows any accessor.
+        await _authorize(req, [session.accessor for session in sessions] + ([] if is_complete else ["*"]))
+    await revocations.revoke(req.root, entity, points, spared)
+    if is_complete:  # then the response can wait until they no longer appear in listings
+        req.after_commit.append(partial(revocations.delete_tokens_now, entity))
+    return len(sessions), is_complete
+
+
+async def authorize_batch_revocation(req: AccountRequest, entity: Entity) -> None:
+    """Raise PermissionDenied if an entity has batch tokens from logins, unless the caller may revoke any accessor."""
+    tokens, _ = await first_tokens_of(req, entity)
+    keys, tenant = [token.key for token in tokens], req.tenant
+    for entity_id in _ids(entity):  # A revocation that spared a batch token has deleted its shared anchor.
+        generation = await tenant.tokens.generations.get(req.root, tenant.namespace.token_id, entity_id)
+        keys += [key for cutoff in generation.cutoffs for key in cutoff.spared]
+    await _authorize(req, ["*"] if any(map(is_anchor, keys)) else [])
+
+
+async def _authorize(req: AccountRequest, accessors: Sequence[str]) -> None:
+    """Raise PermissionDenied unless the caller may revoke each accessor. One subrequest records this for the audit."""
+    subrequests = Subrequests(req)
+    denied = [accessor for accessor in accessors if not subrequests.may("update", _REVOKE_PATH, {"accessor": accessor})]
+    for accessor in (denied or accessors)[:1]:
+        await subrequests.send("update", _REVOKE_PATH, {"accessor": accessor}, constant_handler({}))
+
+
+async def caller_lineage(req: AccountRequest) -> list[TokenEntry]:
+    """Return the caller's token and its ancestors. Revoking any of them would revoke the caller."""
+    lineage, token, yielder = list[TokenEntry](), req.token, CooperativeYield()
+    while token is not None:
+        lineage.append(token)
+        token = await req.tenant.tokens.by_key(req.root, token.parent) if token.parent else None
+        await yielder.maybe_yield()
+    return lineage
+
+
+async def caller_sessions(req: AccountRequest, entity: Entity) -> set[str]:
+    """Return the hashes of the entity's sessions on which the caller's token or its leases depend."""
+    lineage = await caller_lineage(req)
+    sessions = {
+        token.key or req.tenant.tokens.hash(req.logical_request.token)  # a batch token has no key
+        for token, parent in zip_longest(lineage, lineage[1:])
+        if token.entity_id in _ids(entity) and (parent is None or parent.entity_id != token.entity_id)
+    }
+    return sessions | {own_anchor(req.caller).key} if sessions and needs_anchor(req.caller) else sessions
+
+
+def _mount_points(req: AccountRequest, mounts: Collection[str] | None) -> Mapping[str, str]:
+    """Return the points of the auth mounts with these accessors, by accessor. None stands for all mounts."""
+    if mounts is None:
+        return ALL_MOUNTS
+    return {mount.entry.accessor: mount.point for mount in req.tenant.router if mount.entry.accessor in mounts}
+
+
+def _ids(entity: Entity) -> tuple[str, ...]:
+    return entity.id, *entity.merged

@@ -19,7 +19,8 @@
     identity/passkey...                            passkeys, see passkeys/records.py
     identity/mfa/...                               login MFA, see mfa/store.py
 
-Names are not case-sensitive. Their keys are hashes, so that names can have any length and any characters.
+The keys for names are hashes, so that names can have any length and any characters. Only the names of aliases can be
+case-sensitive (see ``Directory._link``).
 """
 
 from __future__ import annotations
@@ -77,6 +78,8 @@ class IdentityStore:
         self.refresh_grants = RefreshGrants(prefix)
         self.access_token_generations = Generations(prefix, "access-token")
         self.issuer_generations = Generations(prefix, "issued-invitation")
+        self.login_generations = Generations(prefix, "pending-login")
+        self.webhook_generations = Generations(prefix, "webhook")
         self.passkeys = PasskeyStore(prefix)
         self.challenges = Challenges(clock)
         prefix = f"{prefix}identity/"
@@ -149,7 +152,7 @@ class IdentityStore:
         Updates the alias metadata and, unless ``group_aliases`` is None, the entity's external groups for this mount.
         Writes nothing if nothing has changed. Raises PermissionDenied if the entity is disabled.
         """
-        profile = await self.profile_by_alias(txn, mount.accessor, alias_name)
+        profile = await self.profile_by_alias(txn, mount, alias_name)
         now = self._clock.time()
         if profile is None:
             alias = Alias(new_id(), alias_name, mount.accessor, now, now, dict(alias_meta), dict(custom_metadata))
@@ -176,15 +179,15 @@ class IdentityStore:
         assert profile is not None
         return profile
 
-    async def profile_by_alias(self, view: ReadView, accessor: str, name: str) -> Profile | None:
+    async def profile_by_alias(self, view: ReadView, mount: MountEntry, name: str) -> Profile | None:
         """Return the profile of the entity that has the alias ``name`` on an auth mount, or None."""
-        entity = await self.entities.by_alias(view, accessor, name)
+        entity = await self.entities.by_alias(view, mount.accessor, name, mount)
         return None if entity is None else await self.profile(view, entity.id)
 
     async def refresh_groups(self, txn: View, mount: MountEntry, entity_id: str, group_aliases: Iterable[str]) -> None:
         """Set an entity's external groups for this mount to those whose aliases are named in ``group_aliases``."""
         current_ids = await self.groups.direct_group_ids(txn, entity_id)
-        groups = [await self.groups.by_alias(txn, mount.accessor, name) for name in group_aliases]
+        groups = [await self.groups.by_alias(txn, mount.accessor, name, mount) for name in group_aliases]
         desired_ids = {group.id for group in groups if group is not None}
         for id_ in current_ids:
             group = await self.groups.get(txn, id_)
@@ -198,12 +201,19 @@ class IdentityStore:
     async def delete(self, view: View, entity: Entity) -> None:
         """Delete an entity with its aliases and its memberships. Its tokens become invalid.
 
-        Call ``mfa.requirements.release_entity`` first.
+        Call ``entity_deletion.release_entity`` first.
         """
+        for id_ in (entity.id, *entity.merged):
+            self.webhook_generations.delete(view, id_)
+        await self._remove(view, entity)
+
+    async def _remove(self, view: View, entity: Entity) -> None:
+        """Delete an entity, except for what outlives a merge."""
         for id_ in await self.groups.direct_group_ids(view, entity.id):
             await self.groups.remove_member(view, id_, entity.id)
         self.access_token_generations.delete(view, entity.id)
         self.issuer_generations.delete(view, entity.id)
+        self.login_generations.delete(view, entity.id)
         await self.entities.remove(view, entity)
 
     async def merge(self, view: View, target: Entity, source: Entity, aliases: Iterable[Alias]) -> Entity:
@@ -212,11 +222,13 @@ class IdentityStore:
         The target also receives the source's groups and tokens. Call ``mfa.requirements.merge_factors`` first.
         """
         groups = await self.groups.direct_group_ids(view, source.id)
-        await self.delete(view, source)
+        await self._remove(view, source)
         moved = (replace(alias, merged_from=(*alias.merged_from, source.id)) for alias in aliases)
         merged = (*target.merged, source.id, *source.merged)
-        await self.entities.save(view, new := replace(target, aliases=(*target.aliases, *moved), merged=merged), target)
-        self.entities.take_over_index(view, target, source)
+        is_revoking = target.is_revoking or source.is_revoking
+        new = replace(target, aliases=(*target.aliases, *moved), merged=merged, is_revoking=is_revoking)
+        await self.entities.save(view, new, target)
+        await self.entities.take_over_index(view, target, source)
         for id_ in groups:
             await self.groups.add_member(view, id_, target.id)
         return new

@@ -20,13 +20,13 @@ from .invitations import invite
 from .mfa import self_service
 from .mfa.changes import ADMINISTRATOR, Change, change_factors
 from .mfa.records import PASSKEY_METHOD_ID
+from .own_login_policy import LITERAL_MOUNT_PATH, policy_name, policy_text
 from .passkeys.accounts import account_on
 from .records import display_policies
 from .scope import AccountScope
 from .sessions import EntityId, all_logins, entity_by_id, password_logins
 
 _USERNAME_PATTERN: Final = re.compile(r"\w(?:[\w.@-]{0,126}\w)?", re.ASCII)
-_LITERAL_MOUNT_PATH: Final = re.compile(r"[\w./@ -]+")  # none of these characters has a meaning in a policy
 _MAX_GROUPS: Final = 100
 _MAX_POLICY_NAME_ATTEMPTS: Final = 100
 
@@ -112,7 +112,7 @@ class UserRoutes(Engine):
         await self_service.provision(req)  # so that an administrator can also generate a TOTP key for the user
         return await _set_password(req, entity_id, mount, username, p.password, assigns_passkey=True)
 
-    @update("entity/id/{id}/reset-password")
+    @update("entity/id/{id}/reset-password", revokes=True)
     async def reset_password(self, req: UserRequest, p: ResetParams) -> Response:
         """Replace the password of an entity's userpass user, unlock the user, and revoke the entity's sessions.
 
@@ -146,15 +146,16 @@ class UserRoutes(Engine):
             passkeys = await identity.passkeys.of(req.root, entity.id)
             await change_factors(req, entity.id, ADMINISTRATOR, remove_passkeys=passkeys)
         result |= await identity.passkeys.wire(req.root, entity.id)
-        response = Response(result | {"revoked_sessions": revoked.sessions})
+        response = Response(result | {"revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
         # Most users have tried several passwords, and may be locked out, before they request a new one.
         try:
             unlock = f"sys/locked-users/{mount.entry.accessor}/unlock/{username}"
             await subrequests.send("update", unlock, handler=noop_handler)
         except PermissionDenied:
             response.warnings = [
+                *response.warnings,
                 "You do not have permission to unlock users. If this user is locked out, they must wait for "
-                "the lockout to expire."
+                "the lockout to expire.",
             ]
         else:
             req.after_commit.append(partial(req.tenant.lockout.unlock, req.tenant, mount.entry.accessor, username))
@@ -194,22 +195,10 @@ async def _set_password(
 
 
 async def _own_account_policy(subrequests: Subrequests, mount: Mount) -> str:
-    """Return the name of the policy with which a mount's users manage their own accounts, and create it if necessary.
-
-    The name and the text are exactly those that the UI of earlier releases wrote, so that its policy is reused.
-    """
-    if not _LITERAL_MOUNT_PATH.fullmatch(mount.point):
+    """Return the name of the policy with which a mount's users manage their own accounts. Create it if necessary."""
+    if not LITERAL_MOUNT_PATH.fullmatch(mount.point):
         raise InvalidRequest(f"the path {mount.point} contains characters that have a meaning in policies")
-    user = f"{{{{identity.entity.aliases.{mount.entry.accessor}.name}}}}"
-    rules = {
-        f"{mount.point}users/{user}/change-password": '"update"',
-        f"sys/leases/lookup/{mount.point}login/{user}/": '"list", "sudo"',
-        f"sys/leases/revoke/{mount.point}login/{user}/*": '"update"',
-        "identity/mfa/method/totp/": '"list"',
-        "identity/mfa/method/totp/generate": '"update"',
-    }
-    text = "".join(f'path "{path}" {{\n  capabilities = [{capabilities}]\n}}\n' for path, capabilities in rules.items())
-    base = re.sub(r"\W+", "-", mount.entry.path, flags=re.ASCII).lower() + "own-login"
+    base, text = policy_name(mount.entry), policy_text(mount.entry.accessor, mount.point)
     for number in range(1, _MAX_POLICY_NAME_ATTEMPTS):
         name = f"{base}-{number}" if number > 1 else base
         stored = await _read(subrequests, f"sys/policies/acl/{name}")

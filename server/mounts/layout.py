@@ -7,6 +7,7 @@ core/anomalies/<number>                   what is usual for clients, to find unu
 core/audit/headers                        request headers that audit devices record
 core/clients/seen/<id>                    the months in which a client was active, see audit/client_counts/ledger.py
 core/clients/months/<month>               how many clients there were
+core/clock                                the last known time, see server/clock/timekeeper.py
 core/namespaces/<id>                      all namespaces except the root namespace
 core/no-namespaces                        exists as long as no namespace has ever been created
 core/applied/<hash>                       since when a watched folder lacks objects, see apply/pending_deletions.py
@@ -23,8 +24,8 @@ namespaces/<id>/sys/policy/<name>         ACL policies
 namespaces/<id>/sys/password/<name>       password policies
 namespaces/<id>/sys/applied/<hash>        hashes of hidden values, see server/sys/applied.py; the key is in applied-key
 namespaces/<id>/adopted/<uuid>/           data of an old server for a later version, see adoption/new_mount.py
-namespaces/<id>/sys/token/...             tokens: id/, parent/, entity/, visited/, accessor/, batch-keys; in the
-                                          root namespace also ending/, disabled/ and batch-generation
+namespaces/<id>/sys/token/...             tokens: id/, parent/, entity/, generation/, anchor/, visited/, accessor/,
+                                          batch-keys; in the root namespace also ending/, disabled/, batch-generation
 namespaces/<id>/sys/cubbyhole/<token>/    cubbyholes of tokens
 namespaces/<id>/sys/expire/<time>...      expiry index
 namespaces/<id>/sys/lease/...             leases: id/, token/, irrevocable/
@@ -49,7 +50,9 @@ NO_NAMESPACES = "core/no-namespaces"
 """Stores from before this entry do not have it, so for them it is unknown whether there were namespaces."""
 REPAIR_LOCK = "repair"
 """The ``unlock_key`` of a namespace that a repair has locked. No key has this hash."""
-_RESTRICTING_KEY = re.compile(r"core/(audit/device|quotas)/|namespaces/[^/]+/(identity/|sys/policy/)")
+_RESTRICTING_KEY = re.compile(
+    r"core/(audit/device|quotas)/|namespaces/[^/]+/(identity/|sys/(policy|token/generation)/)"
+)
 
 
 @dataclass(frozen=True, slots=True)

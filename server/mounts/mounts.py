@@ -26,6 +26,10 @@ SINGLETONS = ("sys/", "cubbyhole/", "identity/")
 """Mounts that exist once in every namespace. They cannot be moved, disabled or replaced."""
 
 _CATALOG_TYPE_MARKER = "registered "
+CASE_SENSITIVE_TYPES = frozenset({"approle", "cert", "jwt", "oidc"})
+"""The auth methods for which names that differ only in case can be those of different users. The others ignore case,
+or get their names in one fixed form. With those, a user could avoid a restriction by choosing another spelling."""
+_CASE_SENSITIVE_OPTION = "case_sensitive_alias?"
 _LOCKOUT_UNSET = {
     "lockout_counter_reset_duration": 0, "lockout_disable": False, "lockout_duration": 0, "lockout_threshold": 0,
 }  # fmt: skip
@@ -81,6 +85,9 @@ class MountConfig:
     ] = None
     trim_request_trailing_slashes: Annotated[
         bool | None, Field("If true, trailing slashes in request paths are ignored, except in list requests.", BOOL)
+    ] = later_field(None, ignorable=True)
+    case_sensitive_alias: Annotated[
+        bool | None, Field("If true, the entity and group aliases of this auth mount are case-sensitive.", BOOL)
     ] = later_field(None, ignorable=True)
     # Caveau's engines ignore these settings, but clients expect to read back what they wrote.
     allowed_managed_keys: Annotated[
@@ -167,13 +174,25 @@ class MountEntry:
         """The OpenAPI tag of the mount's operations."""
         return "system" if self.point == "sys/" else "auth" if self.table == "auth" else "secrets"
 
+    def canonical_alias(self, name: str) -> tuple[str, ...]:
+        """Return a value that is equal for the names that mean the same alias on this mount."""
+        if self.config.case_sensitive_alias and self.type != "userpass":  # whose logins have their name in lower case
+            return (name,)
+        # The Kelvin sign has the lower case of a K, but not its upper case. An LDAP server treats it as one anyway.
+        return (name.lower(), name.upper()) if self.type in CASE_SENSITIVE_TYPES else (name.lower(),)
+
     def dump(self) -> bytes:
         """Serialize the entry. Catalog plugin types get a marker, so that older servers do not load a built-in
         engine.
+
+        ``case_sensitive_alias`` is stored as an option, which every release keeps. New mounts have it by default, and
+        as a field it would keep the first release from unsealing, and be lost when another one tunes the mount.
         """
-        return to_stored(
-            replace(self, type=_CATALOG_TYPE_MARKER + self.type, registered=False) if self.registered else self
-        )
+        entry = replace(self, type=_CATALOG_TYPE_MARKER + self.type, registered=False) if self.registered else self
+        if (is_sensitive := self.config.case_sensitive_alias) is not None:
+            options = {**(self.options or {}), _CASE_SENSITIVE_OPTION: str(is_sensitive)}
+            entry = replace(entry.tuned(case_sensitive_alias=None), options=options)
+        return to_stored(entry)
 
     @classmethod
     @lru_cache(4096)  # every change of the mount table reads all entries
@@ -182,6 +201,8 @@ class MountEntry:
         values: dict[str, Any] = orjson.loads(raw)
         if values["type"].startswith(_CATALOG_TYPE_MARKER):
             values |= {"type": values["type"].removeprefix(_CATALOG_TYPE_MARKER), "registered": True}
+        if option := (values.get("options") or {}).pop(_CASE_SENSITIVE_OPTION, None):
+            values["config"]["case_sensitive_alias"] = option == "True"
         return from_stored(cls, {**values, "config": from_stored(MountConfig, tuples(values["config"]))})
 
     def tuned(self, **changes: Any) -> MountEntry:

@@ -70,6 +70,7 @@ def _convert_config(old_config: Mapping[str, Any]) -> MountConfig:
         force_no_cache=bool(old_config.get("force_no_cache")),
         listing_visibility=old_config.get("listing_visibility") or None,
         trim_request_trailing_slashes=old_config.get("trim_request_trailing_slashes"),
+        case_sensitive_alias=old_config.get("case_sensitive_alias"),
         identity_token_key=old_config.get("identity_token_key") or None,
         **lists,
         token_type=_TOKEN_TYPES[int(old_config.get("token_type") or 0) % len(_TOKEN_TYPES)] or None,

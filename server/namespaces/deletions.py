@@ -120,7 +120,7 @@ class Deletions(Folder[Deletion]):
     async def _delete_all(self) -> None:
         """Delete the data of every pending deletion whose retention period is over."""
         for deletion in await self.all(self._store):
-            if deletion.until > self._clock.time():
+            if not self._clock.is_due(deletion.until):
                 continue
             label = f"{deletion.type} at {deletion.path}"
             _log.info("deleting the data of the removed %s in the background", label)
@@ -140,7 +140,7 @@ class Deletions(Folder[Deletion]):
     async def _claim(self, txn: Transaction, id_: str) -> Deletion | None:
         """Mark a deletion as no longer restorable and return it. Return None if it is missing or still retained."""
         deletion = await self.get(txn, id_)
-        if deletion is None or deletion.until > self._clock.time():
+        if deletion is None or not self._clock.is_due(deletion.until):
             return None
         if deletion.entry:
             self.mark_unrestorable(txn, deletion)

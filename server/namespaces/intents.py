@@ -101,7 +101,7 @@ class Intents(Folder[IntentEntry]):
         self._holder = holder
         self._store = tenant.store
         self._recovery_locks = NamedLocks()  # by id of the intent
-        self._active_since = tenant.clock.time()  # when this node became active
+        self._active_since = tenant.clock.monotonic()  # when this node became active
         tenant.expiry.register(_INTENT_KIND, job=self._expire)
 
     # Requests in progress
@@ -153,7 +153,7 @@ class Intents(Folder[IntentEntry]):
         if entry.holder == self._holder.id:
             # The intent belongs to this process, which is the only one for this node or store.
             return entry.id in self._holder.in_progress
-        return self._tenant.clock.time() < self._active_since + _FAILOVER_GRACE_SECONDS
+        return self._tenant.clock.monotonic() < self._active_since + _FAILOVER_GRACE_SECONDS
 
     # For operators
 
@@ -205,7 +205,7 @@ class Intents(Folder[IntentEntry]):
 
     async def resume(self) -> None:
         """After an unseal, make remaining intents due as soon as they cannot be in progress on another node."""
-        now = self._active_since = self._tenant.clock.time()
+        now, self._active_since = self._tenant.clock.time(), self._tenant.clock.monotonic()
         async for _, entry in self.items(IntactView(self._store)):
             until = min(entry.due, now) if entry.holder == self._holder.id else now + _FAILOVER_GRACE_SECONDS
             if entry.due != until:

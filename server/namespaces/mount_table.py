@@ -21,7 +21,9 @@ from ...storage.store import Transaction
 from ...storage.transaction import on_commit
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..access.leases.revocations import Revocations
+from ..access.policy.policies import PolicyStore
 from ..identity.credentials import revoke_for_disabled_mount
+from ..identity.own_login_policy import follow_mount
 from ..identity.scope import AccountScope
 from ..mounts import plugins
 from ..mounts.layout import ROOT
@@ -49,6 +51,7 @@ _KEEP_RECOVERED_SECONDS = 86400.0  # at least, so that an operator can disable a
 class _TableScope(SystemScope, AccountScope, Protocol):
     """For creating engines, and for revoking what a disabled mount has issued."""
 
+    policies: PolicyStore
     revocations: Revocations
     in_progress: InFlightCounter
 
@@ -254,6 +257,8 @@ class MountTable:
             raise InvalidRequest(f"path is already in use by the namespace {child_namespace.path}")
         mount = await self.build(entry, view)
         self._save(view, entry)
+        if entry.table == "auth":
+            await follow_mount(self._tenant.policies, self._router, self._store, view, entry)
         if set_up:
             await mount.engine.setup(PrefixView(view, mount.prefix))
         on_commit(view, lambda: self._router.add(mount))
@@ -275,6 +280,8 @@ class MountTable:
         """Store the changed entry of a mount, and apply it when the transaction commits. ``entry`` must be derived from
         the result of ``stored_entry`` in the same transaction."""
         self._save(view, entry, old_point=old.point)
+        if entry.table == "auth" and entry.point != old.point:
+            await follow_mount(self._tenant.policies, self._router, self._store, view, entry)
         if entry.options != old.entry.options or entry.point != old.point:
             await old.engine.hand_over(PrefixView(view, old.prefix), entry.options or {})
             mount = await self.build(entry, view)

@@ -99,7 +99,7 @@ class Namespaces(Tenants):
             self.expiry_index,
             self.metrics,
             on_revoke=[
-                lambda view, tokens: revoke_session_grants(view, tokens, self.clock.time()),
+                lambda view, tokens: revoke_session_grants(view, tokens, self.clock),
                 lambda view, tokens: schedule_token_lease_revocation(
                     view, tokens, self.expiry_index, self.clock.time()
                 ),

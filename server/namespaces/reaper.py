@@ -49,13 +49,18 @@ class Reaper:
             while await self.reap(wait=False):
                 pass
 
+    async def reschedule(self, setback: float) -> None:
+        """Move the deadlines that were set before the clock went back by ``setback`` seconds, in all namespaces."""
+        for namespace in (ROOT, *self._namespaces.values()):
+            await self._expiry_index.reschedule(self._store, namespace.prefix, setback)
+
     async def reap(self, *, wait: bool = True) -> int:
         """Expire due entries, up to a few hundred per namespace, and return how many were started.
 
         Without ``wait``, slow ones continue in the background.
         """
         clock, started, yielder = self._clock, 0, CooperativeYield()
-        now = clock.time()
+        now = clock.earliest()
         due = [
             candidate
             for candidate in self._namespaces.values()
@@ -67,13 +72,13 @@ class Reaper:
                 if namespace is not ROOT and not await self._expiry_index.has_due(self._store, namespace.prefix, now):
                     continue
                 tenant = await self._open_tenant(namespace)
-                started += await tenant.expiry.reap(clock.time(), _BATCH_SIZE, wait=wait)
+                started += await tenant.expiry.reap(clock.earliest(), _BATCH_SIZE, wait=wait)
             except NotFound:  # deleted in the meantime
                 pass
             except (StoreError, Unavailable) as error:
                 logged, when = self._logged
-                if str(error) != logged or now - when >= _LOG_REPEAT_SECONDS:  # this is tried every second
-                    self._logged = str(error), now
+                if str(error) != logged or clock.monotonic() - when >= _LOG_REPEAT_SECONDS:  # tried every second
+                    self._logged = str(error), clock.monotonic()
                     _log.warning("failed to expire tokens and leases, will retry: %s", error)
             except Exception:
                 _log.exception("expiry of tokens and leases failed; it will be retried")

@@ -51,7 +51,8 @@ async def run_due_job(tenant: JobScope, due: DueEntry) -> None:
 
     async def work(txn: Transaction) -> None:
         mount = next((candidate for candidate in tenant.router if candidate.entry.uuid == uuid), None)
-        txn.delete(due.key)
+        if due.when <= tenant.clock.time():  # otherwise it stays, for engines that do not use ``Clock.is_due``
+            txn.delete(due.key)
         if mount is not None:
             await mount.engine.due(PrefixView(txn, mount.prefix), unescape(name))
         elif any(candidate.uuid == uuid for candidate in await stored_mounts(txn, tenant.namespace.prefix)):

@@ -48,6 +48,8 @@ class ServerHooks:
     """Counts the client that got a certificate over ACME, given the mount's accessor and the certificate's names."""
     webhooks_owned_by: Callable[[Namespace, set[str]], list[str]]
     """Returns the full paths of the enabled webhooks that these entities own. Only for the active node."""
+    disable_webhooks: Callable[[Namespace, set[str]], Awaitable[None]]
+    """Disables the webhooks that these entities own."""
     delete_webhooks: Callable[[Namespace], Awaitable[None]]
     """Deletes the webhooks of a namespace that is being deleted."""
     request_client_certificates: Callable[[], None]

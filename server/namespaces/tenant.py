@@ -25,6 +25,7 @@ from ..access.policy import ACL, builtin
 from ..access.policy.passwords import PasswordPolicies
 from ..access.policy.policies import POLICY_KIND, PolicyStore
 from ..access.tokens.tokens import EXPIRY_KIND, ROOT_PATH, TokenEntry
+from ..identity.session_revocations import SessionRevocations
 from ..identity.store import IdentityStore
 from ..mounts.external_keys.external_keys import ExternalKeys
 from ..mounts.external_keys.plugin import Host
@@ -138,6 +139,14 @@ class Tenant:
             prefix, Host(self.current.config.kms_libraries, server_credentials=allows_credentials)
         )
         self.identity = IdentityStore(prefix, self.clock, self._entity_created)
+        self.session_revocations = SessionRevocations(
+            namespace,
+            store=self.store,
+            tokens=self.tokens,
+            identity=self.identity,
+            expiry=self.expiry,
+            clock=self.clock,
+        )
         self.mfa = namespaces.mfa  # shared by all namespaces
         self._tasks = tasks.Group()
 
@@ -273,6 +282,9 @@ class Tenant:
 
     def webhooks_owned_by(self, entity_ids: set[str]) -> list[str]:
         return self.hooks.webhooks_owned_by(self.namespace, entity_ids)
+
+    async def disable_webhooks(self, entity_ids: set[str]) -> None:
+        await self.hooks.disable_webhooks(self.namespace, entity_ids)
 
     # Other namespaces
 

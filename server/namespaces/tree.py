@@ -94,7 +94,7 @@ class NamespaceTree:
         self.active = active
         self.live: dict[str, Namespace] = {}
         self.leases = LeaseIndexes(store)
-        self.expiry_index = ExpiryIndex()
+        self.expiry_index = ExpiryIndex(clock)
         self.tokens: TokenStore
         self.mfa = MfaEnforcer(self.ancestors, store)
         self.events = Events(clock, node_id)

@@ -83,7 +83,7 @@ def authorize(req: TenantRequest, route: Route) -> Decision:
     return decision
 
 
-def authorize_without_body(req: TenantRequest, route: Route) -> None:
+def authorize_without_body(req: TenantRequest, route: Route) -> Decision:
     """Raise PermissionDenied if the policies deny the request with any body. ``authorize`` must still follow."""
     acl, path = req.permissions, req.acl_path
     decision = acl.decide_without_body(req.op, path, route, req.path_names)
@@ -91,6 +91,7 @@ def authorize_without_body(req: TenantRequest, route: Route) -> None:
         decision = acl.decide_without_body("create", path, route, req.path_names)
     if not decision.allowed:
         _deny(req, decision)
+    return decision
 
 
 def _deny(req: TenantRequest, decision: Decision) -> NoReturn:

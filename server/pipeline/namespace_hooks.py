@@ -53,6 +53,10 @@ def namespace_hooks(server: _Server) -> ServerHooks:
         assert server.webhooks is not None  # only the active node writes
         return server.webhooks.owned_by(namespace, entity_ids)
 
+    async def disable_webhooks(namespace: Namespace, entity_ids: set[str]) -> None:
+        if server.webhooks is not None:  # pragma: no branch - only a seal or a step-down right after the commit
+            await server.webhooks.disable_owned_by(namespace, entity_ids)
+
     async def delete_webhooks(namespace: Namespace) -> None:
         if server.webhooks is not None:  # otherwise they are deleted when they are loaded
             await server.webhooks.delete_for_namespace(namespace)
@@ -66,6 +70,7 @@ def namespace_hooks(server: _Server) -> ServerHooks:
         handle_subrequest=handle_subrequest,
         count_certificate_client=count_certificate_client,
         webhooks_owned_by=webhooks_owned_by,
+        disable_webhooks=disable_webhooks,
         delete_webhooks=delete_webhooks,
         request_client_certificates=request_client_certificates,
         core_engines=server.core_engines,

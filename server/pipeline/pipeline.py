@@ -39,11 +39,12 @@ from ...framework.errors import (
 from ...framework.metrics import Timing
 from ...framework.toolkit.limits import min_limit
 from ...storage.store import Transaction
+from ...storage.transaction import begin_revocation
 from ..access.logins.logins import attempt_login
 from ..access.policy import Decision
 from ..access.requests import control_group
 from ..access.requests.control_group import NeedsApproval
-from ..access.requests.quota_enforcement import enforce_lease_quota, enforce_rate_limit
+from ..access.requests.quota_enforcement import enforce_lease_quota, enforce_rate_limit, forbid_reserve, reserve_owner
 from ..access.requests.request import AfterCommit, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
 from ..access.requests.wrapping import (
@@ -153,9 +154,12 @@ class Pipeline:
     async def _route(self, tenant: Tenant, request: LogicalRequest) -> Response:
         """Find the request's mount and route, apply the rate limit quotas, and run the request."""
         request, resolved = await _resolve(tenant, request)
-        # Subrequests of a read are not rate limited. A search makes one per result, which would use up the quota.
-        if self._current.quotas.limits_rates and (request.parent is None or request.parent.after_commit is not None):
-            await enforce_rate_limit(self._current.quotas, tenant, request, resolved)
+        if self._current.quotas.limits_rates:
+            is_limited = _is_rate_limited(request)
+            removes_access = resolved.route is not None and resolved.route.removes_access
+            request.outcome.exempts_subrequests = removes_access or not is_limited
+            if is_limited:
+                await self._enforce_rate_limit(tenant, request, resolved)
         if request.op == "help":
             return await serve_help(tenant, request, self._token_uses)
         if request.op in WRITES and request.path.endswith("/"):  # the path is a folder, or its name is missing
@@ -179,12 +183,18 @@ class Pipeline:
             assert not isinstance(result, Restart)
         return result
 
+    async def _enforce_rate_limit(
+        self, tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
+    ) -> None:
+        owner = partial(_reserve_owner, tenant, request, resolved)
+        await enforce_rate_limit(self._current.quotas, tenant, request, resolved, owner, has_body=has_body)
+
     # Steps 4 and 11: transaction and commit
 
     async def _run(self, call: Call, damaged: DamagedEntry | None = None) -> Response | Restart:
         """Execute a request, in a transaction if it writes, or store it if a control group must approve it first.
 
-        A request with effects outside the store runs to completion even if the client disconnects.
+        A request with effects outside the store is never interrupted, although its commit can be rejected.
         ``damaged`` is set for the second attempt of a request that replaces a damaged entry.
         """
         parent = call.request.parent
@@ -234,6 +244,8 @@ class Pipeline:
         decision = parsed = None
         if call.needs_token:
             decision, parsed = await self._check_policies(req, call, started_at)
+            if call.route.revokes and call.request.parent is None:
+                begin_revocation(view)
             started_at = perf_counter()  # the engine's metrics exclude these checks
         else:
             call.request.outcome.login = call.mount.entry.table == "auth"
@@ -246,6 +258,7 @@ class Pipeline:
             req, decision, changes=after_commit is not None or call.has_external_effects
         ):
             await record.write_and_wait()
+            await call.request.confirm_client()  # an audit device can block for a long time
             started_at = perf_counter()  # and they exclude the audit devices
 
         # 9. Engine
@@ -391,7 +404,7 @@ class Pipeline:
         tenant, request = await self._namespaces.select(request)
         request, resolved = await _resolve(tenant, request)
         if self._current.quotas.limits_rates:
-            await enforce_rate_limit(self._current.quotas, tenant, request, resolved, has_body=False)
+            await self._enforce_rate_limit(tenant, request, resolved, has_body=False)
         if resolved.problem is not None:
             raise UnsupportedPath
         call = _new_call(tenant, request, resolved)
@@ -411,7 +424,7 @@ class Pipeline:
         if self._current.quotas.limits_rates:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
                 tenant, request = await self._namespaces.select(request)
-                await enforce_rate_limit(self._current.quotas, tenant, *await _resolve(tenant, request))
+                await self._enforce_rate_limit(tenant, *await _resolve(tenant, request))
 
 
 def _validate_path(request: LogicalRequest) -> None:
@@ -419,6 +432,16 @@ def _validate_path(request: LogicalRequest) -> None:
     problem = path_problem(request.op, request.path)
     if problem and not (request.parent is not None and request.parent.stored_name):
         raise InvalidRequest(problem)
+
+
+def _is_rate_limited(request: LogicalRequest) -> bool:
+    """Return whether a request counts against the rate limit quotas.
+
+    The subrequests of a read do not, because a search makes one for each result. Neither do those of a request that
+    removes access, which must not fail halfway because its target has used up a quota.
+    """
+    parent = request.parent
+    return parent is None or (parent.after_commit is not None and not parent.exempts_subrequests)
 
 
 async def _resolve(tenant: Tenant, request: LogicalRequest) -> tuple[LogicalRequest, ResolvedPath]:
@@ -449,7 +472,8 @@ def _new_call(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -
 async def _look_up_token(view: View, req: TenantRequest, call: Call) -> Restart | None:
     """Set the token of ``req``, if the client sent a valid one. Returns Restart if its use must be counted first."""
     if call.token is not None:  # a use has been counted, but the token may have been revoked since
-        if await call.tenant.tokens.by_key(view, call.token.key) is None:
+        tokens = call.tenant.tokens
+        if await tokens.unless_revoked(view, await tokens.by_key(view, call.token.key)) is None:
             raise PermissionDenied
         req.client = req.token = call.token
     elif call.request.token:
@@ -460,12 +484,24 @@ async def _look_up_token(view: View, req: TenantRequest, call: Call) -> Restart 
     return None
 
 
-async def _authorize_path(call: Call) -> None:
+async def _authorize_path(call: Call) -> Decision:
     """Raise PermissionDenied if the policies of ``call.token`` deny the request whatever its body contains."""
     req = call.engine_request(call.tenant.store)
     req.client = req.token = call.token
     await load_policies(req)
-    authorize_without_body(req, call.route)
+    return authorize_without_body(req, call.route)
+
+
+async def _reserve_owner(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -> str:
+    """Return whose reserve a request may use if it exceeds a rate limit, or "" if it removes nobody else's access."""
+    if resolved.route is not None and resolved.route.removes_access:
+        call = _new_call(tenant, request, resolved)
+        with contextlib.suppress(CaveauError):
+            call.token = await authenticate(tenant, tenant.store, request)
+            # A templated rule is for the caller's own entity, account or leases, and every user may have one.
+            if call.token is not None and not (await _authorize_path(call)).templated:
+                return reserve_owner(call.token)
+    return ""
 
 
 async def _check_existence(req: TenantRequest, call: Call) -> tuple[Params, list[str]]:
@@ -484,6 +520,8 @@ async def _check_existence(req: TenantRequest, call: Call) -> tuple[Params, list
             authorize(req, route)  # raises PermissionDenied
         raise
     req.op = "update" if req.existing else "create"
+    if not req.existing:
+        forbid_reserve(call.request)
     return params, warnings
 
 

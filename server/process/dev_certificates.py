@@ -8,6 +8,7 @@ from pathlib import Path
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...framework.clock import system_datetime
 from ...framework.host.files import write_private
 from ...framework.tls.certificates import alternative_names, certificate, common_name, key_pem, new_key
 from ..config import ConfigError, split_address
@@ -21,7 +22,7 @@ def write_certificates(directory: Path, address: str, extra_names: tuple[str, ..
     The CA's key is not stored. Raises ConfigError if the files cannot be written.
     """
     ca_key, key, issuer = new_key(), new_key(), common_name("Caveau dev CA")
-    not_before = datetime.datetime.now(datetime.UTC) - datetime.timedelta(minutes=1)
+    not_before = system_datetime() - datetime.timedelta(minutes=1)
     not_after = not_before + datetime.timedelta(days=365)
     ca = certificate(issuer, issuer, ca_key.public_key(), ca_key, not_before, not_after)
     host, _ = split_address(address)

@@ -24,7 +24,6 @@ import hmac
 import os
 import stat
 import sys
-import time
 from collections import deque
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -32,6 +31,7 @@ from urllib.parse import unquote
 
 import orjson
 
+from ...framework.clock import Clock, SystemClock
 from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import CaveauError, InvalidRequest, NotFound
 from ...storage.inmem import InmemStore
@@ -80,14 +80,17 @@ async def watch_parent_exit(ended: asyncio.Event) -> asyncio.ReadTransport | Non
     return transport
 
 
-class MovableClock:
-    """A clock that runs ``ahead`` seconds ahead of the system clock."""
+class MovableClock(Clock):
+    """A clock that runs ``ahead`` seconds ahead of the system clock. That time has passed, and is never in doubt."""
 
     def __init__(self) -> None:
         self.ahead = 0.0
 
     def time(self) -> float:
-        return time.time() + self.ahead
+        return SystemClock.time() + self.ahead
+
+    def monotonic(self) -> float:
+        return SystemClock.monotonic() + self.ahead
 
 
 class _Checkpoint(NamedTuple):

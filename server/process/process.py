@@ -20,7 +20,6 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...framework.clock import SystemClock
 from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.host import memory
@@ -28,6 +27,7 @@ from ...framework.host.event_loop import loop_factory
 from ...framework.metrics import INTERVAL
 from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
 from ...storage.repair.location import RepairNeeded, location_of, repair_advice
+from ..clock.server_clock import ServerClock
 from ..cluster.ha_lock import HaLock
 from ..config import ConfigError, ServerConfig
 from ..config.ineffective import unauthenticated_access_warning
@@ -129,6 +129,7 @@ class _Process:
     def __init__(self, config: ServerConfig, dev: DevOptions | None, workers: WorkerPool | None) -> None:
         self.config = config
         self.workers = workers
+        self.clock = ServerClock()
         self.tasks = tasks.Group()
         self.frontend = Frontend(config.listeners, workers, self.tasks)
         self.physical: Physical
@@ -163,7 +164,7 @@ class _Process:
             from ..cluster.store import ClusterStore
 
             assert isinstance(self.physical, ClusterStore)
-            self.ha = self.raft = Cluster(self.physical, self.config, SystemClock())
+            self.ha = self.raft = Cluster(self.physical, self.config, self.clock)
             self.raft.engine.has_concurrent_requests = lambda: any(
                 listener.has_multiple_clients for listener in self.frontend.listeners
             )
@@ -172,7 +173,7 @@ class _Process:
             from ..cluster.postgresql_node import PostgresqlNode
 
             assert isinstance(self.physical, SharedStore)
-            self.ha = PostgresqlNode(self.physical.engine, self.config, SystemClock())
+            self.ha = PostgresqlNode(self.physical.engine, self.config, self.clock)
         if self.ha is not None:
             self.ha.bind()
 
@@ -265,7 +266,7 @@ class _Process:
         """Create the core. Call this before the listeners serve, so that worker processes can take their
         connections.
         """
-        clock: Clock | None = None
+        clock: Clock = self.clock
         if self.dev and self.dev.options.control:
             from .dev_control import MovableClock
 

@@ -127,7 +127,7 @@ class Rekey:
         if self._operation is not None:
             raise InvalidRequest("rekey already in progress")
         self._operation = operation = _Operation(
-            str(uuid4()), self._core.clock.time(), config, keys, backup, require_verification
+            str(uuid4()), self._core.clock.monotonic(), config, keys, backup, require_verification
         )
         if by_token and self._kind == "recovery" and not (await self._core.required_config()).shares:
             async with self._core.unsealed():
@@ -151,7 +151,7 @@ class Rekey:
             return
         if nonce:
             check_nonce(nonce, operation.nonce, "this rekey operation")
-        elif needs_nonce and self._core.clock.time() < operation.started_at + _NONCE_REQUIRED_SECONDS:
+        elif needs_nonce and self._core.clock.monotonic() < operation.started_at + _NONCE_REQUIRED_SECONDS:
             raise InvalidRequest(
                 "to cancel a rekey operation without a token, pass its nonce (-nonce=...), which is "
                 "shown in the rekey status"

@@ -262,7 +262,7 @@ class RootKey:
         """
         if (
             isinstance(self.seal, ShamirSeal)
-            or self._clock.time() - self._last_healthy <= _HEALTH_CHECK_INTERVAL_SECONDS
+            or self._clock.monotonic() - self._last_healthy <= _HEALTH_CHECK_INTERVAL_SECONDS
         ):
             return False
         status = await self.seal.check_health(await self._wrapped_root_key())
@@ -275,7 +275,7 @@ class RootKey:
             _log.info("seal %s is reachable again", name)
         self._fully_wrapped = status.complete and not status.failures
         if not status.failures:
-            self._last_healthy = self._clock.time()
+            self._last_healthy = self._clock.monotonic()
         return not status.complete and len(status.failures) < len(self.seal.names)
 
     async def rewrap(self) -> None:

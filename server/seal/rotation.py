@@ -59,7 +59,8 @@ async def maintain(core: SealCore) -> None:
     """Rotate the key if the configuration requires it, and store the count of encryptions. The active node must call
     this every few minutes while it is unsealed. After a crash, the encryptions since the last call are not counted."""
     await core.maintain()
-    if core.barrier.rotation_due(core.clock.time()):
+    now = core.barrier.keyring.active_term.installed if core.clock.is_in_doubt else core.clock.time()
+    if core.barrier.rotation_due(now):
         await rotate(core)
     else:
         await core.barrier.store_encryptions()

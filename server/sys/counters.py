@@ -12,6 +12,7 @@ from ...framework import Field, NoParams, Params, read
 from ...framework.errors import NotFound
 from ...framework.storage import ReadView
 from ..access.requests.request import CoreRequest
+from ..access.tokens import anchors
 from .base import SystemRoutes, unsupported_path
 
 _PAGE_SIZE = 5000
@@ -25,7 +26,8 @@ class CounterRoutes(SystemRoutes):
     @read("internal/counters/tokens", in_namespaces=True)
     async def count_tokens(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Count the service tokens. Batch tokens are not stored, and therefore not counted."""
-        total = await count_keys(req.tenant.store, f"{req.tenant.namespace.prefix}sys/token/id/")
+        store, prefix = req.tenant.store, req.tenant.namespace.prefix
+        total = await count_keys(store, f"{prefix}sys/token/id/", after=anchors.LAST_KEY)
         return {"counters": {"service_tokens": {"total": total}}}
 
     @read("internal/counters/entities", in_namespaces=True)
@@ -59,9 +61,9 @@ class CounterRoutes(SystemRoutes):
         return {p.tag: entries}
 
 
-async def count_keys(view: ReadView, prefix: str) -> int:
+async def count_keys(view: ReadView, prefix: str, after: str = "") -> int:
     """Count the keys under a storage prefix, page by page, so that other requests can run and memory use stays low."""
-    total, after = 0, ""
+    total = 0
     while names := await view.list(prefix, after, _PAGE_SIZE):
         total, after = total + len(names), names[-1]
         await asyncio.sleep(0)

@@ -146,7 +146,7 @@ async def _entry_of_type(req: MountRequest, deletion: Deletion, name: str) -> Mo
             options = {"version": kv_version}
         elif not lost.recovered:  # otherwise, an earlier attempt with the type kv may have written this data
             raise InvalidRequest("this mount contains KV secrets: specify the type kv")
-    config = lost.config if lost.recovered else default_config(lost.table)
+    config = lost.config if lost.recovered else default_config(lost.table, type_)
     return MountEntry.new(
         lost.path, type_, lost.table, uuid=lost.uuid, options=options, config=config, description=lost.description,
         registered=version is not None, plugin_version=version or "", recovered=True,

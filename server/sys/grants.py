@@ -105,7 +105,7 @@ class GrantRoutes(SystemRoutes):
         await holders.authorize_reading(req, holder)
         return {"grants": holders.levels_by_path(req, holder.record.grants)}
 
-    @update(*_GRANT_PATHS, **_ROUTE_OPTIONS)
+    @update(*_GRANT_PATHS, restricts=True, **_ROUTE_OPTIONS)
     async def write_grants(self, req: GrantRequest, p: GrantsParams) -> Response:
         """Replace all grants of an entity or group. The response has a warning if a grant reduces its access.
 
@@ -113,7 +113,7 @@ class GrantRoutes(SystemRoutes):
         """
         return await _update_grants(req, p, keep_others=False)
 
-    @patch(*_GRANT_PATHS, **_ROUTE_OPTIONS)
+    @patch(*_GRANT_PATHS, restricts=True, **_ROUTE_OPTIONS)
     async def patch_grants(self, req: GrantRequest, p: GrantsParams) -> Response:
         """Add or change some grants of an entity or group, and keep the others. A level of null removes a grant.
 
@@ -121,7 +121,7 @@ class GrantRoutes(SystemRoutes):
         """
         return await _update_grants(req, p, keep_others=True)
 
-    @delete(*_GRANT_PATHS, loses="nothing", **_ROUTE_OPTIONS)
+    @delete(*_GRANT_PATHS, loses="nothing", restricts=True, **_ROUTE_OPTIONS)
     async def delete_grants(self, req: GrantRequest, p: HolderParams) -> None:
         """Remove all grants of an entity or group.
 
@@ -151,9 +151,7 @@ class GrantRoutes(SystemRoutes):
 
         This requires the same capabilities as replacing all grants, and read on the policies.
 
-        A policy is skipped if any other policy has a rule for a part of its path, if a policy that the holder can have
-        restricts the path or has a wider rule that denies it or allows more, or if the holder has a different grant for
-        it.
+        A policy is skipped if another policy or a grant overlaps it so that a user would gain or lose access.
         """
         holder = await _requested_holder(req, p)
         await holders.authorize_granting(req, holder)

@@ -116,10 +116,15 @@ class HealthRoutes(SystemRoutes):
             body["seal_failing"] = sorted(server.seal.root_key.failing)
         if failing := server.audit.failures():
             body["audit_failing"] = failing
+        if self.clock.is_in_doubt:
+            body["time_in_doubt"] = True
         body |= server.storage_monitor.status_fields()
-        return Response(data=body, status=codes[self._health_state(initialized)], bare=True)
+        # A probe that accepts a sealed server only checks that the process responds. If it failed without a quorum,
+        # Kubernetes would restart the remaining nodes, and thereby seal them.
+        checks_liveness = codes["sealedcode"] < 400 and not p.haunhealthycode
+        return Response(data=body, status=codes[self._health_state(initialized, checks_liveness)], bare=True)
 
-    def _health_state(self, initialized: bool) -> str:
+    def _health_state(self, initialized: bool, checks_liveness: bool) -> str:
         """Return the name of the status code parameter that matches the server's current state, such as
         ``sealedcode``.
         """
@@ -130,7 +135,7 @@ class HealthRoutes(SystemRoutes):
             return "uninitcode"
         if server.sealed and not role.is_standby:  # a server that waits for an HA lock is both
             return "sealedcode"
-        if role.is_cut_off:
+        if role.failure or (role.is_cut_off and not checks_liveness):
             return "haunhealthycode"
         if not role.is_standby:
             return "activecode"

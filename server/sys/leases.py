@@ -111,7 +111,13 @@ class LeaseRoutes(SystemRoutes):
             warnings=renewal.warnings,
         )
 
-    @update("leases/revoke[/{url_lease_id:some}]", "revoke[/{url_lease_id:some}]", writes=False, in_namespaces=True)
+    @update(
+        "leases/revoke[/{url_lease_id:some}]",
+        "revoke[/{url_lease_id:some}]",
+        writes=False,
+        in_namespaces=True,
+        revokes=True,
+    )
     async def revoke_lease(self, req: LeaseRequest, p: RevokeParams) -> Response | None:
         """Revoke a lease."""
         id_ = await _stored_id(req, p.id())
@@ -121,8 +127,8 @@ class LeaseRoutes(SystemRoutes):
         await req.tenant.revocations.revoke_later(id_)
         return Response(status=202, body=b"")
 
-    @update("leases/revoke-prefix/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
-    @update("revoke-prefix/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
+    @update("leases/revoke-prefix/{prefix:some}", sudo=True, writes=False, in_namespaces=True, revokes=True)
+    @update("revoke-prefix/{prefix:some}", sudo=True, writes=False, in_namespaces=True, revokes=True)
     @measured("expire.revoke-prefix")
     async def revoke_prefix(self, req: LeaseRequest, p: PrefixParams) -> Response | None:
         """Revoke all leases under a path."""
@@ -131,8 +137,8 @@ class LeaseRoutes(SystemRoutes):
             await (revocations.revoke_prefix if p.sync else revocations.revoke_prefix_later)(prefix)
         return None if p.sync else Response(status=202, body=b"")
 
-    @update("leases/revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
-    @update("revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True)
+    @update("leases/revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True, revokes=True)
+    @update("revoke-force/{prefix:some}", sudo=True, writes=False, in_namespaces=True, revokes=True)
     @measured("expire.revoke-force")
     async def revoke_force(self, req: LeaseRequest, p: ForcedParams) -> None:
         """Delete all leases under a path, even if their revocation fails."""

@@ -36,4 +36,4 @@ class MfaRoutes(SystemRoutes):
             raise InvalidRequest("missing request ID")
         if not all(isinstance(values, list) for values in p.mfa_payload.values()):
             raise InvalidRequest("invalid mfa payload")
-        return req.tenant.mfa_logins.validate(req, p.mfa_request_id, p.mfa_payload)
+        return await req.tenant.mfa_logins.validate(req, p.mfa_request_id, p.mfa_payload)

@@ -17,7 +17,7 @@ from ..access.requests.handler_checks import authorize_as
 from ..config.model import LOCKOUT_TYPES
 from ..identity.grants.following import check_mount_change
 from ..mounts import catalog
-from ..mounts.mounts import SINGLETONS, Mount, MountConfig, MountEntry, clean_path
+from ..mounts.mounts import CASE_SENSITIVE_TYPES, SINGLETONS, Mount, MountConfig, MountEntry, clean_path
 from ..mounts.plugin_versions import normalize_version
 from ..namespaces.mount_table import has_leases
 from .base import SystemRoutes
@@ -144,7 +144,7 @@ class MountRoutes(SystemRoutes):
             plugin_version=(_builtin_version(version) or p.plugin_version) if registered is None else registered,
             registered=registered is not None,
             old_type=old_type,
-            config=default_config("auth" if is_auth else "mounts"),
+            config=default_config("auth" if is_auth else "mounts", type_),
         )
         if p.config:
             settings, _ = ConfigFields.load(p.config, {})
@@ -156,7 +156,7 @@ class MountRoutes(SystemRoutes):
         return None
 
     @delete("mounts/{path:some}", in_namespaces=True)
-    @delete("auth/{path:some}", sudo=True, in_namespaces=True)
+    @delete("auth/{path:some}", sudo=True, in_namespaces=True, revokes=True)
     async def disable_mount(self, req: MountRequest, p: MountPath) -> Response | None:
         """Disable a secrets engine or an auth method, and delete all of its data. Large amounts of data are deleted in
         the background.
@@ -309,7 +309,7 @@ def enable_request_bodies(entry: MountEntry) -> list[dict[str, Any]]:
 
     There are several if the type and options also have an alias, such as kv-v2.
     """
-    defaults = default_config(entry.table).wire()
+    defaults = default_config(entry.table, entry.type).wire()
     config = {name: value for name, value in entry.config.wire().items() if value != defaults.get(name)}
     names = ("description", "external_entropy_access", "local", "plugin_version", "seal_wrap")
     fields = {name: value for name in names if (value := getattr(entry, name))} | ({"config": config} if config else {})
@@ -322,8 +322,11 @@ def enable_request_bodies(entry: MountEntry) -> list[dict[str, Any]]:
     return bodies
 
 
-def default_config(table: str) -> MountConfig:
-    return MountConfig(token_type="default-service" if table == "auth" else None)
+def default_config(table: str, type_: str = "") -> MountConfig:
+    """Return the settings of a new mount."""
+    if table != "auth":
+        return MountConfig()
+    return MountConfig(token_type="default-service", case_sensitive_alias=type_ in CASE_SENSITIVE_TYPES or None)
 
 
 def _require_tunable(req: MountRequest, p: TuneParams, point: str) -> Mount:

@@ -6,12 +6,14 @@ to the new path. Both ways therefore need the same permissions and produce the s
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, NamedTuple, Protocol
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Annotated, Any, NamedTuple, Protocol
 
 from ...framework import Field, Params, Response, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
 from ...framework.formats.jsonpieces import MAX_PIECE_BYTES
+from ...framework.messages import NOTHING, Caller, Handler
 from ...framework.storage import View
 from ...framework.toolkit.kv_backend import KvBackend
 from ...storage.prefix import PrefixView
@@ -68,6 +70,33 @@ class _KvLocation(NamedTuple):
     @property
     def is_folder(self) -> bool:
         return self.name[-1:] in ("", "/")
+
+
+class _DryRun(Caller):
+    """Checks the permissions for the writes of a move. It makes no subrequest, which would be audited as a change."""
+
+    def __init__(self, caller: Caller, point: str) -> None:
+        self._caller = caller
+        self._point = point
+
+    async def send(
+        self,
+        op: str,
+        path: str,
+        data: Mapping[str, Any] = NOTHING,
+        handler: Handler | None = None,
+        *,
+        large: bool = False,
+    ) -> Response:
+        needed = "create" if op == "update" else op  # A move never overwrites a secret.
+        if not self.may(needed, path, data):
+            raise PermissionDenied(
+                f"permission denied: this request requires the capability {needed} for {self._point}{path}"
+            )
+        return Response()
+
+    def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING) -> bool:
+        return self._caller.may(op, path, data)
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -210,16 +239,12 @@ class _Transfer:
         self._size += secret.size
         if self._size > _MAX_BYTES:
             raise _too_large_error()
-        if self._dry_run:  # It makes no subrequest that writes, because the audit log would show it as a change.
-            if not old.caller.may("delete", old.engine.metadata_path(old.name)):
-                raise PermissionDenied(f"permission denied: you may not delete {old.path}")
-            self.new_names[old.name] = new.name
-            return
         if self._size > MAX_PIECE_BYTES:  # Wait until the budget has room for everything that was read so far.
             if self._memory is None:
                 self._memory = await self._budget.acquire(self._owner, self._size, lambda error: None)
             await self._memory.record_received(self._size)
-        omitted = ", ".join((*secret.omitted, *await new.engine.import_secret(new.name, secret, new.caller)))
+        writer = _DryRun(new.caller, new.point) if self._dry_run else new.caller
+        omitted = ", ".join((*secret.omitted, *await new.engine.import_secret(new.name, secret, writer)))
         if omitted and self._remove:
             raise PermissionDenied(
                 f"permission denied: moving {old.path} would lose data that you cannot read or write: {omitted}"
@@ -227,7 +252,9 @@ class _Transfer:
         if omitted:
             self._warnings.append(f"{new.path} was copied without the data that you cannot read or write: {omitted}")
         if self._remove:
-            await old.engine.delete_moved_secret(old.name, old.caller)
+            await old.engine.delete_moved_secret(
+                old.name, _DryRun(old.caller, old.point) if self._dry_run else old.caller
+            )
         self.new_names[old.name] = new.name
 
     def release_memory(self) -> None:

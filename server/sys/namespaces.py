@@ -116,7 +116,7 @@ class NamespaceRoutes(SystemRoutes):
         metadata = _validate_metadata({name: value for name, value in merged.items() if value is not None})
         return _format_namespace(await namespaces.update(req.root, child, custom_metadata=metadata))
 
-    @delete("namespaces/{path:some}", in_namespaces=True)
+    @delete("namespaces/{path:some}", in_namespaces=True, revokes=True)
     @measured("namespace.delete_namespace")
     async def delete_namespace(self, req: NamespaceRequest, p: NamespacePath) -> Response:
         """Delete a namespace and everything in it, in the background."""
@@ -128,7 +128,7 @@ class NamespaceRoutes(SystemRoutes):
 
     # Locks
 
-    @update("namespaces/api-lock/lock[/{path:some}]", in_namespaces=True)
+    @update("namespaces/api-lock/lock[/{path:some}]", in_namespaces=True, revokes=True)
     @measured("namespace.lock_namespace")
     async def lock(self, req: NamespaceRequest, p: LockParams) -> dict[str, Any]:
         """Lock a namespace and its descendants. They reject requests until the namespace is unlocked."""

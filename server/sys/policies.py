@@ -128,20 +128,20 @@ class PolicyRoutes(SystemRoutes):
         stored = existing(await req.tenant.policies.get(req.root, p.name))
         return Response(data={"name": p.name, "rules": stored.text}, flat=True)
 
-    @update("policies/acl/{name:some}", in_namespaces=True)
+    @update("policies/acl/{name:some}", in_namespaces=True, restricts=True)
     @measured("policy.set_policy")
     async def write_policy(self, req: PolicyRequest, p: PolicyParams) -> Response | None:
         """Create or replace an ACL policy."""
         return await self._store_policy(req, p, decode_text(p.policy), [])
 
-    @update("policy/{name:some}", in_namespaces=True)
+    @update("policy/{name:some}", in_namespaces=True, restricts=True)
     @measured("policy.set_policy")
     async def write_old_policy(self, req: PolicyRequest, p: OldPolicyParams) -> Response | None:
         """Create or replace an ACL policy, in the older format."""
         warnings = ["'rules' is deprecated, please use 'policy' instead"] if p.rules and not p.policy else []
         return await self._store_policy(req, p, p.policy or p.rules, warnings)
 
-    @patch("policies/acl/{name:some}", in_namespaces=True)
+    @patch("policies/acl/{name:some}", in_namespaces=True, restricts=True)
     @measured("policy.set_policy")
     async def patch_policy(self, req: PolicyRequest, p: PolicyParams) -> Response:
         """Update an ACL policy. Omitted fields keep their values."""
@@ -169,8 +169,8 @@ class PolicyRoutes(SystemRoutes):
         warnings = [*warnings, *policy.warnings, *await rules_without_effect(req.tenant.router, policy)]
         return Response(warnings=warnings) if warnings else None
 
-    @delete("policies/acl/{name:some}", in_namespaces=True, loses="nothing")
-    @delete("policy/{name:some}", in_namespaces=True)
+    @delete("policies/acl/{name:some}", in_namespaces=True, loses="nothing", restricts=True)
+    @delete("policy/{name:some}", in_namespaces=True, restricts=True)
     @measured("policy.delete_policy")
     async def delete_policy(self, req: PolicyRequest, p: PolicyName) -> None:
         """Delete an ACL policy. Tokens with it lose its permissions immediately."""
@@ -248,7 +248,7 @@ def _policy_settings(req: PolicyRequest, p: PolicyParams, old: StoredPolicy | No
     if "ttl" in p.given:
         if p.expiration is not None:
             raise InvalidRequest("cannot supply both 'expiration' and 'ttl' for policies")
-        settings["expiration"] = req.tenant.clock.time() + p.ttl
+        settings |= {"expiration": req.tenant.clock.time() + p.ttl, "has_ttl": True}
     return settings
 
 

@@ -7,7 +7,7 @@ from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, read, update
-from ...framework.clock import rfc3339
+from ...framework.clock import Clock, rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework.params import specs_of
 from ...framework.wire import BOOL, INT, SECONDS, format_duration
@@ -211,7 +211,8 @@ class RaftRoutes(SystemRoutes):
         servers = {}
         for member in members:
             info = await raft.fetch_node_info(member.server, again=False) if member.connected else None
-            servers[member.server.id] = _format_member_state(member, raft.node, term, info.version if info else "")
+            version = info.version if info else ""
+            servers[member.server.id] = _format_member_state(member, raft.node, term, version, raft.clock)
         non_voters = [member.server.id for member in members if not member.server.voter]
         return {
             "healthy": all(member.healthy for member in members),
@@ -242,7 +243,7 @@ def _require_server_id(p: PeerParams) -> str:
     return p.server_id
 
 
-def _format_member_state(health: MemberHealth, leader: str, term: int, version: str) -> dict[str, Any]:
+def _format_member_state(health: MemberHealth, leader: str, term: int, version: str, clock: Clock) -> dict[str, Any]:
     """Format a member's health for the autopilot state response."""
     server = health.server
     kind = "voter" if server.voter else "non-voter"
@@ -255,7 +256,7 @@ def _format_member_state(health: MemberHealth, leader: str, term: int, version: 
         "last_term": term,
         "last_index": health.last_index,
         "healthy": health.healthy,
-        "stable_since": rfc3339(health.stable_since),
+        "stable_since": rfc3339(round(clock.time_at(health.stable_since), 3)),
         "status": "leader" if server.id == leader else kind,
         "version": version,
         "node_type": kind,

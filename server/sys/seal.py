@@ -111,6 +111,8 @@ class SealRoutes(SystemRoutes):
         if server.role.removed:
             status["removed_from_cluster"] = True
         status |= server.storage_monitor.status_fields()
+        if self.clock.is_in_doubt:
+            status["time_in_doubt"] = True
         return Response(data=status, bare=True)
 
     @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True)
@@ -124,7 +126,7 @@ class SealRoutes(SystemRoutes):
         """Submit one share of the unseal key."""
         return Response(data=await self.server.seal.unseal(p.key, p.reset, p.migrate), bare=True)
 
-    @update("seal", sudo=True, sealed=True, writes=False, node="this")
+    @update("seal", sudo=True, sealed=True, writes=False, node="this", revokes=True)
     @measured("core.seal")
     async def seal(self, req: CoreRequest, p: NoParams) -> None:
         """Seal the server: it discards its keys until it is unsealed again."""

@@ -15,6 +15,7 @@ from . import (
     audit,
     audit_log,
     client_counting,
+    clock,
     cors,
     health,
     loggers,
@@ -34,7 +35,7 @@ from . import (
 from .base import SystemRoutes
 
 if TYPE_CHECKING:
-    from ..events.webhooks.authorization import OwnerScope
+    from ..events.webhooks.origin import OwnerScope
     from ..namespaces.tenant import Tenant
     from .client_counting import ClientScope
     from .control_group import ControlGroupScope
@@ -63,6 +64,7 @@ class AllDependencies(
     audit.Dependencies,
     audit_log.Dependencies,
     client_counting.Dependencies,
+    clock.Dependencies,
     cors.Dependencies,
     health.Dependencies,
     loggers.Dependencies,

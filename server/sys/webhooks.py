@@ -10,16 +10,16 @@ from ...framework import Field, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, NotActive, PermissionDenied, existing
 from ...framework.params import PageParams
 from ..access.requests.handler_checks import uses_sudo
-from ..access.tokens.entry import CREATOR
 from ..access.tokens.tokens import random_id
-from ..events.webhooks.authorization import Owner, authorization_problem, describe_owner, is_owner
+from ..events.webhooks.authorization import Owner, OwnerUnavailable, authorization_problem, describe_owner, is_owner
+from ..events.webhooks.origin import with_caller_as_owner
 from ..events.webhooks.webhook import Webhook
 from ..events.webhooks.webhooks import Webhooks, stored_webhooks
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ..access.requests.request import CoreRequest
-    from ..events.webhooks.authorization import OwnerScope
+    from ..events.webhooks.origin import OwnerScope
 
 _MAX_WEBHOOKS: Final = 100  # per namespace
 _ID_LENGTH: Final = 12
@@ -63,17 +63,18 @@ class WebhookRoutes(SystemRoutes):
         delivery = self._webhooks.delivery(req.tenant.namespace, p.name)
         webhook = delivery.webhook
         data = {**webhook.wire(), **delivery.describe(), "owner": await describe_owner(req.tenant, webhook)}
+        data["owned_by_caller"] = await is_owner(req.tenant, webhook, req.caller)
         problem = await authorization_problem(req.tenant, webhook)
         return Response(data, warnings=[problem] if problem else [])
 
     async def webhook_exists(self, req: CoreRequest[OwnerScope], p: WebhookName) -> Webhook | None:
         return await stored_webhooks(req.tenant.namespace).get(req.root, p.name)
 
-    @update("events/webhooks/{name}", exists="webhook_exists", in_namespaces=True)
+    @update("events/webhooks/{name}", exists="webhook_exists", in_namespaces=True, restricts=True)
     async def write_webhook(self, req: CoreRequest[OwnerScope], p: WebhookParams) -> Response:
         """Create or update a webhook. Omitted settings keep their values.
 
-        A webhook receives the events that its owner may see, even after the owner's token has expired or been revoked.
+        A webhook receives the events that its owner may currently see, even after the owner's token has ended.
         The owner is the user who created it or who last set take_over. Other users need sudo to change anything but
         whether it is enabled.
         """
@@ -85,21 +86,22 @@ class WebhookRoutes(SystemRoutes):
             )
         webhook = (old or Webhook()).changed(p)
         if old is None or p.take_over:
-            caller = req.caller
-            webhook = replace(
-                webhook,
-                home=caller.namespace,
-                policies=caller.policies,
-                entity_id=caller.entity_id,
-                creator=tuple(caller.extensions.get(CREATOR, ())),
-            )
-            owner = await Owner.load(req.tenant, webhook)
-            if missing := set(webhook.event_types) - set(owner.types if owner else ()):
+            webhook = await with_caller_as_owner(req, webhook)
+            try:
+                owner = await Owner.load(req.tenant, webhook)
+            except OwnerUnavailable as reason:
+                raise PermissionDenied(hint=f"the webhook would receive no events, because {reason}") from None
+            if missing := set(webhook.event_types) - set(owner.types):
                 raise PermissionDenied(
                     hint=f"this request requires the read capability for sys/events/subscribe/{min(missing)}"
                 )
         elif replace(webhook, enabled=old.enabled) != old:
-            await _require_owner_or_sudo(req, old)
+            if not await is_owner(req.tenant, old, req.caller):
+                _require_sudo(req)
+            elif webhook.url != old.url:
+                # Several users can create tokens for one entity. The events must stop with the access of the user
+                # who has chosen their receiver.
+                webhook = await with_caller_as_owner(req, webhook)
         warnings = []
         if old is None or webhook.url != old.url:
             webhook = replace(webhook, id=random_id(_ID_LENGTH))
@@ -113,11 +115,11 @@ class WebhookRoutes(SystemRoutes):
         if webhook.url.startswith("http:"):
             warnings.append("url does not use TLS: others on the network can read the events")
         if problem := await authorization_problem(req.tenant, webhook):
-            warnings.append(f"{problem}; take_over=true makes you the owner")
+            warnings.append(problem)
         data = {"owner": await describe_owner(req.tenant, webhook)} | ({"secret": webhook.secret} if new else {})
         return Response(data, warnings=warnings)
 
-    @delete("events/webhooks/{name}", in_namespaces=True, loses="details")
+    @delete("events/webhooks/{name}", in_namespaces=True, loses="details", restricts=True)
     async def delete_webhook(self, req: CoreRequest[OwnerScope], p: WebhookName) -> None:
         """Delete a webhook, and the events that it has not posted yet."""
         namespace = req.tenant.namespace
@@ -126,12 +128,12 @@ class WebhookRoutes(SystemRoutes):
             req.on_commit(partial(self._webhooks.deactivate, namespace, p.name))
 
 
-async def _require_owner_or_sudo(req: CoreRequest[OwnerScope], webhook: Webhook) -> None:
-    """Raise PermissionDenied unless the caller owns the webhook or has sudo.
+def _require_sudo(req: CoreRequest[OwnerScope]) -> None:
+    """Raise PermissionDenied unless the caller, who does not own the webhook, has sudo.
 
     Otherwise, anyone who may write webhooks could redirect another user's events to their own server.
     """
-    if not await is_owner(req.tenant, webhook, req.caller) and not uses_sudo(req):
+    if not uses_sudo(req):
         raise PermissionDenied(
             hint=(
                 "this webhook is owned by another user and receives the events that they may see: set "

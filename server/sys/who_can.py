@@ -219,11 +219,7 @@ async def _role_holders(tenant: HolderScope) -> AsyncIterator[_Holder]:
             for name in names:
                 role = (await mount.call_engine(tenant.store, "read", f"{folder}/{name}")).data or {}
                 is_user = folder.rpartition("/")[2] == "users"
-                profile = (
-                    await tenant.identity.profile_by_alias(tenant.store, mount.entry.accessor, name)
-                    if is_user
-                    else None
-                )
+                profile = await tenant.identity.profile_by_alias(tenant.store, mount.entry, name) if is_user else None
                 policies = _role_policies(role)
                 acl = await tenant.policies.acl(tenant.store, policies, profile)
                 yield _Holder(mount.point + folder, name, policies + (profile.policies if profile else ()), acl)

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import platform
-import time
 from pathlib import Path
 from typing import Any
 
 import psutil
+
+from ...framework.clock import system_time
 
 _CPU_KEYS = {
     "vendor_id": "vendorId", "cpu family": "family", "model": "model", "stepping": "stepping",
@@ -101,7 +102,7 @@ def _host() -> dict[str, Any]:
         release = {}
     return {
         "hostname": platform.node(),
-        "uptime": int(time.time()) - boot,
+        "uptime": int(system_time()) - boot,
         "bootTime": boot,
         "procs": len(psutil.pids()),
         "os": platform.system().lower(),

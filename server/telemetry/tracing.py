@@ -7,13 +7,13 @@ Trace Context), the request becomes part of the client's trace.
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from ... import __version__
+from ...framework.clock import system_time_ns
 from ...framework.host.optional_packages import extra
 
 if TYPE_CHECKING:
@@ -108,6 +108,6 @@ class RequestSpan:
         """Add a finished child span, from the ``perf_counter`` value ``started_at`` until now."""
         from opentelemetry.trace import set_span_in_context
 
-        now, self._last_step_at = time.time_ns(), perf_counter()
+        now, self._last_step_at = system_time_ns(), perf_counter()
         start = now - int((self._last_step_at - started_at) * 1e9)
         self._tracer.start_span(name, set_span_in_context(self._span), start_time=start).end(now)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncpg
 
-from ...framework.clients.postgresql_url import NOT_WRITABLE
+from ...framework.clients.postgresql_url import NOT_WRITABLE, is_login_rejected
 from ...framework.errors import StoreError, StoreUnreachable
 
 DATABASE_ERRORS = (
@@ -44,7 +44,9 @@ def to_store_error(error: BaseException, host: str) -> StoreError:
     if isinstance(error, StoreError):
         return error
     state = _sqlstate(error)
-    cause = _MESSAGES_BY_SQLSTATE.get(state) or _MESSAGES_BY_SQLSTATE.get(state[:2])
+    cause = _MESSAGES_BY_SQLSTATE.get(state) or _MESSAGES_BY_SQLSTATE.get(
+        "28" if is_login_rejected(error) else state[:2]
+    )
     if cause is None:
         cause = str(error).partition("\n")[0] or type(error).__name__
         if isinstance(error, TimeoutError):

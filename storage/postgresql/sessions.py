@@ -5,15 +5,18 @@ from __future__ import annotations
 from contextlib import suppress
 from functools import partial
 from secrets import randbits
+from time import monotonic
 
 import asyncpg
 
-from ...framework.clients.postgresql_url import COMMAND_TIMEOUT_SECONDS, Url
+from ...framework.clients.postgresql_url import COMMAND_TIMEOUT_SECONDS, Endpoint, Url, is_login_rejected
+from .pooler import require_own_session
 
-LOCK_TIMEOUT_SECONDS = 10.0
-"""How long a read or a commit waits for a lock."""
 _STATEMENT_TIMEOUT_SECONDS = COMMAND_TIMEOUT_SECONDS - 5  # the database should give up before this server does
+LOCK_TIMEOUT_SECONDS = _STATEMENT_TIMEOUT_SECONDS - 5
+"""How long a read or a commit waits for a lock. It expires before the statement does, so the error names the lock."""
 _IDLE_TRANSACTION_SECONDS = 60.0  # releases the locks of a frozen server if no other server may terminate its session
+_FIRST_LOGIN_DELAY_SECONDS, _MAX_LOGIN_DELAY_SECONDS = 1.0, 15.0  # after a rejected login
 _SETTINGS = {
     "default_transaction_isolation": "read committed",
     # Every statement can use an index or a row position (see ``leader_row``). But the planner prefers to scan a table
@@ -28,9 +31,9 @@ _CONFIGURE_SQL = (
     # The operator's timeouts stay if they are shorter.
     " UNION ALL SELECT set_config(name, least(nullif(setting::integer, 0), ms)::text, false)"
     " FROM unnest($3::text[], $4::integer[]) AS wanted (name, ms) JOIN pg_settings USING (name)"
-    # Any other value of this setting is at least as safe.
+    # With any other value, a commit waits for the local disk and for the synchronous replicas.
     " UNION ALL SELECT set_config('synchronous_commit', 'on', false)"
-    " WHERE current_setting('synchronous_commit') = 'off'"
+    " WHERE current_setting('synchronous_commit') IN ('off', 'local')"
     " UNION ALL SELECT pg_advisory_lock($5::bigint)::text"
 )
 _CHECK_CLIENT_SQL = "SET client_connection_check_interval = '250ms'"
@@ -53,31 +56,55 @@ class Sessions:
 
     def __init__(self, url: Url) -> None:
         self._url = url
-        self._connections: dict[int, asyncpg.Connection] = {}  # by the key of the lock
+        self._connections: dict[int, tuple[asyncpg.Connection, Endpoint]] = {}  # by the key of the lock
+        self._rejection: Exception | None = None  # if the last login was rejected
+        self._login_delay = self._next_login_at = 0.0
 
     async def open(self, lock_timeout: float | None = None) -> asyncpg.Connection:
-        """Open a connection, which the caller must terminate. Raises InvalidRequest or one of DATABASE_ERRORS."""
-        return await self._url.connect(partial(self._configure, lock_timeout or LOCK_TIMEOUT_SECONDS))
+        """Open a connection, which the caller must terminate. Raises InvalidRequest or one of DATABASE_ERRORS.
+
+        After a rejected login, this repeats that error for a growing time without contacting the database. Callers
+        retry quickly, which would flood its log and could lock the account.
+        """
+        if self._rejection is not None:
+            if monotonic() < self._next_login_at:
+                raise self._rejection.with_traceback(None)
+            self._delay_logins(min(2 * self._login_delay, _MAX_LOGIN_DELAY_SECONDS))  # also those of concurrent callers
+        try:
+            connection = await self._url.connect(partial(self._configure, lock_timeout or LOCK_TIMEOUT_SECONDS))
+        except Exception as error:
+            if self._rejection is None:
+                self._delay_logins(_FIRST_LOGIN_DELAY_SECONDS)
+            self._rejection = error if is_login_rejected(error) else None
+            raise
+        self._rejection = None
+        return connection
+
+    def _delay_logins(self, seconds: float) -> None:
+        self._login_delay, self._next_login_at = seconds, monotonic() + seconds
 
     def drop_all(self) -> None:
         """Close all connections, which fails the queries in flight."""
-        for connection in self._connections.values():
+        for connection, _ in self._connections.values():
             connection.terminate()
 
-    async def _configure(self, lock_timeout: float, connection: asyncpg.Connection) -> None:
+    async def _configure(self, lock_timeout: float, connection: asyncpg.Connection, endpoint: Endpoint) -> None:
+        # The result holds while a connection to that endpoint stays open. A restarted pooler may have another mode.
+        if not any(known == endpoint and not other.is_closed() for other, known in self._connections.values()):
+            await require_own_session(connection, partial(self._url.connect_to, endpoint))
         settings = _SETTINGS | self._url.session
         timeouts = {
             "lock_timeout": lock_timeout,
             "statement_timeout": _STATEMENT_TIMEOUT_SECONDS,
             "idle_in_transaction_session_timeout": _IDLE_TRANSACTION_SECONDS,
         }
-        if closed := [key for key, other in self._connections.items() if other.is_closed()]:
+        if closed := [key for key, (other, _) in self._connections.items() if other.is_closed()]:
             with suppress(asyncpg.InsufficientPrivilegeError):  # the timeouts then end these sessions
                 await connection.execute(_TERMINATE_SQL, closed)
             for key in closed:
                 self._connections.pop(key, None)
         key = randbits(63)
-        self._connections[key] = connection
+        self._connections[key] = connection, endpoint
         milliseconds = [int(seconds * 1000) for seconds in timeouts.values()]
         await connection.execute(
             _CONFIGURE_SQL, list(settings), list(settings.values()), list(timeouts), milliseconds, key

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress
 
+from ...framework.clock import boot_time
 from ...framework.errors import StoreUnreachable
 from ...framework.storage import Batch
 from ..group_commit import failed_commit
-from ..raft.consensus.timeouts import boot_time
 from ..raft.interface import NotLeader
 from .base import BaseStore
 from .commits import Commit

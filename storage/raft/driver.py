@@ -16,6 +16,7 @@ from pathlib import Path
 from secrets import SystemRandom
 from typing import cast
 
+from ...framework.clock import boot_time
 from ...framework.concurrency.tasks import SharedFuture
 from ...framework.errors import StorageDamaged, StoreError
 from ...framework.storage import Batch
@@ -24,7 +25,7 @@ from . import restore
 from .consensus import membership
 from .consensus.proposals import Proposal
 from .consensus.raft import Raft
-from .consensus.timeouts import Timeouts, boot_time
+from .consensus.timeouts import Timeouts
 from .group_commit import GroupCommit, resolve_proposal
 from .interface import CommitTrace, Configuration, Listener, MembershipRefused, NotLeader, Server, Status
 from .log.disk import Directory, Disk

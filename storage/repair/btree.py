@@ -53,6 +53,8 @@ class TreeReader:
         """The keys on pages that are in use, but that the tree does not lead to. One of its pages is outdated."""
         self.is_out_of_order = False
         """A key has changed, or the file combines pages from different points in time."""
+        self.possible_gaps: list[KeyRange] = []
+        """The ranges in which entries may be missing if the pages are from different points in time."""
         schema = (file.row(cell) for _, page in self._table_leaves(1, set()) for cell in page.cells)
         roots = {row[1]: row[3] for row in schema if len(row) == 5 and isinstance(row[3], int)}
         self._kv_root = roots.get("kv", kv_root)
@@ -74,10 +76,11 @@ class TreeReader:
             for row in self._orphans([KeyRange()]):
                 self.unreachable_keys.add(row.key)
                 yield row._replace(current=False)
+            self.possible_gaps = self._without_intact_leaves(self.possible_gaps)
 
     def page_rows(self, number: int) -> tuple[list[Row], bool]:
         """Return the entries on one page, and whether it is an intact leaf, which has all keys between its ends."""
-        page = self._file.page(number)
+        page = self._file.page(number, correct=False)  # most pages outside the tree are no B-tree pages
         if page is None or page.type not in (INDEX_INTERIOR, INDEX_LEAF):
             return [], False
         rows = (self._entry(cell, current=True) for cell in page.cells)
@@ -117,7 +120,9 @@ class TreeReader:
         elif page.type == INDEX_LEAF:
             self._add_intact_leaf(keys)
         bounds = [exact.after, *keys, exact.before]
-        self.is_out_of_order |= bounds != sorted(bounds)
+        if bounds != sorted(bounds):
+            self.is_out_of_order = True
+            self.possible_gaps.append(plausible)  # rows may have moved to or from its neighbors
         yield from (row._replace(current=not is_free) for _, row in cells)
         if page.type == INDEX_INTERIOR:
             outer = [plausible.after, *bounds, plausible.before]

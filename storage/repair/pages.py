@@ -9,9 +9,11 @@ import os
 import struct
 from collections.abc import Iterable, Iterator
 from contextlib import suppress
+from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
+from ..bit_flips import flip_bit
 from ..sqlite_wal import PAGE_BYTES, Frame, wal_path
 
 INDEX_INTERIOR, TABLE_INTERIOR, INDEX_LEAF, TABLE_LEAF = 2, 5, 10, 13
@@ -21,6 +23,7 @@ _MIN_LOCAL_BYTES = (PAGE_BYTES - 12) * 32 // 255 - 23
 _MAX_LOCAL_INDEX_BYTES = (PAGE_BYTES - 12) * 64 // 255 - 23
 _MAX_LOCAL_TABLE_BYTES = PAGE_BYTES - 35
 _INTEGER_BYTES = (0, 1, 2, 3, 4, 6, 8, 8, 0, 0)  # by serial type
+_MAX_CELL_HEADER_BYTES = 14
 _MAX_COLUMNS = 5
 
 Column = None | int | str | bytes
@@ -74,9 +77,17 @@ class PageFile:
                 data = os.pread(descriptor, PAGE_BYTES, offset)
         return data.ljust(PAGE_BYTES, b"\0")
 
-    def page(self, number: int) -> Page | None:
-        """Parse a B-tree page, or return None if it is not one."""
-        return _parse_page(self.read(number), _FILE_HEADER_BYTES if number == 1 else 0)
+    def page(self, number: int, *, correct: bool = True) -> Page | None:
+        """Parse a B-tree page, or return None if it is not one. With ``correct``, undo a flipped bit in its layout."""
+        data, start = self.read(number), _FILE_HEADER_BYTES if number == 1 else 0
+        page = _parse_page(data, start)
+        if not correct or (page and page.intact) or not any(data[start : start + 8]):
+            return page
+        for position in _layout_positions(data, start, page):
+            for bit in range(position * 8, position * 8 + 8):
+                if (corrected := _parse_page(flip_bit(data, bit), start)) and corrected.intact:
+                    return corrected
+        return page
 
     def carve(self, number: int) -> Iterator[Cell]:
         """Yield whatever looks like a cell of an index leaf. This includes earlier versions of rows."""
@@ -138,6 +149,18 @@ def _parse_page(data: bytes, start: int) -> Page | None:
         overlaps, end = overlaps or offset < end, offset + size
     is_filled = content_start + fragments + sum(size for _, size in extents) == PAGE_BYTES
     return Page(type_, cells, 0 if is_leaf else last_child, len(cells) == count and is_filled and not overlaps)
+
+
+def _layout_positions(data: bytes, start: int, page: Page | None) -> Iterable[int]:
+    """Return the bytes of a damaged page in which one flipped bit could be the cause."""
+    if page is None:
+        return [start]
+    pointers_start = start + (12 if page.last_child else 8)
+    parsed = {cell.offset for cell in page.cells}
+    slots = range(pointers_start, min(pointers_start + 2 * len(page.cells) + 2, PAGE_BYTES - 1), 2)
+    pointers = (int.from_bytes(data[slot : slot + 2]) for slot in slots)
+    broken = next((pointer for pointer in pointers if pointer not in parsed), PAGE_BYTES)
+    return chain(range(start, slots.stop), range(broken, min(broken + _MAX_CELL_HEADER_BYTES, PAGE_BYTES)))
 
 
 def _parse_cell(data: bytes, offset: int, page_type: int) -> Cell | None:

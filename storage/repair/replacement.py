@@ -15,7 +15,6 @@ import errno
 import os
 import secrets
 import shutil
-import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
 from itertools import count
@@ -23,6 +22,7 @@ from pathlib import Path
 
 import orjson
 
+from ...framework.clock import system_datetime
 from ...framework.host.files import sync_path, write_private
 from .location import Location
 
@@ -90,7 +90,7 @@ def _change_owner(directory: Path, owner: os.stat_result) -> None:
 
 def new_damaged_directory(location: Location) -> Path:
     """Create a directory in which damaged files are kept."""
-    name = time.strftime("damaged-%Y%m%dT%H%M%SZ", time.gmtime())
+    name = system_datetime().strftime("damaged-%Y%m%dT%H%M%SZ")
     names = (location.side_file(f"{name}-{number}" if number else name) for number in count())
     directory = next(path for path in names if not path.exists())
     directory.mkdir(mode=0o700)

@@ -45,12 +45,16 @@ class Salvage:
         self._location, self._directory = location, directory
         self.gaps: list[KeyRange] = []
         """Ranges in which entries may be missing."""
+        self.possible_gaps: list[KeyRange] = []
+        """Ranges that are gaps too, unless a damaged key explains why the keys are out of order."""
         self.unreadable: dict[str, bytes | None] = {}
         """Entries that have no readable value, or whose key is no longer text."""
         self.deleted: set[str] = set()
         """Keys that are known not to exist, even if they are in a gap."""
         self.duplicates: dict[str, list[bytes]] = {}
         """Further values of a key, from other pages that are in use, or from the log. Nothing shows the newest."""
+        self.logged_deletions: set[str] = set()
+        """The keys whose last readable write in the Raft log is a deletion, even if later log entries are lost."""
         self.early_log_end = 0
         self.unreplayed: dict[str, bytes | None] = {}
         """The last writes of a Raft log that ends before the state file, at ``early_log_end``, where the two differ."""
@@ -177,7 +181,7 @@ class Salvage:
                     self.unreadable[key] = value
                 else:
                     self.put(key, value)
-        self.gaps, self.is_out_of_order = reader.gaps, reader.is_out_of_order
+        self.gaps, self.possible_gaps, self.is_out_of_order = reader.gaps, reader.possible_gaps, reader.is_out_of_order
         self.has_unreachable_entries = bool(reader.unreachable_keys)
         self.vanished |= reader.unreachable_keys
         if wal.dropped_commits <= _MAX_TORN_COMMITS and not all(frame.page for frame in wal.frames):
@@ -351,6 +355,7 @@ class Salvage:
 
     def _apply(self, rows: Mapping[str, bytes | None], *, is_current: bool) -> None:
         for key, value in rows.items():
+            (self.logged_deletions.add if value is None else self.logged_deletions.discard)(key)
             if is_current:
                 self.put(key, value)
                 (self.deleted.add if value is None else self.deleted.discard)(key)
@@ -362,6 +367,7 @@ class Salvage:
             self._connection.execute(f"DELETE FROM {table}")  # noqa: S608 - a constant
         self.gaps, self.unreadable, self.deleted, self.is_out_of_order = [], {}, set(), False
         self.vanished, self.duplicates, self.has_unreachable_entries = set(), {}, False
+        self.possible_gaps, self.logged_deletions = [], set()
 
     # Writing
 

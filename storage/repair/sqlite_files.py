@@ -11,10 +11,9 @@ import logging
 import os
 import shutil
 import sqlite3
-import time
 from contextlib import suppress
 
-from ...framework.clock import rfc3339
+from ...framework.clock import rfc3339, system_time
 from ...framework.host.files import sync_path
 from ..sqlite_wal import has_wal, read_only, wal_path
 from .alarm import ALARM_FILE_NAME, Alarm
@@ -36,7 +35,7 @@ def prepare_sqlite(location: Location) -> None:
         raise RepairNeeded(location, loss.description)
     is_new = not (location.path.exists() and location.path.stat().st_size)
     earlier = None if is_new else Alarm.load(location)
-    alarm = Alarm(rfc3339(int(time.time())), bool(earlier and earlier.revoke_tokens), loss.description)
+    alarm = Alarm(rfc3339(int(system_time())), bool(earlier and earlier.revoke_tokens), loss.description)
     try:
         alarm.save(location.side_file(ALARM_FILE_NAME))
     except OSError as error:  # a server with a full disk can still serve reads

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import gc
 import json
+import logging
 import shutil
 import subprocess
 import sys
@@ -66,6 +67,7 @@ def main():
     options = parser.parse_args()
     if options.release:
         return _run_in_release(options.release, sys.argv[1:])
+    logging.disable(logging.WARNING)
     gc.freeze()  # Otherwise each collection scans all imported modules.
     return 1 if (_replay if options.replay else _search)(options) else 0
 

@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import asyncio
+import tempfile
+import time
+from pathlib import Path
 from typing import NamedTuple
 
 import caveau.tests.quick_passwords  # noqa: F401 - importing it is enough
 import orjson
+from aiohttp import web
 from caveau.framework.errors import CaveauError
-from caveau.tests.server.harness import Server
+from caveau.server.maintenance.apply import applier, exporter
+from caveau.server.maintenance.apply.internal_api import InternalApi
+from caveau.tests.server.harness import Server, SlowStore
 
 DAY = 86400
+ADDRESS = "127.0.0.1"
+_THREAD_ITERATIONS = 8
+_DELIVERY_TIMEOUT_SECONDS = 60
 
 
 class Reply(NamedTuple):
@@ -25,19 +34,41 @@ class Reply(NamedTuple):
         return self.status < 400
 
 
+class _Loop(asyncio.SelectorEventLoop):
+    """Gives the hashing of a password a fixed duration, so that a race can be replayed."""
+
+    def run_in_executor(self, executor, func, *args):
+        async def work():
+            for _ in range(_THREAD_ITERATIONS):
+                await asyncio.sleep(0)
+            return func(*args)
+
+        # Only computations have pools of their own. The default pool is for work that blocks.
+        return self.create_task(work()) if executor else super().run_in_executor(None, func, *args)
+
+
 class Client:
-    """Sends requests to ``namespace``. If ``log`` is a list, it receives the method, path and reply of each request."""
+    """Sends requests to ``namespace``. If ``log`` is a list, it receives the method, path and reply of each request.
+
+    ``address`` is only the client address that the server sees: these requests use no socket.
+    """
 
     def __init__(self):
-        self.namespace, self.log = "", None
-        self._runner = asyncio.Runner()
-        self._run = self._runner.get_loop().run_until_complete
-        self._server = self._run(Server(keep_deleted_for=1000 * DAY).start())
+        self.namespace, self.address, self.log = "", ADDRESS, None
+        self._temporary = tempfile.TemporaryDirectory()
+        self.folder = Path(self._temporary.name)
+        self._runner = asyncio.Runner(loop_factory=_Loop)
+        self.run = self._runner.get_loop().run_until_complete
+        self._server = self.run(Server(SlowStore(), keep_deleted_for=1000 * DAY).start())
         self.root_token = self._server.root
+        self._posted, self._receiver = [], None
 
     def close(self):
-        self._run(self._server.seal())
+        self.run(self._server.seal())
+        if self._receiver:
+            self.run(self._receiver.cleanup())
         self._runner.close()
+        self._temporary.cleanup()
 
     @property
     def now(self):
@@ -46,22 +77,35 @@ class Client:
     def wait(self, seconds):
         """Advance the clock, and expire what is due, as the server's background task would."""
         self._server.clock.advance(seconds)
-        while self._run(self._server.core.namespaces.reaper.reap()):
+        while self.run(self._server.core.namespaces.reaper.reap()):
             pass
 
-    def send(self, token, method, path, headers=None, /, **data):
-        """Send a request. ``token`` is empty for an unauthenticated one."""
+    def tick(self):
+        """Advance the clock by so little that nothing expires, but a renewal has something to write."""
+        self._server.clock.advance(0.0001)
+
+    def stored(self):
+        """Return the contents of the store, after background work has finished."""
+        self.wait(0)
+        return self._server.store.copy()
+
+    async def request(self, token, method, path, headers=None, /, **data):
+        """Send a request without logging it. ``token`` is empty for an unauthenticated one."""
+        fields = {"namespace": self.namespace, "headers": headers or {}, "remote_address": self.address}
         try:
-            response = self._run(
-                self._server.call(method, path, data, token, namespace=self.namespace, headers=headers or {})
-            )
-            body = orjson.loads(orjson.dumps(response.data)) or {}
-            reply = Reply(response.status or 200, body, response.auth or {}, tuple(response.warnings))
+            response = await self._server.call(method, path, data, token, **fields)
         except CaveauError as error:
-            reply = Reply(error.status, {}, {}, (str(error),))
+            return Reply(error.status, {}, {}, (str(error),))
+        body = orjson.loads(orjson.dumps(response.data)) or {}
+        return Reply(response.status or 200, body, response.auth or {}, tuple(response.warnings))
+
+    def record(self, method, path, reply):
         if self.log is not None:
             self.log.append((method, path, reply))
         return reply
+
+    def send(self, token, method, path, headers=None, /, **data):
+        return self.record(method, path, self.run(self.request(token, method, path, headers, **data)))
 
     def post(self, token, path, /, **data):
         return self.send(token, "update", path, **data)
@@ -76,3 +120,45 @@ class Client:
         """Return the ``key_info`` of a listing, which the root token requests. Keys without information map to None."""
         data = self.send(self.root_token, method, path).data
         return data.get("key_info") or dict.fromkeys(data.get("keys", ()))
+
+    def export(self, token):
+        """Return what ``caveau export`` would write, by file name."""
+        return self.run(exporter.Exporter(self._api(token), in_namespace=bool(self.namespace)).files())
+
+    def apply(self, token, files):
+        """Do what ``caveau apply`` does, and return the problems that it reports."""
+        folder = Path(tempfile.mkdtemp(dir=self.folder))
+        exporter.write_files(folder, files, 0o600)
+        try:
+            self.run(applier.apply(self._api(token), folder))
+        except CaveauError as error:
+            return str(error)
+        return ""
+
+    def _api(self, token):
+        return InternalApi(self._server.core.handle, token, self.namespace)
+
+    def receiver_url(self, name):
+        """Return the URL for the webhook ``name``, on an HTTP server that this client runs."""
+
+        async def receive(request):
+            event = orjson.loads(await request.read())["data"]["event"]
+            self._posted.append((request.path[1:], event["metadata"]["data_path"]))
+            return web.Response(status=204)
+
+        if self._receiver is None:
+            self._receiver = web.ServerRunner(web.Server(receive, loop=self._runner.get_loop(), access_log=None))
+            self.run(self._receiver.setup())
+            self.run(web.TCPSite(self._receiver, "127.0.0.1", 0).start())
+        return f"http://127.0.0.1:{self._receiver.addresses[0][1]}/{name}"
+
+    def deliveries(self):
+        """Wait for the pending events, and return the name of the webhook and the path of each new one."""
+
+        self.run(self._server.core.namespaces.events.wait_until_distributed())
+        deliveries, deadline = self._server.core.webhooks._deliveries, time.monotonic() + _DELIVERY_TIMEOUT_SECONDS
+        while any(each.unstored or (each.pending and each.webhook.enabled) for each in deliveries.values()):
+            assert time.monotonic() < deadline, "a webhook does not deliver its events"
+            self.run(asyncio.sleep(0))
+        posted, self._posted = set(self._posted), []
+        return posted

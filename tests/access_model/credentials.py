@@ -6,7 +6,7 @@ import base64
 import hmac
 import math
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 TOTP_PERIOD_SECONDS = 30
 
@@ -25,9 +25,13 @@ class Credential:
     expires: float = math.inf
     ended_by: str = ""  # the operation after which it must not work
     rejected: bool = False  # whether the server has rejected it since it ended
-    may_end: bool = False  # for a factor: whether an authorized operation may have removed it
+    may_end: bool = False  # for a factor or webhook: whether an authorized operation may have removed it
     secret: object = None
     outlives_expiry: bool = False  # whether it stays valid when a token in ``sources`` expires
+
+    @property
+    def label(self):
+        return self.kind
 
     def deadline(self):
         """Return when it expires, together with the tokens from which it was derived."""
@@ -37,14 +41,24 @@ class Credential:
 
 @dataclass(eq=False)
 class Token(Credential):
-    direct: bool = False  # whether a login issued it
+    is_login: bool = False  # whether a login issued it
     batch: bool = False
     accessor: str = ""
     parent: Token | None = None
+    creator: Token | None = None  # its parent, even if it has become an orphan
     account: object = None  # with which it, or the token that created it, logged in
     deletions: int = 0  # of that account, at the time
     policies: frozenset[str] = frozenset()  # including those of the entity, when it was last looked up
+    token_policies: tuple[str, ...] = ()
     works: bool = True
+
+    @property
+    def label(self):
+        return "batch token" if self.batch else "token"
+
+    @property
+    def direct(self):
+        return self.is_login and not self.batch
 
     @property
     def has_deleted_account(self):
@@ -53,6 +67,16 @@ class Token(Credential):
 
     def lineage(self):
         return [self, *(self.parent.lineage() if self.parent else ())]
+
+
+@dataclass(eq=False)
+class Webhook(Credential):
+    """``account`` and ``login_entity`` describe the login that assigned ``token_policies``, if one did."""
+
+    token_policies: tuple[str, ...] = ()
+    account: object = None
+    login_entity: str = ""
+    excess: set[str] = field(default_factory=set)  # the paths that it last delivered although it should not
 
 
 class App:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 from caveau.tests.access_model.credentials import Credential, Token
 
+_PENDING_LOGIN_TTL_SECONDS = 300
+
 
 def start(world, account):
     """Send an account's password. The reply has a token, or an ``mfa_requirement``."""
-    return world.client.post("", f"{account.mount.path}login/{account.username}", password=account.password)
+    return world.client.post("", account.login_path, password=account.password)
 
 
 def complete(world, entity, requirement, extra=None):
@@ -32,22 +34,37 @@ def sources_of(account, entity):
     return {("password", account), ("alias", account), ("logins", entity, account.mount), ("user", entity)}
 
 
-def add_token(world, actor, auth, account, *, direct=True, parent=None):
-    """Record a token that a login with ``account`` or the creation of a token returned, and hand it to ``actor``."""
+def record_token(world, name, auth, account, *, is_login=False, parent=None):
+    """Record a token that a login with ``account`` or the creation of a token returned."""
     entity, batch = world.directory.successor_of(auth["entity_id"]), auth["token_type"] == "batch"
-    token = Token("token", actor, entity, set(), secret=auth["client_token"], accessor=auth["accessor"], batch=batch)
-    token.parent, token.direct, token.account = parent, direct and not batch, account
-    token.deletions = account.deletions
+    token = Token("token", name, entity, set(), secret=auth["client_token"], accessor=auth["accessor"], batch=batch)
+    token.parent = token.creator = parent
+    token.is_login, token.account, token.deletions = is_login, account, account.deletions
+    token.token_policies = tuple(auth["token_policies"])
     token.expires = world.client.now + auth["lease_duration"]
     token.use = lambda: world.client.send(token.secret, "read", "auth/token/lookup-self")
-    token.sources |= {("from", each) for each in token.lineage()}
-    if not batch:  # A batch token is not stored, so it ends only with its parent or its entity.
-        token.sources.add(("sessions", entity))
-    if token.direct:
-        token.sources |= {("mount", account.mount), ("logins", entity, account.mount)}
-    world.actors[actor] = world.ledger.add(token)
+    token.sources |= {("sessions", entity), *(("from", each) for each in token.lineage())}
+    if is_login:
+        token.sources.add(("logins", entity, account.mount))
+    if token.direct:  # A batch token is not stored, so it outlives its auth mount.
+        token.sources.add(("mount", account.mount))
+    return world.ledger.add(token)
+
+
+def add_token(world, actor, auth, account, **origin):
+    """Record a token, and hand it to ``actor``."""
+    world.actors[actor] = token = record_token(world, actor, auth, account, **origin)
     world.look_up(token)
     return token
+
+
+def record_pending(world, kind, account, requirement):
+    """Record a login that waits for MFA."""
+    entity = world.directory.entity_of(account)
+    pending = Credential(kind, account.actor, entity, sources_of(account, entity) | {("sessions", entity)})
+    pending.use, pending.secret = lambda: complete(world, pending.entity, requirement), account
+    pending.expires = world.client.now + _PENDING_LOGIN_TTL_SECONDS
+    world.ledger.add(pending)
 
 
 def resume(world, account, reply):
@@ -55,7 +72,7 @@ def resume(world, account, reply):
     if requirement := reply.auth.get("mfa_requirement"):
         reply = complete(world, world.directory.entity_of(account), requirement)
     if reply.auth.get("client_token"):
-        add_token(world, account.actor, reply.auth, account)
+        add_token(world, account.actor, reply.auth, account, is_login=True)
 
 
 def allow_easier(world, accounts):

@@ -13,6 +13,11 @@ WRITE = ("create", "read", "update", "patch", "delete", "list")
 LEVELS = {"reader": {"read"}, "writer": {"update"}, "editor": {"read", "update"}}
 NEEDS_WRAPPING = '  min_wrapping_ttl = "1s"\n'
 """A constraint that none of the model's requests satisfies."""
+EVENT_TYPE = "kv-v2/metadata-write"
+WATCHED_MOUNT = "watched/"
+WATCHED = tuple(f"{WATCHED_MOUNT}metadata/{name}" for name in ("account", "identity", "private"))
+"""The paths whose events the webhooks select."""
+_ALL_EVENTS = '  subscribe_event_types = ["*"]\n'
 
 
 class Rule(NamedTuple):
@@ -40,8 +45,12 @@ DUTIES = {
 """A help desk gets a random subset of these policies."""
 
 FIXED = DUTIES | {
-    "admin": _rules("*"),
-    "member": _rules("auth/token/create*", "sys/move", "sys/copy", "identity/self/sessions/revoke"),
+    "admin": (Rule("*", (*EVERYTHING, "subscribe"), _ALL_EVENTS),),
+    "member": _rules("auth/token/create*", "sys/move", "sys/copy", "identity/self/sessions/revoke", "sys/events/*"),
+    "watch-account": (Rule(WATCHED[0], ("list", "subscribe"), _ALL_EVENTS),),
+    "watch-identity": (Rule(WATCHED[1], ("list", "subscribe"), _ALL_EVENTS),),
+    "no-self-service": (Rule("identity/mfa/self/*", ("deny",)),),
+    "directory": (Rule("identity/*", READ),),
     "temporary": _rules("secret/*", "old/*", "moved/*"),
 }
 

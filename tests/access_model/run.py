@@ -7,7 +7,7 @@ from contextlib import closing
 
 from caveau.tests.access_model import policies
 from caveau.tests.access_model.operations import OPERATIONS
-from caveau.tests.access_model.rules import factors, grants, lifetimes
+from caveau.tests.access_model.rules import audit, denials, dry_runs, factors, grants, lifetimes, webhooks
 from caveau.tests.access_model.step import Impossible, Step
 from caveau.tests.access_model.world import NAMESPACE, World, may_grant
 
@@ -15,6 +15,7 @@ _OPENING = {
     "grant": 6,
     "attach_policy": 5,
     "share_by_policy": 4,
+    "toggle_policy": 2,
     "create_token": 4,
     "add_passkey": 3,
     "enable_app": 2,
@@ -23,6 +24,7 @@ _OPENING = {
     "enforce": 1,
     "log_in_to_application": 4,
     "log_in_to_application_with_role": 1,
+    "write_webhook": 2,
     "reset_password": 1,
 }
 """How often at most each operation populates a new world."""
@@ -32,9 +34,9 @@ _UNDOING = ("restore_auth", "restore_secrets", "enable_entity", "recreate_accoun
 class Run:
     """``sequence`` has the arguments of the world, and then each operation with its choices."""
 
-    def __init__(self, namespace, duties):
-        self.world = World(namespace, duties)
-        self.sequence = [{"namespace": namespace, "duties": duties}]
+    def __init__(self, namespace, duties, audited):
+        self.world = World(namespace, duties, audited)
+        self.sequence = [{"namespace": namespace, "duties": duties, "audited": audited}]
         self.violations = {}  # the first of each kind, with the sequence that led to it
         self.accepted = set()  # the method and path of each request by an operation that succeeded
         self._prober, self._is_probed = grants.Prober(self.world), False
@@ -43,7 +45,8 @@ class Run:
     @classmethod
     def populated(cls, random):
         """Return a run in a random world, with many things for later operations to affect."""
-        run = cls(random.choice(["", "", NAMESPACE]), [duty for duty in policies.DUTIES if random.random() < 0.7])
+        duties = [duty for duty in policies.DUTIES if random.random() < 0.7]
+        run = cls(random.choice(["", "", NAMESPACE]), duties, audited=random.random() < 0.3)
         for operation, most in _OPENING.items():
             for _ in range(random.randint(0, most)):
                 run.perform(operation, random=random, usual_only=True, probe=False)
@@ -66,10 +69,14 @@ class Run:
         if probe and not self._is_probed:
             factors.check_logins(Step(world, "setup"))
             world.look()
+            webhooks.check_deliveries(setup := Step(world, "setup"))
+            self._collect(setup)
             self._prober.probe()
         self._is_probed = probe
         step, before, time = Step(world, operation, **choosing), world.directory, client.now
         granters = {token for token in world.actors.values() if may_grant(token)}
+        if world.audit_log:
+            world.audit_log.write_text("")
         world.ledger.operation, client.log = operation, (requests := [])
         try:
             OPERATIONS[operation](step)
@@ -80,8 +87,13 @@ class Run:
             client.log = None
         self.sequence.append({"do": operation} | step.choices)
         self.accepted |= {f"{method} {path}" for method, path, reply in requests if reply}
+        if world.audit_log:
+            audit.check_log(step, requests)
         world.look()
         time = client.now
+        denials.check_replies(step, requests)
+        if step.rehearsal:
+            dry_runs.check_rehearsal(step)
         grants.check_changes(step, before, step.caller in granters)
         lifetimes.check_credentials(step)
         # If a rejected operation made a login easier, the check after a later operation finds that.
@@ -90,14 +102,18 @@ class Run:
             world.look()
         factors.check_passkeys(step)
         if probe:
+            webhooks.check_deliveries(step)
             old_access = self._prober.access
             self._prober.probe()
             grants.check_access(step, self._prober.access)
             if step.relocated is not None:
                 grants.check_relocation(step, before, old_access, self._prober.access)
+        self._collect(step)
+        return requests
+
+    def _collect(self, step):
         for violation in step.violations:
             self.violations.setdefault(violation.summary, (violation, list(self.sequence)))
-        return requests
 
 
 def replay(sequence, show=None):
@@ -124,4 +140,5 @@ def shorten(violation, sequence):
 
 def describe(violation, sequence):
     lines = ",\n ".join(json.dumps(step) for step in sequence)
-    return f"Rule {violation.rule}: {violation.summary}. {violation.detail}\n[{lines}]"
+    rule = f"Rule {violation.rule}" if isinstance(violation.rule, int) else violation.rule
+    return f"{rule}: {violation.summary}. {violation.detail}\n[{lines}]"

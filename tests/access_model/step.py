@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from caveau.tests.access_model.adversary import RACE, TACTICS, Adversary
 from caveau.tests.access_model.policies import folders_of
 
 ADMINISTRATORS = ("admin", "desk")
@@ -17,9 +18,9 @@ class Impossible(Exception):
 
 
 class Violation(NamedTuple):
-    """``summary`` is the same for all occurrences of a hole."""
+    """``summary`` is the same for all occurrences of a hole. ``rule`` is a number in SECURITY.md, or a topic."""
 
-    rule: int
+    rule: int | str
     summary: str
     detail: str
 
@@ -34,6 +35,8 @@ class Step:
         self.violations = []
         self.relocated = None  # if access must not grow: maps each secret to where it was before
         self.warnings = None  # of a move
+        self.denied = []  # the method, path and reply of the caller's requests that were denied
+        self.rehearsal = None  # the replies to a dry run and its request, and whether the dry run wrote anything
 
     def choose(self, label, options, usual=()):
         """Choose one of ``options``, most often one of ``usual``. For a dict, return the value of the chosen key."""
@@ -65,7 +68,44 @@ class Step:
         return self.caller
 
     def send(self, method, path, /, **data):
-        return self.world.client.send(self.caller.secret, method, path, **data)
+        reply = self.world.client.send(self.caller.secret, method, path, **data)
+        if reply.status == 403:
+            self.denied.append((method, path, reply))
+        return reply
+
+    def take_away(self, entity, method, path, /, **data):
+        """Send a request that removes access of ``entity``, or of any user if that is empty, who may oppose it."""
+        return self._send_opposed(TACTICS, entity or self.user("adversary"), method, path, data)
+
+    def give_up(self, path, /, **data):
+        """Send a request that removes the caller's own access, which a thief may oppose.
+
+        The thief exhausts no quota, because a quota cannot tell two holders of the same account apart.
+        """
+        return self._send_opposed([RACE], self.caller.entity, "update", path, data)
+
+    def _send_opposed(self, tactics, entity, method, path, data):
+        tactic = self.choose("adversary's tactic", ["none", *tactics, *tactics[:1]])
+        if tactic == "none":
+            return self.send(method, path, **data)
+        opposed = Adversary(self.world, entity).oppose(tactic, self.caller.secret, method, path, data)
+        if self.world.client.record(method, path, opposed):
+            return opposed
+        # The request was authorized if it succeeds without the adversary.
+        if reply := self.send(method, path, **data):
+            self.violate(4, f"{self.operation} fails if its target {tactic}", f"{method} {path}: {opposed}")
+        return reply
+
+    def rehearse(self, method, path, /, **data):
+        """Send a request, possibly after a dry run of it."""
+        if not self.choose("dry run first", [False, True]):
+            return self.send(method, path, **data)
+        stored = self.world.client.stored()
+        dry = self.send(method, path, dry_run=True, **data)
+        has_written = self.world.client.stored() != stored
+        real = self.send(method, path, **data)
+        self.rehearsal = dry, real, has_written
+        return real
 
     def post(self, path, /, **data):
         return self.send("update", path, **data)
@@ -76,10 +116,14 @@ class Step:
     def account(self):
         return self.choose("account", self.world.accounts)
 
-    def holder(self, usual=None):
-        """Choose a user or group, and return its path under ``identity/``. ``usual`` is a predicate of that path."""
+    def holders(self):
+        """Return the path under ``identity/`` of each user and group."""
         holders = {name: f"entity/id/{id_}" for name, id_ in self.world.users().items()}
-        holders |= {name: f"group/id/{id_}" for name, id_ in sorted(self.world.directory.groups.items())}
+        return holders | {name: f"group/id/{id_}" for name, id_ in sorted(self.world.directory.groups.items())}
+
+    def holder(self, usual=None):
+        """Choose the path of a user or group. ``usual`` is a predicate of that path."""
+        holders = self.holders()
         return self.choose("holder", holders, [name for name, path in holders.items() if usual and usual(path)])
 
     def location(self, label="path"):

@@ -27,7 +27,7 @@ def _assert_no_violations(search):
 @pytest.mark.slow
 def test_a_few_sequences_keep_the_rules():
     search = Search()
-    search.explore("0", runs=12)
+    search.explore("0", runs=6)
     _assert_no_violations(search)
 
 

@@ -19,7 +19,7 @@ _MAX_RUNS = 300
 
 EXERCISED = (
     r"update auth/token/(create(/{role_name})?|renew-self|revoke(-accessor|-orphan|-self)?)",
-    r"update auth/userpass/(login/{username}|users/{username}(/password|/change-password)?)",
+    r"update auth/userpass/(login/{username}|users/{username}(/password|/policies|/change-password)?)",
     r"delete auth/userpass/users/{username}",
     r"update identity/(user|entity-alias|group|entity/merge|entity/batch-delete|self/sessions/revoke)",
     r"(update|delete) identity/(entity|entity-alias|group)/id/{id}",
@@ -36,6 +36,7 @@ EXERCISED = (
     r"update sys/grants/convert/(entity|group)/id/{id}",
     r"update sys/(move|copy|remount|mfa/validate|deletions/{id}/restore|mounts/{path}/tune)",
     r"delete sys/(auth|mounts)/{path}",
+    r"(update|delete) sys/events/webhooks/{name}",
 )
 EXEMPT = {
     "Changes nothing.": (
@@ -48,7 +49,6 @@ EXEMPT = {
         r".* (identity|sys/grants|sys/grants/convert)/(entity|group)/name/{name}",
         r"update identity/entity",
         r"update auth/token/renew(-accessor)?",
-        r"update auth/userpass/users/{username}/policies",
     ),
     "Is configuration for administrators, which no rule restricts.": (
         r".* auth/token/(roles/.*|tidy)",
@@ -59,10 +59,9 @@ EXEMPT = {
     ),
     "Creates a token without an entity, which the rules do not tie to a user.": (r"update auth/token/create-orphan",),
     "Removes only data that no request can use.": (r"delete sys/deletions/{id}",),
-    "Needs another service: a directory, a push provider or a webhook receiver.": (
+    "Needs another service: a directory or a push provider.": (
         r".* identity/group-alias.*",
         r".* identity/mfa/method/(duo|okta|pingid).*",
-        r".* sys/events/webhooks/.*",
     ),
     "Defines an MFA method. The model changes the enforcements, which decide who needs one.": (
         r".* identity/mfa/method/totp(/{method_id})?",

@@ -60,21 +60,27 @@ class Account:
     password: str | None = "first password"  # None if the account was deleted, or nobody knows the password
     difficulty: int = 0  # of its last login, see ``rules/factors.py``
     deletions: int = 0
+    exists: bool = True
     is_offboarded: bool = False  # until a check has confirmed that it no longer exists
 
     @property
     def path(self):
         return f"{self.mount.path}users/{self.username}"
 
+    @property
+    def login_path(self):
+        return f"{self.mount.path}login/{self.username}"
+
 
 class World:
     """The users live in the root namespace or in ``NAMESPACE``. In the root namespace, ``owner`` is an outsider."""
 
-    def __init__(self, namespace, duties):
+    def __init__(self, namespace, duties, audited):
         self.client = client = Client()
         self.ledger, self.rules, self.actors = Ledger(), dict(policies.FIXED), {}
         self.subjects = deque(maxlen=3)  # the latest choices of who acts and who is affected
         self.enforcements, self.enforced_groups = [], False
+        self.webhooks = {}  # the latest of each name
         client.root("update", f"sys/namespaces/{NAMESPACE.rstrip('/')}")
         for name, home in (("admin", ""), ("owner", NAMESPACE)):
             client.namespace = home
@@ -89,9 +95,15 @@ class World:
         self._add_secrets()
         self._add_users(duties)
         self._add_login_features()
+        self.audit_log = client.folder / "audit.log" if audited else None
+        if audited:
+            client.namespace = ""
+            client.root("update", "sys/audit/file", type="file", options={"file_path": str(self.audit_log)})
+            client.namespace = namespace
         self.look()
 
     def _add_secrets(self):
+        self.client.root("update", f"sys/mounts/{policies.WATCHED_MOUNT[:-1]}", type="kv-v2")
         self.kv_mounts = [KvMount(path, path, versioned=path == "secret/") for path in _SECRETS]
         for mount in self.kv_mounts:
             self.client.root("update", f"sys/mounts/{mount.path[:-1]}", type="kv-v2" if mount.versioned else "kv")
@@ -106,11 +118,14 @@ class World:
         grants = {"editor": {"secret/": "editor", "old/": "editor"}, "reader": {"secret/home/": "reader"}}
         self.accounts, entities = {}, {}
         for name in USERS:
-            user = {"policies": ["member", *(duties if name == "desk" else ())], "grants": grants.get(name, {})}
+            user = {
+                "policies": ["member", "watch-identity", *(duties if name == "desk" else ())],
+                "grants": grants.get(name, {}),
+            }
             user |= {"mount": "userpass/", "group_ids": [family] * (name in ("reader", "guest"))}
             entities[name] = root("update", "identity/user", name=name, password="temporary", **user).data["entity_id"]
-            self.accounts[name] = Account(name, main, name, {})
-        limits = {"token_ttl": SHORT_TTL_SECONDS, "token_policies": ["temporary"]}
+            self.accounts[name] = Account(name, main, name, {"token_policies": ["watch-account"]})
+        limits = {"token_ttl": SHORT_TTL_SECONDS, "token_policies": ["temporary", "watch-account"]}
         self.accounts["short"] = Account("short", other, "guest", limits)
         self.accounts["stateless"] = Account("stateless", other, "reader", {"token_type": "batch"})
         for name in ("guest", "reader"):
@@ -122,6 +137,8 @@ class World:
 
     def _enable_userpass(self, name):
         self.client.root("update", f"sys/auth/{name}", type="userpass")
+        # The adversary's logins with an old password would lock the user out.
+        self.client.root("update", f"sys/auth/{name}/tune", user_lockout_config={"lockout_disable": True})
         return AuthMount(name, f"auth/{name}/", self.client.root("read", f"sys/auth/{name}").data["accessor"])
 
     def _add_login_features(self):
@@ -153,6 +170,9 @@ class World:
         token.policies = frozenset((*reply.data.get("policies", ()), *(reply.data.get("identity_policies") or ())))
         return reply
 
+    def rules_of(self, policy_names):
+        return [rule for name in policy_names for rule in self.rules.get(name, ())]
+
     def users(self):
         """Return the ID of the entity that each account logs in as, by the account's actor."""
         entities = {name: self.directory.entity_of(account) for name, account in self.accounts.items()}
@@ -174,6 +194,10 @@ def may_grant(token):
     """Return whether a token may write any policy and attach it, which is the permission to change grants."""
     held = token.policies
     return "admin" in held or ({"desk-policies", "desk-entities"} <= held and "desk-some-policies" not in held)
+
+
+def may_read_grants(token):
+    return bool({"admin", "desk-policies", "desk-some-policies"} & token.policies)
 
 
 def may_administer_mfa(token):

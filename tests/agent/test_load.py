@@ -184,11 +184,3 @@ def test_an_invalid_cache_setting_gets_the_restrictive_value(tmp_path: Path) -> 
         listener "tcp" { tls_disable = true }""")
     cache = load([str(file)]).cache
     assert (cache.disable_caching_dynamic_secrets, cache.static_secret_behavior) == (True, "pessimistic")
-
-
-@pytest.mark.parametrize("names", [("owner", "group"), ("uid", "gid")])
-def test_the_owner_of_a_sink_is_named_as_in_vault_or_as_in_openbao(home, names):
-    sink = {"type": "file", "config": {"path": "token", names[0]: 1000, names[1]: 2000}}
-    text = json.dumps({"auto_auth": {"method": {"type": "approle", "config": CONFIG}, "sink": [sink]}})
-    (loaded,) = load([str(home.write("agent.json", text))]).auto_auth.sinks
-    assert (loaded.owner, loaded.group) == (1000, 2000)

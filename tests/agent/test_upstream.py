@@ -78,6 +78,15 @@ async def test_a_request_that_times_out_is_not_retried() -> None:
         assert len(server.requests) == 1
 
 
+@pytest.mark.parametrize(("method", "attempts"), [("PUT", 1), ("GET", 2)])
+async def test_only_a_read_is_retried_after_an_unknown_outcome(monkeypatch, method, attempts):
+    monkeypatch.setattr("caveau.agent.proxy.upstream._RETRY_INTERVAL_SECONDS", 0)
+    unknown = "HTTP/1.1 503 Service Unavailable\r\nx-caveau-outcome: unknown\r\nContent-Length: 0\r\n\r\n"
+    async with serve_response(unknown) as server, open_upstream(server, attempts=2) as sender:
+        assert (await sender.send(method, "/v1/a", {}, "", b"")).status == 503
+    assert len(server.requests) == attempts
+
+
 async def test_the_http_proxy_of_the_environment_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
     direct = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n"
     async with serve_response(direct) as server, serve_response(OK_RESPONSE) as proxy, open_upstream(server) as sender:

@@ -10,8 +10,6 @@ from __future__ import annotations
 import contextlib
 import datetime
 import ipaddress
-import os
-import shutil
 import socket
 import socketserver
 import ssl
@@ -23,12 +21,12 @@ from pathlib import Path
 from typing import Any
 
 from caveau.tests.peers import free_port, wait_for_ports
+from caveau.tests.tools import find
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-SLAPD = shutil.which("slapd", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
 BASE = "dc=house,dc=example"
 PEOPLE, GROUPS = f"ou=people,{BASE}", f"ou=groups,{BASE}"
 READER, READER_PASSWORD = f"cn=reader,{BASE}", "reads"
@@ -234,16 +232,15 @@ def _to_pem(certificate: x509.Certificate, key: ec.EllipticCurvePrivateKey) -> t
 
 @contextlib.contextmanager
 def directory(home: Path) -> Iterator[Directory]:
-    """Run ``slapd`` with its files in ``home``. Raises FileNotFoundError if it is not installed."""
-    if SLAPD is None:
-        raise FileNotFoundError("slapd is not installed")
+    """Run ``slapd`` with its files in ``home``."""
+    slapd = find("slapd")
     issuer = _create_certificate("house")
     ca, (certificate, key) = _to_pem(*issuer)[0], _to_pem(*_create_certificate("server", issuer))
     for name, text in (("ca.pem", ca), ("server.pem", certificate), ("server-key.pem", key), ("entries.ldif", ENTRIES),
                        ("slapd.conf", CONFIG.format(home=home, base=BASE))):  # fmt: skip
         (home / name).write_text(text)
     (home / "data").mkdir()
-    load = [SLAPD, "-T", "add", "-f", home / "slapd.conf", "-l", home / "entries.ldif"]
+    load = [slapd, "-T", "add", "-f", home / "slapd.conf", "-l", home / "entries.ldif"]
     subprocess.run(load, check=True, capture_output=True)
     port, tls_port = free_port(), free_port()
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -251,7 +248,7 @@ def directory(home: Path) -> Iterator[Directory]:
     server = Directory(port, tls_port, ca, _to_pem(*_create_certificate("client", issuer)), tls)
     with (home / "log").open("wb") as log:
         process = subprocess.Popen(
-            [SLAPD, "-d", "0", "-f", home / "slapd.conf", "-h", f"{server.url} {server.tls_url}"],
+            [slapd, "-d", "0", "-f", home / "slapd.conf", "-h", f"{server.url} {server.tls_url}"],
             stdout=log,
             stderr=log,
         )

@@ -88,7 +88,8 @@ class Api:
         except jwt.PyJWTError as error:
             return {"user": {}, "error": f"[invalid bearer token, {error}]"}
         if claims["sub"] not in self.accounts:
-            return {"user": {}, "error": "[invalid bearer token, service account has been deleted]"}
+            name = claims["sub"].rpartition(":")[2]
+            return {"user": {}, "error": f'[invalid bearer token, serviceaccounts "{name}" not found]'}
         groups = ["system:serviceaccounts", f"system:serviceaccounts:{claims['sub'].split(':')[2]}"]
         return {
             "authenticated": True, "audiences": audiences,
@@ -176,6 +177,7 @@ class Api:
                 return 403, {"kind": "Status", "message": f'User "{caller}" cannot get resource "serviceaccounts"'}
             if user in self.accounts:
                 return 200, {"kind": "ServiceAccount", "metadata": {"uid": self.accounts[user]}}
+            return 404, {"kind": "Status", "message": f'serviceaccounts "{name.rpartition("/")[2]}" not found'}
         if name in self.namespaces:
             return 200, {"kind": "Namespace", "metadata": {"name": name, "labels": self.namespaces[name]}}
         return 404, {"kind": "Status", "message": f'namespaces "{name}" not found'}

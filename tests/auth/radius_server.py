@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import contextlib
-import os
-import shutil
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
 from caveau.tests.peers import free_port
+from caveau.tests.tools import find
 
-FREERADIUS = shutil.which("freeradius", path=f"{os.environ.get('PATH', '')}:/usr/sbin")
 SECRET = "shared"
 
 CONFIG = """
@@ -94,19 +92,15 @@ silent Cleartext-Password := "x", Response-Packet-Type := Do-Not-Respond
 
 @contextlib.contextmanager
 def radius_server(home: Path, *, signed: bool = True) -> Iterator[int]:
-    """Run FreeRADIUS and yield its port. If ``signed`` is true, it rejects requests without a Message-Authenticator.
-
-    Raises FileNotFoundError if FreeRADIUS is not installed.
-    """
-    if FREERADIUS is None:
-        raise FileNotFoundError("freeradius is not installed")
+    """Run FreeRADIUS and yield its port. If ``signed`` is true, it rejects requests without a Message-Authenticator."""
+    program = find("freeradius")
     port = free_port()
     (home / "radiusd.conf").write_text(
         CONFIG.format(home=home, secret=SECRET, port=port, signed="yes" if signed else "no")
     )
     (home / "users").write_text(USERS)
     process = subprocess.Popen(
-        [FREERADIUS, "-f", "-d", home, "-n", "radiusd"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
+        [program, "-f", "-d", home, "-n", "radiusd"], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True
     )
     with process:
         try:

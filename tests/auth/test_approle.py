@@ -16,6 +16,7 @@ from caveau.framework.errors import (
     UnsupportedPath,
 )
 from caveau.framework.listing import list_recursive
+from caveau.storage.prefix import PrefixView
 from caveau.tests.auth.adopted import renew
 from caveau.tests.server.harness import Server
 
@@ -453,6 +454,13 @@ async def test_paths_of_a_deleted_role_return_404(server, op, path, body):
     await server.call("delete", ROLE)
     with pytest.raises(NotFound):
         await server.call(op, f"{ROLE}/{path}", body)
+
+
+async def test_a_token_without_a_uid_belongs_to_the_role_if_it_is_younger(server):
+    mount = server.tenant.router.get("auth/approle/")
+    storage, now = PrefixView(server.tenant.store, mount.prefix), server.clock.time()
+    accounts = [mount.engine.login_account({"role_name": "app"}, time) for time in (now - 60, now + 1)]
+    assert [await mount.engine.has_account(storage, account) for account in accounts] == [False, True]
 
 
 async def test_an_older_token_is_renewed_by_its_own_role_but_not_by_a_recreated_one(server):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import base64
 import json
-import shutil
 import subprocess
 import time
 
@@ -17,6 +16,7 @@ from caveau.framework.errors import InvalidRequest, NotFound, RateLimited
 from caveau.storage.prefix import PrefixView
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
+from caveau.tests.tools import require
 
 from .amazon import ACCOUNT, ENVIRONMENT, REGION, aws, iam_login_params
 from .loopback import only_loopback
@@ -471,8 +471,7 @@ async def test_changing_an_endpoint_warns_about_the_stored_secret(server):
 @pytest.fixture
 def message(amazon, tmp_path):
     """A document in Amazon's format (BER with indefinite lengths, DSA, SHA-1), and its certificate."""
-    if shutil.which("openssl") is None:
-        pytest.skip("needs openssl")
+    require("openssl")
     (tmp_path / "document").write_bytes(amazon.document(amazon.machine))
     certificate = amazon.write_dsa(tmp_path / "signer.pem")
     command = "smime -sign -nodetach -binary -nocerts -stream -md sha1 -signer signer.pem -in document -outform DER"

@@ -291,7 +291,8 @@ async def test_a_new_key_after_the_clock_was_put_back(server, issuer):
     server.clock.advance(7200)
     now = int(server.clock.time())
     await login(server, token(kid="1", iat=now, nbf=now, exp=now + 60))
-    server.clock.advance(-7200)
+    server.clock.advance(60)
+    server.clock.step(-7260)
     issuer.keys = {"2": OTHER}
     await login(server, token(OTHER, kid="2"))
 

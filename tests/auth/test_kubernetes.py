@@ -74,7 +74,7 @@ async def test_repeated_logins_of_a_pod_map_to_the_same_entity(server, api):
     ("shop", "web", {"key": OTHER_RSA}, "the API server returned 401: Unauthorized"),
     ("shop", "web", {"kubernetes.io": {}}, "does not name a service account"),
     ("shop", "web", {"exp": "soon"}, "exp is not a time"),
-    ("shop", "web", {"sub": "system:serviceaccount:shop:gone"}, "service account has been deleted"),
+    ("shop", "web", {"sub": "system:serviceaccount:shop:gone"}, 'serviceaccounts "gone" not found'),
     ("shop", "web", {"sub": REVIEWER}, "the token belongs to a different user"),
     ("shop", "web", {"kubernetes.io": {"namespace": "shop", "serviceaccount": {"name": "web", "uid": "old"}}},
      "replaced by another one of the same name"),

@@ -1,19 +1,21 @@
-"""Kubernetes: a token is renewed only while its service account exists."""
+"""Kubernetes: a token is renewed unless the API server reports that its service account is gone."""
 
 from __future__ import annotations
 
 import asyncio
 import time
+from functools import partial
 
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import until
+from caveau.tests.waiting import eventually, until
 
 from . import adopted
 from .kubernetes_api import REVIEWER, kubernetes_api
 
 WEB = "system:serviceaccount:shop:web"
+UNCHECKED = "auth/kubernetes/ renews tokens without checking their service accounts"
 GET_ACCOUNTS = {"apiGroups": [""], "resources": ["serviceaccounts"], "verbs": ["get"]}
 
 
@@ -49,20 +51,14 @@ async def is_stored(server, jwt):
 
 
 @pytest.mark.advisory("GHSA-gf3j-hm38-jhh5")
-@pytest.mark.parametrize("reviewer", ["may get accounts", "may only review", "none"])
+@pytest.mark.parametrize("reviewer", ["may get accounts", "may only review"])
 async def test_a_token_is_renewed_only_while_its_service_account_exists(server, api, reviewer):
     if reviewer == "may get accounts":
         api.objects.allow(REVIEWER, GET_ACCOUNTS)
     jwt = api.token("shop", "web")
-    token = await log_in(server, api, "" if reviewer == "none" else api.token("kube-system", "reviewer"), jwt)
+    token = await log_in(server, api, api.token("kube-system", "reviewer"), jwt)
     assert await is_stored(server, jwt) == (reviewer != "may get accounts")
     assert jwt not in str(await server.lookup(token))
-
-    api.down = True
-    with pytest.raises(InvalidRequest, match="cannot be reached"):
-        await renew(server, token)
-    assert await server.alive(token)
-    api.down = False
     await renew(server, token)
 
     del api.accounts[WEB]
@@ -73,21 +69,43 @@ async def test_a_token_is_renewed_only_while_its_service_account_exists(server, 
         await renew(server, token)
 
 
-async def test_after_the_jwt_expires_a_renewal_needs_the_permission_to_get_accounts(server, api, caplog):
+async def test_after_the_jwt_expires_the_check_needs_the_permission_to_get_accounts(server, api, caplog):
     token = await log_in(server, api, api.token("kube-system", "reviewer"), api.token("shop", "web", seconds=600))
-    server.clock.advance(1200)
-    with pytest.raises(InvalidRequest, match="log in again"):
-        await renew(server, token)
-    assert "(the token has expired), and the reviewer token cannot get service accounts" in caplog.text
-    api.objects.allow(REVIEWER, GET_ACCOUNTS)
     await renew(server, token)
+    assert UNCHECKED not in caplog.text
+    server.clock.advance(1200)
+    await renew(server, token)
+    await renew(server, token)
+    assert caplog.text.count(f"{UNCHECKED}: allow the reviewer token to get service accounts") == 1
+    server.clock.advance(60)
+    await renew(server, token)
+    assert caplog.text.count(UNCHECKED) == 2
+
+    api.objects.allow(REVIEWER, GET_ACCOUNTS)
+    del api.accounts[WEB]
+    with pytest.raises(InvalidRequest, match="has been deleted"):
+        await renew(server, token)
+
+
+@pytest.mark.parametrize("may_get_accounts", [True, False])
+@pytest.mark.parametrize(
+    "response",
+    [(500, {"message": "etcdserver: request timed out"}), (401, {}), (404, {"message": "no route"}), (200, {})],
+    ids=["outage", "expired reviewer token", "proxy without a backend", "another server"],
+)
+async def test_a_token_is_renewed_if_the_check_fails(server, api, caplog, may_get_accounts, response):
+    if may_get_accounts:
+        api.objects.allow(REVIEWER, GET_ACCOUNTS)
+    token = await log_in(server, api, api.token("kube-system", "reviewer"), api.token("shop", "web"))
+    api.handle = lambda *request: response
+    await renew(server, token)
+    assert UNCHECKED in caplog.text
 
 
 async def test_a_token_from_an_earlier_release_or_from_vault_is_checked_by_its_metadata(server, api):
     token = await log_in(server, api, api.token("kube-system", "reviewer"), api.token("shop", "web"))
     old_login = {"role": "web"}, (await server.lookup(token))["meta"]
-    with pytest.raises(InvalidRequest, match="log in again"):
-        await adopted.renew(server, "kubernetes", *old_login)
+    assert (await adopted.renew(server, "kubernetes", *old_login)).period == 3600
     api.objects.allow(REVIEWER, GET_ACCOUNTS)
     assert (await adopted.renew(server, "kubernetes", *old_login)).period == 3600
     del api.accounts[WEB]
@@ -96,7 +114,7 @@ async def test_a_token_from_an_earlier_release_or_from_vault_is_checked_by_its_m
 
 
 @pytest.mark.slow
-async def test_with_a_real_api_server(server, kubernetes):
+async def test_with_a_real_api_server(server, kubernetes, caplog):
     accounts, rbac = "/api/v1/namespaces/test/serviceaccounts", "/apis/rbac.authorization.k8s.io/v1"
 
     def bind(role):
@@ -106,7 +124,7 @@ async def test_with_a_real_api_server(server, kubernetes):
         kubernetes("POST", f"{rbac}/clusterrolebindings", binding)
 
     def prepare():
-        for name in ("reviewer", "app"):
+        for name in ("reviewer", "app", "deleted", "replaced"):
             kubernetes("POST", accounts, {"metadata": {"name": name}})
         bind("system:auth-delegator")
         attributes = {"group": "authentication.k8s.io", "resource": "tokenreviews", "verb": "create"}
@@ -120,15 +138,46 @@ async def test_with_a_real_api_server(server, kubernetes):
         bind("get-accounts")
         until(lambda: kubernetes.status(f"{accounts}/app", reviewer) == 200)
 
+    def delete(name, *, recreate=False):
+        kubernetes("DELETE", f"{accounts}/{name}")
+        if recreate:
+            kubernetes("POST", accounts, {"metadata": {"name": name}})
+
+    async def is_rejected(token):
+        try:
+            await renew(server, token)
+        except InvalidRequest as error:
+            return "has been deleted" in str(error)
+        return False
+
     reviewer, jwt = await asyncio.to_thread(prepare)
-    token = await log_in(server, kubernetes, reviewer, jwt)
+    token, *others = [
+        await log_in(server, kubernetes, reviewer, each)
+        for each in [jwt, *[await asyncio.to_thread(kubernetes.token, "test", n) for n in ("deleted", "replaced")]]
+    ]
     await renew(server, token)
+    assert UNCHECKED not in caplog.text
+    await asyncio.to_thread(delete, "deleted")
+    await asyncio.to_thread(delete, "replaced", recreate=True)
+
+    with kubernetes.paused():
+        await renew(server, token)
+    assert f"{UNCHECKED}: the API server did not respond" in caplog.text
+
+    for other in others:
+        await eventually(partial(is_rejected, other))  # The API server caches a TokenReview for ten seconds.
+
+    server.clock.advance(3000)
+    await renew(server, token)
+    server.clock.advance(3000)  # The JWT has expired.
+    await renew(server, token)
+    assert f"{UNCHECKED}: allow the reviewer token" in caplog.text
     await server.call("update", "auth/token/revoke-self", token=token)
 
     await asyncio.to_thread(allow_reading)
+    jwt = await asyncio.to_thread(kubernetes.token, "test", "app", 86400)
     token = await log_in(server, kubernetes, reviewer, jwt)
     assert not await is_stored(server, jwt)
     await renew(server, token)
-    await asyncio.to_thread(kubernetes, "DELETE", f"{accounts}/app")
-    with pytest.raises(InvalidRequest, match="has been deleted"):
-        await renew(server, token)
+    await asyncio.to_thread(delete, "app")
+    assert await is_rejected(token)

@@ -12,8 +12,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import VAULT
-from caveau.tests.tools import require
+from caveau.tests.tools import find, require
 from caveau.tests.waiting import until
 
 BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
@@ -23,9 +22,11 @@ BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     "program",
-    ["beside", "bodies", "clusters", "compare", "databases", "large_secrets", "logins", "pki", "startup", "transit"],
-)
+    ["beside", "bodies", "clusters", "compare", "databases", "large_secrets", "logins", "pki", "revocation",
+     "startup", "transit"],
+)  # fmt: skip
 def test_quick_run_succeeds(program: str) -> None:
+    require("wrk", "postgres")
     # As root, PostgreSQL runs as another user, who cannot enter ``tmp_path``.
     command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--dir", tempfile.gettempdir()]
     result = subprocess.run(command, capture_output=True, text=True)
@@ -37,8 +38,7 @@ def test_quick_run_succeeds(program: str) -> None:
 @pytest.mark.usefixtures("postgresql")  # skips the test if PostgreSQL is not installed
 @pytest.mark.parametrize("program", ["postgresql_failover", "postgresql_load"])
 def test_quick_run_next_to_vault_prints_a_table(program: str) -> None:
-    require(VAULT)
-    command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--vault", VAULT]
+    command = [sys.executable, str(BENCHMARKS / f"{program}.py"), "--quick", "--vault", find("vault")]
     result = subprocess.run(command, capture_output=True, text=True)
     assert result.returncode == 0, result.stdout + result.stderr
     assert "\n|---|---|---|---|" in result.stdout

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import random
 import re
@@ -58,6 +59,15 @@ def test_a_variable_that_a_shell_evaluates_is_not_written(name, value):
         render({name: value})
 
 
+@pytest.mark.parametrize(("name", "value"), VECTORS["evaluated"])
+def test_an_evaluated_variable_is_written_with_a_warning_unless_the_file_has_a_command_for_it(name, value):
+    warnings = []
+    assert parse(render({name: value, "PASSWORD": "$(id)[]"}, warnings.append)) == {name: value, "PASSWORD": "$(id)[]"}
+    assert len(warnings) == 1
+    with pytest.raises(DotenvError, match="could run a command"):
+        render({"A": "a[$(id)]", name: value})
+
+
 def test_similar_variables_that_are_harmless_are_written():
     assert parse(render(dict(VECTORS["safe"]))) == dict(VECTORS["safe"])
 
@@ -75,11 +85,12 @@ def test_no_exported_variable_makes_bash_run_a_command(tmp_path):
 
     listing = subprocess.run(["bash", "--norc", "-c", "compgen -v"], env={}, capture_output=True, text=True, check=True)
     names = [*listing.stdout.split(), "BASH_ENV", "MAILCHECK", "PROMPT_COMMAND", "PS0", "PS1", "Z[A]"]
-    for value in ("a[$(>marker)]", "a[`>marker`]", "A", ">marker"):
-        lines = [render({"A": "a[$(>marker)]"})]
+    values = "a[$(>marker)]", "a[`>marker`]", "A", "a[A]", "$A", "${A}", ">marker"
+    for command, value in itertools.product(("$(>marker)", "a[$(>marker)]"), values):
+        lines = []
         for name in names:
             with contextlib.suppress(DotenvError):
-                lines.append(render({name: value}))
+                lines.append(render({"A": command, name: value}))
         # A line at a time would take seconds, and assigning a read-only variable only skips its own line.
         assert not runs_command("".join(lines))
     generator = random.Random(3)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import re
-import shutil
 import subprocess
 import tempfile
 import urllib.error
@@ -14,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from caveau.tests.tools import find
 from caveau.tests.waiting import until
 
 from ..databases import run_process
@@ -21,7 +21,6 @@ from ..peers import free_port
 
 TIMEOUT_SECONDS = 120
 # The one in bin/ is a wrapper script; stopping it would leave Chromium running.
-_CHROMIUM_BINARY = Path("/usr/lib/chromium/chromium-headless-shell")
 KEYS = {"Tab": "\ue004", "Enter": "\ue007", "Escape": "\ue00c", "Up": "\ue013", "Down": "\ue015", "End": "\ue010"}
 _SELECT_ALL, _DELETE = "\ue009a\ue000", "\ue017"  # Ctrl+A, and the key Delete
 
@@ -248,16 +247,9 @@ def _without_netlink(directory: Path) -> list[str]:
 def browser(**preferences: str) -> Iterator[Browser]:
     """Start the Chromium headless shell, which needs half the CPU time of the full browser, and yield a session.
 
-    ``preferences`` are command-line flags, such as ``window_size="400,800"``. Raises FileNotFoundError if Chromium or
-    chromedriver is not installed.
+    ``preferences`` are command-line flags, such as ``window_size="400,800"``.
     """
-    driver = shutil.which("chromedriver")
-    if not _CHROMIUM_BINARY.exists():
-        raise FileNotFoundError("chromium-headless-shell is not installed")
-    if driver is None:
-        raise FileNotFoundError("chromedriver is not installed")
-    if shutil.which("cc") is None:
-        raise FileNotFoundError("cc is not installed")
+    chromium, driver = find("chromium-headless-shell"), find("chromedriver")
     with _temporary_home() as name, contextlib.ExitStack() as stack:
         home, port, debugger = Path(name), free_port(), free_port()
         arguments = [
@@ -267,7 +259,7 @@ def browser(**preferences: str) -> Iterator[Browser]:
             *(f"--{name.replace('_', '-')}={value}" for name, value in preferences.items()),
             "about:blank",
         ]  # fmt: skip
-        stack.enter_context(run_process([*_without_netlink(home), str(_CHROMIUM_BINARY), *arguments], home, debugger))
+        stack.enter_context(run_process([*_without_netlink(home), chromium, *arguments], home, debugger))
         stack.enter_context(run_process([driver, f"--port={port}"], home, port))
         capabilities = {
             "goog:chromeOptions": {"debuggerAddress": f"127.0.0.1:{debugger}"},

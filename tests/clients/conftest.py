@@ -115,11 +115,7 @@ def install_node_project(project: Path, directory: Path) -> Path:
 @pytest.fixture(scope="session")
 def chromium() -> Iterator[Browser]:
     """A headless browser shared by the whole session. Skips the test if Chromium is not installed."""
-    with contextlib.ExitStack() as stack:
-        try:
-            started = stack.enter_context(browser(window_size="1200,900"))
-        except FileNotFoundError as error:
-            pytest.skip(str(error))
+    with browser(window_size="1200,900") as started:
         yield started
 
 

@@ -18,7 +18,7 @@ from caveau.tests.clients.conftest import run
 from caveau.tests.databases import run_process
 from caveau.tests.forked import Forked
 from caveau.tests.peers import clean_environment, free_port, wait_for_start
-from caveau.tests.tools import require
+from caveau.tests.tools import require, require_success
 
 HOST_NAME = "caveau.home.arpa"
 CA_FILE = "caveau-ca.pem"
@@ -53,6 +53,7 @@ class HomeServer:
 
     def __init__(self, home: Path) -> None:
         require("ip")
+        require_success(*_ISOLATED, "true")
         home.mkdir()
         self._home, self.port = home, free_port()
         self._environment = {name: value for name, value in clean_environment(home).items() if "XDG_" not in name}

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import re
-import shutil
 import socket
 import ssl
 import subprocess
@@ -44,8 +43,6 @@ class AcmeSetup:
     address: str
 
     def run(self, tool: str, *args: object) -> None:
-        if shutil.which(tool) is None:
-            pytest.skip(f"{tool} is not installed")
         hook = {"DNS": str(self.names.folder), "EXEC_PATH": str(self.home / "hook"), "EXEC_POLLING_INTERVAL": "1"}
         environment = clean_environment(self.home) | hook
         result = subprocess.run([tool, *map(str, args)], cwd=self.home, env=environment, capture_output=True, text=True)

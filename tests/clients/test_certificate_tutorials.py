@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from caveau.tests.tools import require
+from caveau.tests.tools import require, require_success
 
 from ..peers import caveau_server
 from .conftest import run
@@ -126,8 +125,7 @@ curl -sf --retry 100 --retry-delay 1 --retry-connrefused $VAULT_ADDR/v1/sys/heal
 def test_caddy_gets_its_certificate(tmp_path: Path, environment: dict[str, str]) -> None:
     unshare = ("unshare", "--mount", "--net")
     require("caddy", "ip")
-    if subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("needs root, to create network namespaces")
+    require_success(*unshare, "true")
     (tmp_path / "Caddyfile").write_text("""
         {
             acme_ca http://10.1.1.100:8200/v1/pki_int/acme/directory

@@ -109,6 +109,8 @@ def test_requests_and_responses_in_every_form(chromium, application):
         chromium.wait_for_text("redirect_uri")
         assert forms.empty()
 
+        visit("&scope=openid+email", response_mode="undefined")
+        assert "code" in dict(parse_qsl(arrival().query))
         visit(response_mode="web_message")
         chromium.wait_for_text("response_mode must be one of")
         visit("&state=other")

@@ -22,9 +22,8 @@ import pytest
 import yaml
 from caveau.tests.clients.browser import Browser
 from caveau.tests.clients.conftest import CAVEAU_BINARY, log_in, log_out, run
-from caveau.tests.engines.ssh.test_openssh import SSHD
 from caveau.tests.peers import Server, caveau_server, clean_environment, free_port
-from caveau.tests.tools import require
+from caveau.tests.tools import find, require
 from caveau.tests.waiting import until
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -306,7 +305,8 @@ def test_the_configuration_works_in_a_namespace_of_a_server_with_its_own_ca(chro
 
 
 def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, client, shell, tmp_path):
-    require("sshd", "ssh-keygen")
+    require("ssh", "ssh-keygen")
+    sshd = find("sshd")
     client.sys.enable_auth_method("userpass")
     logins = {}
     for name in ("ann", "ben"):
@@ -347,7 +347,7 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
     )
     # ssh ignores $HOME, so this wrapper connects it to a private sshd, which listens on no port.
     (tmp_path / "bin" / "ssh").write_text(
-        f'#!/bin/sh\nPATH=${{PATH#*:}} exec ssh -F none -o "ProxyCommand={SSHD} -i -f {tmp_path}/sshd_config" '
+        f'#!/bin/sh\nPATH=${{PATH#*:}} exec ssh -F none -o "ProxyCommand={sshd} -i -f {tmp_path}/sshd_config" '
         '-o UserKnownHostsFile=/dev/null -o StrictHostKeyChecking=no -o IdentityAgent=none -o BatchMode=yes "$@" '
         "</dev/null\n"
     )

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -15,10 +14,7 @@ import yaml
 
 from ..peers import Server, caveau_server, clean_environment
 
-pytestmark = [
-    pytest.mark.peer, pytest.mark.slow,
-    pytest.mark.skipif(not shutil.which("sops"), reason="needs sops (go-sops, from conda-forge)"),
-]  # fmt: skip
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 SECRET = "hunter2-and-more"
 FILES = {
@@ -99,11 +95,8 @@ def sops(dev_server: Server, tmp_path: Path, name: str) -> Iterator[Sops]:
 @pytest.fixture
 def age(tmp_path: Path) -> tuple[str, Path]:
     """The public key of an age recipient, and the file with its identity."""
-    keygen = shutil.which("age-keygen")
-    if keygen is None:
-        pytest.skip("needs age-keygen")
     identity = tmp_path / "age.key"
-    subprocess.run([keygen, "-o", identity], check=True, capture_output=True, timeout=120)
+    subprocess.run(["age-keygen", "-o", identity], check=True, capture_output=True, timeout=120)
     public = next(line for line in identity.read_text().splitlines() if "public key" in line).rpartition(" ")[2]
     return public, identity
 

@@ -314,6 +314,7 @@ def _committed_part(file):
     if not name.endswith("-wal"):
         return b"" if name.startswith("spare") else data
     ends = range(_WAL_HEADER_BYTES + _WAL_FRAME_BYTES, len(data) + 1, _WAL_FRAME_BYTES)
-    return data[
-        : max((end for end in ends if any(data[end - _WAL_FRAME_BYTES + 4 : end - _WAL_FRAME_BYTES + 8])), default=0)
-    ]
+    last = max((end for end in ends if any(data[end - _WAL_FRAME_BYTES + 4 : end - _WAL_FRAME_BYTES + 8])), default=0)
+    # Frames are not aligned with blocks. Nothing shows that the rest of a partly unreadable frame was committed.
+    frames = (slice(end - _WAL_FRAME_BYTES, end) for end in ends if end <= last)
+    return b"".join(data[frame] for frame in frames if data[frame] == file[1][frame])

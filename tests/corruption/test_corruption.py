@@ -52,14 +52,15 @@ def run(case):
         (THREE, UNREADABLE, STATE, INTACT),
         (THREE, MISSING, "node-id", INTACT),
         (SQLITE, FLIPPED_BIT, DATABASE_WAL, REPAIRED),
-        (SQLITE, UNREADABLE, DATABASE_WAL, REPORTED_LOSS),
+        (SQLITE, UNREADABLE, DATABASE_WAL, None),  # another frame may have the same entries
         (SQLITE, DROPPED_FLUSHES, DATABASE_WAL, REPORTED_LOSS),
         (SQLITE, MISSING, DATABASE_WAL, REPORTED_LOSS),
     ],
 )
 def test_a_server_survives_damage(deployments, setup, fault, file, outcome):
     deployment = deployments(setup, has_fixed_wal=setup == SQLITE)
-    assert run(Case(deployment, 1, fault=fault, file=file)).outcome == outcome
+    expected = [outcome] if outcome else [REPAIRED, REPORTED_LOSS]
+    assert run(Case(deployment, 1, fault=fault, file=file)).outcome in expected
 
 
 @pytest.mark.long

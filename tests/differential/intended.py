@@ -496,6 +496,11 @@ INTENDED = (
         aspect="error",
         ours="invalid user_lockout_config: .*",
     ),
+    Intended(
+        "Caveau reports that a new mount has case-sensitive aliases, a setting that OpenBao added in 2.7.3.",
+        aspect=r"keys .*\.case_sensitive_alias",
+        theirs="absent",
+    ),
     # HTTP and JSON.
     Intended(
         "Caveau and OpenBao use different JSON parsers, so their errors for invalid JSON differ.",

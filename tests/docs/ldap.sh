@@ -19,7 +19,7 @@ access to attrs=userPassword by self write by anonymous auth by * none
 access to * by self read by * none
 END
     printf 'dn: dc=example,dc=net\nobjectClass: domain\n' >top.ldif
-    /usr/sbin/slapd -T add -f slapd.conf -l top.ldif
-    /usr/sbin/slapd -d 0 -f slapd.conf -h ldap://127.0.0.1:8289 >slapd.log 2>&1 &
+    slapd -T add -f slapd.conf -l top.ldif
+    slapd -d 0 -f slapd.conf -h ldap://127.0.0.1:8289 >slapd.log 2>&1 &
     until ldapwhoami -x -H ldap://127.0.0.1:8289 >/dev/null 2>&1; do sleep 0.1; done
 }

@@ -17,7 +17,7 @@ from caveau.server.identity.credentials import KINDS, Event
 from caveau.tests.docs.page import Shell, run
 from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.peers import free_port
-from caveau.tests.tools import require_for_script
+from caveau.tests.tools import require, require_for_script
 
 ROOT = Path(caveau.__file__).parent
 PAGES = sorted((ROOT / "docs").glob("*.md"))
@@ -46,6 +46,8 @@ def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
         )
         text = f"<!-- run: {script} -->\n{text}"
     require_for_script(text)
+    if page.stem in BUILDS:
+        require("go")
     ports = {port: free_port() for port in dict.fromkeys(re.findall(r"\.[01]:(82\d\d|8500|4646)", text))}
     replacements = {
         f"{host}:{p}": f"127.0.0.1:{local_port}" for p, local_port in ports.items() for host in ("127.0.0.1", "0.0.0.0")

@@ -6,7 +6,6 @@ home=$(getent passwd "$(id -u)" | cut -d : -f 6) # not that of the test, so that
 export GOPATH=$home/go GOCACHE=$home/.cache/go-build
 
 start_kerberos() {
-    PATH=$PATH:/opt/release/sbin:/opt/release/bin:/opt/peers/sbin:/opt/peers/bin
     export KRB5_CONFIG=$PWD/krb5.conf KRB5_KDC_PROFILE=$PWD/krb5.conf KRB5CCNAME=$PWD/tickets
     cat >krb5.conf <<END
 [libdefaults]

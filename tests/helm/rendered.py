@@ -3,14 +3,12 @@
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 from functools import cache
 from pathlib import Path
 from typing import Any
 
 import caveau
-import pytest
 import yaml
 from caveau.server.config import ServerConfig, check, load
 
@@ -26,11 +24,8 @@ class HelmError(Exception):
 
 def helm(*arguments: str, values: dict[str, Any]) -> str:
     """Run a Helm command on the chart and return its output. Raises HelmError if it fails."""
-    binary = shutil.which("helm")
-    if binary is None:
-        pytest.skip("helm is not installed (kubernetes-helm, from conda-forge)")
     result = subprocess.run(
-        [binary, *arguments, str(CHART), "--values=-"], input=json.dumps(values), capture_output=True, text=True,
+        ["helm", *arguments, str(CHART), "--values=-"], input=json.dumps(values), capture_output=True, text=True,
         check=False,
     )  # fmt: skip
     if result.returncode:

@@ -56,7 +56,7 @@ SELECTED_FUNCTIONS |= {
         "_enforcements_to_prove",
         "_require_recent_login",
     },
-    "server/identity/mfa/requirements.py": {"save_entity", "release_entity", "_authorize", "release_members"},
+    "server/identity/mfa/requirements.py": {"save_entity", "merge_factors", "release_members"},
     "server/identity/mfa/enforcer.py": {"MfaEnforcer._has_key", "MfaEnforcer.enforcements_for"},
     "server/identity/mfa/factors.py": {"Proof.applied_to"},
     "server/identity/passkeys/challenges.py": {"Challenges.is_valid", "Challenges.use"},
@@ -116,7 +116,7 @@ TARGETS = {
             "engines/pki/repair.py",
         ],
         [
-            *_files("server/maintenance/integrity", "test_engine test_moved_revocations test_revocations test_rules"),
+            *_files("server/maintenance/integrity", "test_engine test_renewed_ca test_revocations test_rules"),
             "server/offline/repair/test_alarm.py",
         ],
     ),
@@ -145,11 +145,11 @@ TARGETS = {
     ),
     "grants": Target(
         [
-            *_files("server/access/policy", "kv_grants restrictions"),
-            *_files("server/identity/grants", "following moving conversion holders"),
+            *_files("server/access/policy", "kv_grants restrictions samples"),
+            *_files("server/identity/grants", "abilities audience comparison following moving conversion holders"),
         ],
         [
-            *_files("server/access/policy", "test_kv_grants test_restrictions"),
+            *_files("server/access/policy", "test_kv_grants test_restrictions test_samples"),
             *_files("server/identity/grants", "test_following test_moving test_conversion"),
             "server/sys/test_grants.py",
         ],

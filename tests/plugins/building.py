@@ -6,13 +6,12 @@ import fcntl
 import functools
 import hashlib
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
 import caveau
-import pytest
 from caveau.plugins import Kind, PluginSpec
+from caveau.tests.tools import require
 
 _BUILD_DIRECTORY = Path(caveau.__file__).parent / ".venv" / "plugins"
 
@@ -20,6 +19,7 @@ _BUILD_DIRECTORY = Path(caveau.__file__).parent / ".venv" / "plugins"
 @functools.cache
 def build(source_name: str) -> tuple[str, str]:
     """Build the Go module in this subdirectory if its source has changed. Return the binary's path and SHA-256."""
+    require("go")
     source = Path(__file__).with_name(source_name)
     source_hash = hashlib.sha256(b"".join(file.read_bytes() for file in sorted(source.iterdir())))
     binary = _BUILD_DIRECTORY / source_hash.hexdigest()[:16]
@@ -27,8 +27,6 @@ def build(source_name: str) -> tuple[str, str]:
     with open(_BUILD_DIRECTORY / "lock", "w") as lock:  # the tests run in several processes
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not binary.exists():
-            if shutil.which("go") is None:
-                pytest.skip("go is not installed")
             partial = binary.with_suffix(".new")
             subprocess.run(["go", "build", "-ldflags=-s -w", "-o", partial, "."], cwd=source, check=True, timeout=600)
             partial.rename(binary)
@@ -37,8 +35,6 @@ def build(source_name: str) -> tuple[str, str]:
 
 def install(directory: Path, *packages: str) -> None:
     """Build third-party binaries, such as ``example.com/module/cmd/name@v1.0.0``. This takes a minute."""
-    if shutil.which("go") is None:
-        pytest.skip("go is not installed")
     for package in packages:
         subprocess.run(["go", "install", package], env=os.environ | {"GOBIN": str(directory)}, check=True, timeout=600)
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from types import SimpleNamespace
 
 import pytest
 import pytest_asyncio
@@ -54,13 +53,22 @@ async def test_the_plugin_sees_the_cancellation_of_a_login(server):
             pass
 
 
+class LeavingClient:
+    """A connection that is closed as soon as its request has started."""
+
+    disconnected = False
+
+    async def confirm_waiting(self):
+        self.disconnected = True
+
+
 async def test_a_credential_gets_its_lease_although_the_client_has_disconnected(server, monkeypatch):
     monkeypatch.setattr(cancellation, "CHECK_INTERVAL_SECONDS", 0)
-    issued = await server.call("read", "rooms/key/attic", connection=SimpleNamespace(disconnected=True))
+    issued = await server.call("read", "rooms/key/attic", connection=LeavingClient())
     await server.call("update", "sys/leases/lookup", {"lease_id": issued.lease_id})
 
 
 async def test_a_write_is_never_cancelled(server, monkeypatch):
     monkeypatch.setattr(cancellation, "CHECK_INTERVAL_SECONDS", 0)
-    await server.call("update", "rooms/room/attic", {"floor": 3}, connection=SimpleNamespace(disconnected=True))
+    await server.call("update", "rooms/room/attic", {"floor": 3}, connection=LeavingClient())
     assert (await server.call("read", "rooms/room/attic")).data["floor"] == 3

@@ -7,7 +7,6 @@ import base64
 import contextlib
 import hashlib
 import os
-import shutil
 import socket
 import subprocess
 
@@ -21,6 +20,7 @@ from caveau.tests.peers import free_port
 from caveau.tests.plugins.building import install
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.server.overhttp import serving
+from caveau.tests.tools import require
 
 pytestmark = pytest.mark.long  # building the plugin takes a minute
 
@@ -59,8 +59,7 @@ def binaries(tmp_path_factory):
 def kerberos(tmp_path):
     """Run a realm with the user ``ann`` and the service ``HTTP/localhost``. Yield the directory with its configuration
     and their keytabs."""
-    if shutil.which("krb5kdc") is None:
-        pytest.skip("krb5kdc is not installed")
+    require("krb5kdc", "kdb5_util", "kadmin.local")
     config, port = tmp_path / "krb5.conf", free_port()
     config.write_text(CONFIG.format(realm=REALM, port=port, home=tmp_path))
     env = os.environ | {"KRB5_CONFIG": str(config), "KRB5_KDC_PROFILE": str(config)}

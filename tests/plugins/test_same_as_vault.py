@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import shutil
 import subprocess
 import threading
 import time
@@ -22,7 +21,7 @@ import ldap3
 import pytest
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD, directory
 from caveau.tests.differential.compare import Response, differences
-from caveau.tests.peers import VAULT, caveau_server, vault_server
+from caveau.tests.peers import caveau_server, vault_server
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -30,8 +29,6 @@ pytestmark = [
     pytest.mark.long,  # building the plugins takes minutes
     pytest.mark.peer,
     pytest.mark.timeout(1800),
-    pytest.mark.skipif(not Path(VAULT).exists(), reason="vault is not installed"),
-    pytest.mark.skipif(not shutil.which("go"), reason="go is not installed"),
 ]
 
 PLUGINS = (

@@ -12,6 +12,7 @@ from caveau.framework.clock import FakeClock
 from caveau.framework.errors import PermissionDenied
 from caveau.framework.storage import Batch
 from caveau.server.access.requests.request import LogicalRequest
+from caveau.server.clock.server_clock import ServerClock
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.mounts import plugins
@@ -55,13 +56,14 @@ async def enable(tenant: Tenant, entry: MountEntry) -> Mount:
 
 class Server:
     """A ``Core`` with client helpers. ``root`` is the root token, ``keys`` are the unseal keys, and ``call`` sends a
-    request.
+    request. With ``notices_jumps``, ``clock`` is the system clock of a ``ServerClock``, as in a real server.
     """
 
-    def __init__(self, store: InmemStore | None = None, **config: Any) -> None:
+    def __init__(self, store: InmemStore | None = None, *, notices_jumps: bool = False, **config: Any) -> None:
         self.clock = FakeClock()
         self.store = store or InmemStore()
-        self.core = Core(ServerConfig(**config), self.store, ShamirSeal(), clock=self.clock)
+        clock = ServerClock(self.clock) if notices_jumps else self.clock
+        self.core = Core(ServerConfig(**config), self.store, ShamirSeal(), clock=clock)
         self.root = ""
         self.keys: list[str] = []
         self._ids = itertools.count(1)

@@ -6,17 +6,20 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from contextvars import ContextVar, copy_context
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
 
 import aiohttp
+from caveau.server.clock.server_clock import ServerClock
 from caveau.server.config import load
 from caveau.server.process import process
 from caveau.tests.server import harness  # noqa: F401 - imports the engines, which reads files
 from caveau.tests.three import NODE_CONFIG
 from caveau.tests.waiting import eventually
+
+from .machine import Machine
 
 _FIRST_PORT = 8200
 _POLL_INTERVAL_SECONDS = 0.2
@@ -47,24 +50,27 @@ class Node:
     """One server. ``log`` holds what it has logged since it was last started."""
 
     def __init__(self, home: Path, port: int, session: aiohttp.ClientSession) -> None:
-        self.home, self.log, self.token = home, "", ""
+        self.home, self.name, self.log, self.token = home, home.name, "", ""
+        self.machine = Machine()
+        self.machine.context.run(_running_node.set, self)
         self._port, self._session = port, session
         self._process: _Process | None = None
 
     def _prepare(self) -> _Process:
         (self.home / "data").mkdir(parents=True, exist_ok=True)
         join = f'retry_join {{\n leader_api_addr = "http://127.0.0.1:{_FIRST_PORT}"\n}}'
-        settings = {"home": self.home, "name": self.home.name, "port": self._port, "next": self._port + 1}
-        (self.home / "server.hcl").write_text(NODE_CONFIG.format(**settings, join=join, multiplier=3))
+        settings = {"home": self.home, "name": self.name, "port": self._port, "next": self._port + 1}
+        config = NODE_CONFIG.format(**settings, join=join, multiplier=3)
+        (self.home / "server.hcl").write_text(f'{config}keep_deleted_for = "720h"\n')
         prepared = _Process(load([str(self.home / "server.hcl")]), None, None)
+        prepared.clock = ServerClock(self.machine.clock)
         prepared.prepare({})
         return prepared
 
     async def start(self) -> None:
         self.log = ""
-        self._process = await asyncio.to_thread(self._prepare)
-        context = copy_context()
-        context.run(_running_node.set, self)
+        context = self.machine.context.copy()
+        self._process = await asyncio.create_task(asyncio.to_thread(self._prepare), context=context)
         self._serving = asyncio.create_task(self._process.serve(None), context=context)
         await eventually(lambda: self._process.frontend.is_serving or (self._serving.done() and self._serving.result()))
 
@@ -76,9 +82,18 @@ class Node:
             for listener in stopping.frontend.listeners:
                 listener.close()
 
-    async def request(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
-        """Send a request with the root token, and return the status and the decoded body."""
-        url, headers = f"http://127.0.0.1:{self._port}/v1/{path}", {"X-Vault-Token": self.token}
+    async def pause(self, seconds: float, *, with_kernel: bool = False) -> None:
+        """Stop the process as SIGSTOP does, or its whole machine, and return when it has resumed."""
+        self.machine.pause(with_kernel=with_kernel)
+        try:
+            await asyncio.sleep(seconds)
+        finally:
+            self.machine.resume()
+
+    async def request(self, method: str, path: str, body: Any = None, token: str | None = None) -> tuple[int, Any]:
+        """Send a request, by default with the root token, and return the status and the decoded body."""
+        url = f"http://127.0.0.1:{self._port}/v1/{path}"
+        headers = {"X-Vault-Token": self.token if token is None else token}
         async with self._session.request(method, url, json=body, headers=headers) as response:
             return response.status, await response.json(content_type=None) or {}
 
@@ -117,6 +132,11 @@ class ThreeServers:
 
         await poll(all_vote)
 
+    def skip(self, seconds: float) -> None:
+        """Let time pass at once on all machines. Timers do not notice."""
+        for node in self.nodes.values():
+            node.machine.clock.skipped += seconds
+
     async def start(self, name: str) -> None:
         """Start and unseal a node."""
         await self.nodes[name].start()
@@ -142,7 +162,7 @@ class ThreeServers:
 
 
 @asynccontextmanager
-async def three_servers(folder: Path) -> AsyncIterator[ThreeServers]:
+async def three_servers(folder: Path, *, seconds_ago: float = 0.0) -> AsyncIterator[ThreeServers]:
     logger, handler = logging.getLogger("caveau"), _LogByNode()
     level = logger.level
     logger.setLevel(logging.INFO)
@@ -151,6 +171,7 @@ async def three_servers(folder: Path) -> AsyncIterator[ThreeServers]:
     with patch.object(process, "print_line"), patch.object(process.memory, "tune_gc"):
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as session:
             servers = ThreeServers(folder, session)
+            servers.skip(-seconds_ago)
             try:
                 await servers.form()
                 yield servers

@@ -31,6 +31,7 @@ from caveau.server.access.requests import request
 from caveau.server.audit import channel
 from caveau.server.audit.disk import DiskMonitor
 from caveau.server.cluster import joining, request_forwarder
+from caveau.server.http import client_presence
 from caveau.server.http.connection import Connection
 from caveau.storage.raft import node_storage
 from caveau.storage.raft.driver import Driver
@@ -177,6 +178,7 @@ class Simulation:
             patch.setattr(Network, "current", self._network)
             patch.setattr(asyncio.events, "new_event_loop", lambda: self.loop)
             patch.setattr(socket, "socket", SimulatedSocket)
+            patch.setattr(client_presence, "has_peer_closed", self._network.has_peer_closed)
             _replace_functions(patch)
             self._replace_threads(patch)
             patch.setattr(request, "_unused_ids", [])  # random bytes from before
@@ -256,6 +258,7 @@ def _replace_functions(patch: pytest.MonkeyPatch) -> None:
         patch.setattr(module, name, forward)
     patch.setattr(random, "_urandom", os.urandom)  # for ``secrets``
     patch.setattr(SystemClock, "time", staticmethod(time.time))
+    patch.setattr(SystemClock, "monotonic", staticmethod(time.monotonic))
     patch.setitem(Driver.__init__.__kwdefaults__, "clock", time.monotonic)
     patch.setattr(node_storage, "Wal", partial(Wal, clock=time.monotonic))
 

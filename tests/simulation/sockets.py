@@ -11,8 +11,10 @@ from collections import deque
 from itertools import count
 
 from caveau.lab.shape import Link
-from caveau.lab.simulation.loop import SimulatedSelector
+from caveau.lab.simulation.loop import NO_PROCESS, SimulatedSelector
 from caveau.lab.tcp_model import TcpModel
+
+from .machine import current_machine
 
 _LINK = Link(delay=0.0002, jitter=0.0001)
 _WINDOW_BYTES = 1 << 20  # a sender blocks when its peer has not read this much
@@ -50,13 +52,19 @@ class Network(SimulatedSelector):
     def select(self, timeout=None):
         events, keys = [], self.get_map()
         for descriptor, sock in list(self.active.items()):
-            if (key := keys.get(descriptor)) and (ready := key.events & sock.events()):
+            if sock.machine and sock.machine.is_paused:
+                sock.machine.on_resume.append(self.active.pop(descriptor)._wake)
+            elif (key := keys.get(descriptor)) and (ready := key.events & sock.events()):
                 events.append((key, ready))
             else:
                 del self.active[descriptor]
         blocked = self.stopwatch.take_elapsed()  # the loop itself has waited for a disk
         super().select(blocked if events or blocked else timeout)
         return events
+
+    def has_peer_closed(self, descriptor):
+        sock = self.sockets[descriptor]
+        return bool(sock._at_eof or sock._error)
 
     def find(self, host, port):
         """Return the socket that is bound to an address, or None."""
@@ -80,6 +88,7 @@ class SimulatedSocket:
 
     def __init__(self, family=socket.AF_INET, type=socket.SOCK_STREAM, proto=0, fileno=None):
         self.family = socket.AddressFamily(family)
+        self.machine = current_machine.get()
         self._network = network = Network.current
         self._descriptor = next(network.descriptors)
         network.sockets[self._descriptor] = self
@@ -113,7 +122,8 @@ class SimulatedSocket:
         stopwatch = self._network.stopwatch
         self._network.note(self._descriptor, on_arrival.__name__)
         if not stopwatch.loop.is_closed():
-            stopwatch.loop.call_at(self._line.delivery_time(stopwatch.clock(), 0), on_arrival, *arguments)
+            arrival = self._line.delivery_time(stopwatch.clock(), 0)
+            stopwatch.loop.call_at(arrival, on_arrival, *arguments, context=NO_PROCESS)
 
     # Options and addresses
 
@@ -174,7 +184,7 @@ class SimulatedSocket:
             self._on_error(errno.ECONNREFUSED)
         elif self._descriptor > 0:
             self._peer = accepted = SimulatedSocket(self.family)
-            accepted._address, accepted._peer = address, self
+            accepted._address, accepted._peer, accepted.machine = address, self, listening.machine
             listening._backlog.append(accepted)
             listening._wake()
             self._wake()
@@ -238,9 +248,11 @@ class SimulatedSocket:
         self._descriptor = -1
 
     def _on_eof(self):
-        self._at_eof = True
-        self._wake()
+        if not (self.machine and self.machine.loses_closes):
+            self._at_eof = True
+            self._wake()
 
     def _on_error(self, number):
-        self._error = number
-        self._wake()
+        if not (self.machine and self.machine.loses_closes):
+            self._error = number
+            self._wake()

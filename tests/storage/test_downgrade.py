@@ -13,7 +13,7 @@ import hvac
 import pytest
 from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.tests.peers import _run_server
-from caveau.tests.released import unpack
+from caveau.tests.released import command
 from caveau.tests.waiting import until
 
 from .formats.content import KINDS, Client
@@ -23,8 +23,8 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")
-def released(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    return unpack(tmp_path_factory.mktemp("released"))
+def released() -> list[str]:
+    return command()
 
 
 @pytest.fixture(scope="module")

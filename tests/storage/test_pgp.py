@@ -5,7 +5,6 @@ from __future__ import annotations
 import base64
 import contextlib
 import itertools
-import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -14,14 +13,14 @@ from pathlib import Path
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.pgp import PgpKey, check_cost, parse_keys
+from caveau.tests.tools import require
 from pysequoia import Tsk
-
-needs_gpg = pytest.mark.skipif(shutil.which("gpg") is None, reason="needs gpg (Debian package gnupg)")
 
 
 @contextlib.contextmanager
 def keyring(home: Path) -> Iterator[None]:
     """Prepare a GnuPG home directory, and stop its agent on exit so that it does not outlive the test."""
+    require("gpg", "gpgconf")
     home.chmod(0o700)
     try:
         yield
@@ -51,7 +50,6 @@ def fingerprints(home: Path) -> list[str]:
     return [line.split(":")[9] for line in primary]
 
 
-@needs_gpg
 @pytest.mark.parametrize("name", ["rsa@x.y", "ec@x.y"])
 def test_gnupg_decrypts(gpg_home: Path, name: str) -> None:
     binary = gpg(gpg_home, "--export", name)
@@ -97,7 +95,6 @@ def test_invalid_keys_are_rejected(text: str, error: str) -> None:
     assert "\n" not in str(caught.value)
 
 
-@needs_gpg
 def test_key_only_for_signing(tmp_path: Path) -> None:
     with keyring(tmp_path):
         gpg(tmp_path, "--passphrase", "", "--quick-gen-key", "s@x.y", "ed25519", "sign", "0")

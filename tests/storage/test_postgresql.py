@@ -337,13 +337,14 @@ async def test_a_key_too_long_for_the_index_is_an_invalid_request(store: Postgre
     assert await store.get(longest) == b"v"
 
 
-async def test_synchronous_commit_is_forced_on(url: str, psql: Psql, database: str) -> None:
-    await psql(f"ALTER DATABASE {database} SET synchronous_commit = off")
+@pytest.mark.parametrize(("configured", "used"), [("off", "on"), ("local", "on"), ("remote_apply", "remote_apply")])
+async def test_commits_wait_for_the_disk_and_synchronous_replicas(url, psql, database, configured, used):
+    await psql(f"ALTER DATABASE {database} SET synchronous_commit = {configured}")
     try:
         async with open_store(url) as store:
             assert store._writer is not None
             connection = await store._writer.connected()
-            assert await connection.fetchval("SHOW synchronous_commit") == "on"
+            assert await connection.fetchval("SHOW synchronous_commit") == used
     finally:
         await psql(f"ALTER DATABASE {database} RESET synchronous_commit")
 

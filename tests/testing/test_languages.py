@@ -33,8 +33,6 @@ def example(tmp_path):
             (tmp_path / step.name).write_text(step.content)
 
     def run(command: list[str], password: str, path: str = f"{Path(sys.executable).parent}:") -> tuple[int, str]:
-        if not shutil.which(command[0]):
-            pytest.skip(f"{command[0]} is not installed")
         if password:
             (tmp_path / "seed.yaml").write_text(f"secret/shop/db:\n  password: {password}\n")
         if command[0] == "node":

@@ -135,6 +135,12 @@ def test_a_fault_that_no_request_triggers_is_reported(caveau, client):
     assert [warning.filename for warning in caught] == [__file__]
 
 
+@pytest.mark.filterwarnings("error::caveau.testing.UnusedFaultWarning")
+def test_a_filter_that_names_the_warning_makes_an_unused_fault_an_error(caveau):
+    with pytest.raises(UnusedFaultWarning), caveau.failing(503):
+        pass
+
+
 def test_failure_with_an_unknown_field_is_rejected(caveau):
     with pytest.raises(RuntimeError, match="unknown field code: valid fields are path, status, delay, drop and times"):
         caveau.write("sys/dev/fail", {"code": 503})

@@ -6,7 +6,7 @@ import json
 import subprocess
 
 import pytest
-from caveau.tests.released import RELEASES, python, release_number
+from caveau.tests.released import RELEASES, parameter, python, release_number
 
 from . import configurations
 from .accepted import CONFIGURATIONS, unexplained
@@ -25,7 +25,7 @@ def _names_in_use(releases, release):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [*map(parameter, RELEASES)])
 def test_configurations_that_a_release_accepted_are_still_accepted(releases, release, tmp_path):
     command = [*python(releases[release]), "-P", configurations.__file__]
     names = json.dumps(_names_in_use(releases, release))

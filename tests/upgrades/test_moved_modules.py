@@ -33,7 +33,7 @@ assert (HttpClient, parser, ACL) == (http_client.HttpClient, current, policy.ACL
 """
     result = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True)
     assert result.returncode == 0, result.stderr
-    assert "caveau.framework.http_client is deprecated: use caveau.framework.clients.http_client" in result.stderr
+    assert result.stderr == ""
 
 
 @pytest.mark.parametrize("name", ["server.policy.acl", "storage.unknown"])

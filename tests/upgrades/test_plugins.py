@@ -2,9 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
-import os
-import subprocess
 import sys
 from pathlib import Path
 
@@ -51,7 +48,7 @@ def install(site, module):
 
 
 @pytest.fixture(params=sorted(file.stem for file in SAMPLES.glob("*.py")))
-def shop(request, tmp_path, monkeypatch, recwarn):
+def shop(request, tmp_path, monkeypatch):
     """The module of a sample, installed and loaded as the server does it."""
     install(tmp_path, request.param)
     monkeypatch.syspath_prepend(tmp_path)
@@ -79,7 +76,7 @@ async def server(shop):
     await server.seal()
 
 
-async def test_a_plugin_of_each_kind_works(shop, server, recwarn):
+async def test_a_plugin_of_each_kind_works(shop, server):
     for number, kind in enumerate(("tape", "derived")):
         await server.call("update", f"sys/audit/{kind}", {"type": kind, "options": {"number": str(number)}})
     await server.call("update", "sys/mounts/notes", {"type": "notes"})
@@ -109,40 +106,12 @@ async def test_a_plugin_of_each_kind_works(shop, server, recwarn):
     assert len(user["username"]) == 12
     assert await open_server(shop.__name__, {}, NO_FILES).can_log_in(user["username"], user["password"])
 
-    deprecations = {str(each.message) for each in recwarn if " is deprecated: use " in str(each.message)}
-    expected = {
-        "caveau.framework.listing.listed is deprecated: use caveau.framework.listing.list_response",
-        "Shelf.accepts is deprecated: use can_log_in",
-        "Shelf.problem is deprecated: use config_error",
-    }
-    assert deprecations >= expected if shop.__name__ == "shop_0_1_0" else not deprecations
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    "load",
-    [
-        "from caveau.server.mounts.plugins import load; load('seal', 'safe')",
-        "from caveau.engines.database.servers import open_server; open_server('old', {}, None)",
-        "from caveau.framework.listing import listed; import old",
-    ],
-)
-def test_the_old_names_are_restored_before_a_plugin_is_imported(tmp_path, load):
-    install(tmp_path, "old")
-    (tmp_path / "old.py").write_text("from caveau.storage.seals.keeper import KeeperSeal as Safe\nShelf = print\n")
-    subprocess.run([sys.executable, "-c", load], env=os.environ | {"PYTHONPATH": str(tmp_path)}, check=True)
-
-
-@pytest.fixture
-def old_names(recwarn):
-    importlib.import_module("caveau.framework.deprecated")
-
 
 def third_party(base, **members):
     return type(base)("Plugin", (base,), {"__module__": "shop", **members})
 
 
-async def test_a_blocking_database_plugin_decides_what_its_errors_mean(old_names):
+async def test_a_blocking_database_plugin_decides_what_its_errors_mean():
     async def log_in(self, username, password):
         raise OSError("login")
 
@@ -165,18 +134,18 @@ async def test_a_blocking_database_plugin_decides_what_its_errors_mean(old_names
         await plugin.create(["create"], "ann", Credential("secret"), 0)
 
 
-def test_a_plugin_that_implements_neither_name_stays_abstract(old_names):
+def test_a_plugin_that_implements_neither_name_stays_abstract():
     assert "can_log_in" in third_party(DatabaseServer).__abstractmethods__
 
 
-def test_a_newer_plugin_may_use_old_names_for_its_own_purposes(old_names):
+def test_a_newer_plugin_may_use_old_names_for_its_own_purposes():
     members = dict.fromkeys(DatabaseServer.__abstractmethods__ - {"__init__"})
     plugin = third_party(DatabaseServer, __init__=lambda self: None, longest_name=3, **members)()
     plugin.stored = {"own": "state"}
     assert (plugin.details_to_store, plugin.max_username_bytes) == (None, 0)
 
 
-def test_old_names_do_not_bypass_the_restriction_of_files(old_names):
+def test_old_names_do_not_bypass_the_restriction_of_files():
     files = ServerFiles(folder="/srv/files")
     assert not files.all
     assert files.path(given="/srv/files/ca.pem") == "/srv/files/ca.pem"
@@ -184,12 +153,12 @@ def test_old_names_do_not_bypass_the_restriction_of_files(old_names):
         files.path(given="/srv/other/ca.pem")
 
 
-def test_a_field_accepts_the_old_name_of_its_response_type(old_names):
+def test_a_field_accepts_the_old_name_of_its_response_type():
     field = Field("Policies.", answered="string")
     assert (field.response_type, field.answered) == ("string", "string")
 
 
-async def test_an_engine_makes_subrequests_under_the_old_names(old_names, server):
+async def test_an_engine_makes_subrequests_under_the_old_names(server):
     async def read_other(req, p):
         delattr(engine, handler)
         return await req.further().ask("read", "other")

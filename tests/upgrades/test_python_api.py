@@ -16,6 +16,7 @@ import pytest
 from caveau import framework
 from caveau.framework import Engine, NoParams, Request
 from caveau.tests.released import OLDEST, RELEASES, python
+from caveau.tests.released import parameter as release_parameter
 
 from . import describe_api
 from .accepted import PYTHON_API, unexplained
@@ -46,7 +47,8 @@ def incompatibilities(released, current):
             elif [entry[:2] for entry in new[position : position + 1]] != [[parameter, kind]]:
                 yield f"{name} no longer takes {parameter} at position {position}"
         for parameter, _, required in new:
-            if required and parameter not in old_required:
+            supplied_by_pytest = parameter == "request" and name.startswith("caveau.testing.plugin.")
+            if required and parameter not in old_required and not supplied_by_pytest:
                 yield f"{name} now requires {parameter}"
 
 
@@ -65,10 +67,8 @@ def look_up(released):
 
 
 @pytest.mark.slow
-@pytest.mark.filterwarnings("ignore:.* is deprecated. use :DeprecationWarning")
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", [*map(release_parameter, RELEASES)])
 def test_documented_names_and_arguments_still_exist(releases, release):
-    importlib.import_module("caveau.framework.deprecated")
     modules = {*MODULES, *SDK.values(), *(() if release == OLDEST else SOURCES)}  # 0.1.0 redesigned those classes
     command = [*python(releases[release]), "-P", describe_api.__file__, *sorted(modules)]
     released = json.loads(subprocess.check_output(command, cwd=releases[release]))

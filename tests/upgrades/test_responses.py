@@ -9,7 +9,7 @@ from caveau.tests.differential.script import load
 from caveau.tests.differential.services import api_variables, needs_slow_service, postgresql_variables
 from caveau.tests.differential.sweep import sweep
 from caveau.tests.peers import CAVEAU
-from caveau.tests.released import python
+from caveau.tests.released import NEWEST, OLDEST, RELEASES, python
 
 from .accepted import RESPONSES, SecurityFix, unexplained
 from .responses import regressions, replay, result
@@ -40,14 +40,21 @@ def _cases(releases):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-def test_requests_that_worked_with_a_release_still_work(releases, postgresql):
+@pytest.mark.parametrize(
+    "compared",
+    [
+        pytest.param([OLDEST, NEWEST], id="oldest and newest"),
+        pytest.param([*RELEASES][1:-1], id="others", marks=pytest.mark.long),
+    ],
+)
+def test_requests_that_worked_with_a_release_still_work(releases, compared, postgresql):
     cases = _cases(releases)
     with kubernetes_api() as api:
         variables = postgresql_variables(postgresql) | api_variables(api)
         current = replay(cases, CAVEAU, variables)
         problems = []
-        for release, directory in releases.items():
-            released = replay(cases, [*python(directory), "-c", _MAIN], variables)
+        for release in compared:
+            released = replay(cases, [*python(releases[release]), "-c", _MAIN], variables)
             problems += unexplained(release, regressions(released, current), RESPONSES)
     assert not problems, "\n".join(problems)
 

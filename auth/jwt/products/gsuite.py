@@ -105,7 +105,7 @@ class Gsuite(ProviderHandler):
 
     async def _query_directory(self, path: str) -> dict[str, Any]:
         """Send a GET request to the Directory API, first refreshing the access token if it has expired."""
-        if self._refresh_at <= self.clock.time():
+        if self._refresh_at <= self.clock.monotonic():
             await self._refresh_token()
         return await self.request_json("GET", f"{_DIRECTORY_URL}/{path}", self._token)
 
@@ -129,7 +129,7 @@ class Gsuite(ProviderHandler):
         response = await self.request_json("POST", token_url, "", body, "application/x-www-form-urlencoded")
         self._token, self._refresh_at = (
             str(response.get("access_token")),
-            now + _TOKEN_TTL_SECONDS - _REFRESH_MARGIN_SECONDS,
+            self.clock.monotonic() + _TOKEN_TTL_SECONDS - _REFRESH_MARGIN_SECONDS,
         )
 
 

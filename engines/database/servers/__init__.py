@@ -14,6 +14,7 @@ from importlib.metadata import entry_points
 from typing import Any, ClassVar
 
 from ....framework import Params
+from ....framework.deprecated import old_members
 from ....framework.errors import InvalidRequest
 from ....framework.records import dataclass
 from ....framework.server_files import NO_FILES, ServerFiles
@@ -57,6 +58,14 @@ class Credential:
 NO_CREDENTIAL = Credential()
 
 
+@old_members(
+    accepts="can_log_in",
+    create_for="create_with_generated_name",
+    longest_name="max_username_bytes",
+    names_users="generates_usernames",
+    problem="config_error",
+    stored="details_to_store",
+)
 class DatabaseServer(ABC):
     """Base class of database plugins. An instance manages the users of one database server.
 
@@ -150,8 +159,6 @@ class DatabaseServer(ABC):
 def _load_plugin_class(name: str) -> type[DatabaseServer]:
     """Load the plugin class ``name`` from its entry point. Raises InvalidRequest if there is none."""
     for entry_point in entry_points(group="caveau.databases", name=name):
-        if not entry_point.module.startswith(f"{__name__}."):
-            from ....framework import deprecated  # noqa: F401 # restores the names that older plugins use
         plugin_class: type[DatabaseServer] = entry_point.load()
         return plugin_class
     raise InvalidRequest(f"plugin not found in the catalog: {name[:64]}")
@@ -163,3 +170,8 @@ def open_server(plugin: str, details: Mapping[str, Any], files: ServerFiles) -> 
     The settings can refer to ``files``, which this reads, so do not call it on the event loop.
     """
     return _load_plugin_class(plugin)(details, files)
+
+
+# Plugins of earlier releases import these names.
+Undone = PluginRolledBack
+Unanswered = DatabaseFailed

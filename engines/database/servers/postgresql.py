@@ -32,7 +32,7 @@ from .statements import decode_statements, fill_placeholders, placeholder_values
 with extra("postgresql", "the database plugin for PostgreSQL"):
     import asyncpg
 
-    from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Url
+    from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Url, is_login_rejected
 
 _DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
 _REJECTION_ERRORS = (
@@ -81,7 +81,7 @@ class Session(asyncpg.Connection):  # type: ignore[misc]
     """A connection without prepared statements, which PgBouncer does not support in its transaction mode."""
 
     async def fetchval(self, query: str) -> Any:
-        """Return the first value of a query as a string or bool, or None. asyncpg uses this to detect replicas."""
+        """Return the first value of a query as a string or bool, or None."""
         output = io.BytesIO()  # COPY is the only statement whose rows asyncpg reads without preparing it.
         await self.copy_from_query(query, output=output, format="csv")
         rows = list(csv.reader(io.StringIO(output.getvalue().decode())))
@@ -181,7 +181,7 @@ class PostgreSql(DatabaseServer):
         except asyncpg.InsufficientPrivilegeError:  # the password is right, but the user may not use this database
             return True
         except _DRIVER_ERRORS as error:
-            if _is_login_rejected(error):
+            if is_login_rejected(error):
                 return False
             raise DatabaseFailed(self._format_error(error)) from None
         session.terminate()
@@ -261,7 +261,7 @@ class PostgreSql(DatabaseServer):
         # Without a password, asyncpg would look for one in the server's environment and home directory.
         return await self._root.run(
             lambda user, password: self._url.connect(**self._options, user=user, password=password),
-            _is_login_rejected,
+            is_login_rejected,
         )
 
     def _format_error(self, error: BaseException, secret: str = "") -> str:
@@ -294,17 +294,6 @@ def _default_drop_statements(groups: Sequence[str], *, inherits: bool, version: 
         *_DROP,
         "ALTER ROLE CURRENT_USER NOINHERIT",
     ]
-
-
-def _is_login_rejected(error: Exception) -> bool:
-    """Return whether ``error`` means that the login was rejected.
-
-    PgBouncer uses one SQLSTATE for all of its errors, so these are recognized by their message.
-    """
-    return isinstance(error, asyncpg.InvalidAuthorizationSpecificationError) or (
-        isinstance(error, asyncpg.ProtocolViolationError)
-        and str(error).endswith(("authentication failed", "no such user"))
-    )
 
 
 def _build_tls_context(settings: Settings, url: Url) -> ssl.SSLContext:

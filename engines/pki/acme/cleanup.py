@@ -33,7 +33,7 @@ class AcmeTidy(AcmeBase):
 
     async def _tidy_accounts(self, storage: View, after: str, buffer: int) -> tuple[list[str], Counter[str]]:
         """Tidy one page of accounts; return their ids, and the counts for ``TidyRun``."""
-        ids, now = await storage.list(Account.prefix, after, _BATCH_SIZE), self.clock.time()
+        ids, now = await storage.list(Account.prefix, after, _BATCH_SIZE), self.clock.earliest()
         counts = Counter(total_acme_account_count=len(ids))
         for id_ in ids:
             account = await Account.find(storage, id_)

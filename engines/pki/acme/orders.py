@@ -183,7 +183,7 @@ class OrderRoutes(AcmeBase):
         if not id.startswith(ORDER):
             return await super().due(storage, id)
         order = await Order.find(storage, *id.removeprefix(ORDER).split("/"))
-        if order is None or order.expires > self.clock.time():
+        if order is None or not self.clock.is_due(order.expires):
             return None
         await delete_order(storage, order)
         if (account := await Account.find(storage, order.account)) is not None:

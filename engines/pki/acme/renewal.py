@@ -12,7 +12,6 @@ from ....framework.formats.jsontext import dumps
 from ....framework.messages import Request, Response
 from ....framework.params import Field
 from ..authorities import format_serial
-from ..store import storage_name
 from .exchange import AcmeBase, Directory, DirectoryParams, not_found_problem, public_route
 from .jws import decode
 from .problems import Problem
@@ -38,7 +37,7 @@ class RenewalRoutes(AcmeBase):
         not_before = certificate.not_valid_before_utc.timestamp()
         lifetime = certificate.not_valid_after_utc.timestamp() - not_before
         start, end = not_before + _WINDOW_START * lifetime, not_before + _WINDOW_END * lifetime
-        if (revocation := await self.revocation(req.storage, storage_name(serial))) is not None:
+        if (revocation := await self.revocation_of(req.storage, certificate)) is not None:
             start, end = not_before, max(not_before + 1, revocation.time)  # in the past: renew it now
         return Response(
             body=dumps({"suggestedWindow": {"start": rfc3339(int(start)), "end": rfc3339(int(end))}}),

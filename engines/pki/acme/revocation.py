@@ -11,7 +11,6 @@ from ....framework.params import Field, Params
 from ..authorities import format_serial
 from ..crl_builder import REASONS
 from ..csr_parser import PARSE_ERRORS
-from ..store import storage_name
 from .exchange import AcmeBase, SignedParams, SignedRequest, not_found_problem, signed_route
 from .jws import decode, public_key
 from .problems import AlreadyRevoked, BadRevocationReason, Problem, Unauthorized
@@ -46,7 +45,7 @@ class RevocationRoutes(AcmeBase):
             allowed = record is not None and record.account == call.account.id
         if not allowed:
             raise Unauthorized("a certificate can be revoked only by the account that ordered it, or with its own key")
-        if await self.revocation(call.storage, storage_name(serial)) is not None:
+        if await self.revocation_of(call.storage, certificate) is not None:
             raise AlreadyRevoked("the certificate is already revoked")
-        await self.revoke_serial(call.storage, serial, payload.reason)
+        await self.revoke_certificate(call.storage, certificate, payload.reason)
         return Response(body=b"")

@@ -89,7 +89,7 @@ initialize "first" {
     operation = "update"
     path      = "sys/policies/acl/admin"
     data = {
-      policy = "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"patch\", \"delete\", \"list\", \"scan\", \"subscribe\", \"sudo\"] }"
+      policy = "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"patch\", \"delete\", \"list\", \"scan\", \"subscribe\", \"sudo\"] subscribe_event_types = [\"*\"] }"
     }
   }
   request "passwords" {

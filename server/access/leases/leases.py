@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from ....framework import Lease, Request, Response
-from ....framework.clock import Clock
+from ....framework.clock import Clock, is_from_future
 from ....framework.errors import CaveauError, InvalidRequest
 from ....framework.storage import ReadView, View
 from ....storage.prefix import PrefixView
@@ -140,7 +140,7 @@ class Leases:
     async def issue(self, view: View, mount: Mount, lease: Lease, token: TokenEntry | None) -> Lifetime:
         """Store a new lease, which is revoked together with ``token`` at the latest. Raises InvalidRequest.
 
-        Batch tokens are not stored, so their leases are revoked when the token expires or its parent is revoked.
+        Batch tokens are not stored, so their leases are revoked when the token expires, or with its parent or anchor.
         """
         if token is not None and token.num_uses < 0:
             raise InvalidRequest(_LAST_USE_MESSAGE)
@@ -159,7 +159,7 @@ class Leases:
             max_ttl=lease.max_ttl,
             renewable=lease.renewable,
             internal=lease.internal,
-            token="" if token is None else token.parent if batch else token.key,
+            token="" if token is None else await self._tokens.lease_owner(view, token),
             bound=bound,
         )
         self.add(view, entry)
@@ -214,6 +214,8 @@ class Leases:
             raise InvalidRequest("lease expired")
         if not entry.renewable:
             raise InvalidRequest("lease is not renewable")
+        if is_from_future(entry.issue_time, now):
+            raise InvalidRequest("the lease was issued while the clock was ahead, so it cannot be renewed")
         mount, request = self.build_request(txn, entry, "renew")
         lease = await mount.engine.renew(request, entry.to_lease(), increment)
         granted = self.lifetime(mount.point, lease, increment, entry.bound)

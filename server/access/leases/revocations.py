@@ -21,14 +21,16 @@ from ....framework.concurrency.tasks import NamedLocks
 from ....framework.errors import CaveauError, Conflict, InvalidRequest, Sealed, StoreError, Unavailable
 from ....framework.metrics import Timing
 from ....framework.storage import View
+from ....framework.toolkit.intact_reads import IntactView
 from ....storage.store import MAX_ATTEMPTS as RERUNS
 from ....storage.store import Store, Transaction
-from ....storage.transaction import on_commit
+from ....storage.transaction import begin_revocation, on_commit
 from ...mounts.layout import Namespace, token_namespace_prefix
 from ...mounts.mounts import Router
 from ..expiry.expiry import Expiry, Lane
 from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
+from ..tokens.token_trees import was_issued_before
 from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
 from .lease import (
     DAY_SECONDS,
@@ -105,7 +107,7 @@ class Revocations:
             entry = await self._leases.get(self._store, id_)
             external = isinstance(entry, LeaseEntry) and self._leases.is_external(entry)
             try:
-                await self._store.run(partial(self._revoke_entry, id_=id_, force=force), 1 if external else RERUNS)
+                await (self._revoke_external if external else self._revoke_with_precedence)(id_, force)
                 if isinstance(entry, TokenEntry):
                     await self._tokens.trees.wait_until_revoked(entry.key)
             except Unavailable as error:
@@ -115,6 +117,20 @@ class Revocations:
                 raise RevocationFailed(f"failed to revoke entry: {error}") from error
             finally:
                 self._timing.observe(perf_counter() - began)
+
+    async def _revoke_external(self, id_: str, force: bool) -> None:
+        """Revoke a secret in another system. Only a second attempt has precedence, since that system may be slow."""
+        try:
+            await self._store.run(self._revoke_entry, 1, id_, force)
+        except Unavailable:  # it has conflicted, usually with a renewal
+            await self._revoke_with_precedence(id_, force, 1)
+
+    async def _revoke_with_precedence(self, id_: str, force: bool, attempts: int = RERUNS) -> None:
+        async def revoke_entry(txn: Transaction) -> None:
+            begin_revocation(txn)
+            await self._revoke_entry(txn, id_, force)
+
+        await self._store.run(revoke_entry, attempts)
 
     async def _revoke_entry(self, txn: Transaction, id_: str, force: bool) -> None:
         """Revoke a lease or token within ``txn``. Raises RevocationFailed if the engine fails, unless ``force`` is
@@ -185,13 +201,17 @@ class Revocations:
         RevocationFailed with the first error and the number of failures.
         """
         failures: list[tuple[str, CaveauError]] = []
-        attempted = 0
+        attempted, began = 0, self._clock.time()
 
         async def revoke_one(id_: str) -> None:
             nonlocal attempted
             if failures and not persist:
                 return
             if not tokens and token_key_of_lease(id_, await self._store.get(self._leases.index.key(id_)) or b""):
+                return
+            # Tokens sort by their creation time, so the walk would never end while they are created fast enough.
+            entry = await self._leases.get(IntactView(self._store), id_)
+            if isinstance(entry, TokenEntry) and began < entry.creation_time <= self._clock.time():
                 return
             attempted += 1
             try:
@@ -202,6 +222,9 @@ class Revocations:
         if prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
             await revoke_one(prefix)
         else:
+            if tokens and _can_have_logins(prefix):
+                delete_tokens = await self._store.run(self._begin_prefix_revocation, RERUNS, prefix)
+                await delete_tokens()
             await _run_concurrently(self._leases.index.walk(_with_trailing_slash(prefix)), revoke_one)
         if failures:
             id_, error = failures[0]
@@ -209,15 +232,22 @@ class Revocations:
 
     async def revoke_prefix_later(self, prefix: str) -> None:
         """Revoke all current leases under a path in the background."""
-
-        async def schedule(txn: Transaction) -> None:
-            self.schedule_prefix_revocation(txn, prefix)
-
         if prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
             await self.revoke_later(prefix)
         else:
-            await self._store.run(schedule)
+            await self._store.run(self._begin_prefix_revocation, RERUNS, prefix)
             self._expiry.wake()
+
+    async def _begin_prefix_revocation(self, txn: Transaction, prefix: str) -> Callable[[], Awaitable[None]]:
+        """Like ``schedule_prefix_revocation``, but the tokens under the path are rejected from the commit on.
+
+        Otherwise one of them could create an orphan as its successor while the others are being deleted.
+        """
+        if not _can_have_logins(prefix):
+            return self.schedule_prefix_revocation(txn, prefix)
+        begin_revocation(txn)
+        until = self._tokens.disabled.add(txn, self._namespace, _with_trailing_slash(prefix), self._clock.time())
+        return self.schedule_prefix_revocation(txn, prefix, until)
 
     def revoke_mount_tokens(self, view: View, point: str, until: float = 0.0) -> Callable[[], Awaitable[bool]]:
         """Revoke all tokens that the auth mount at ``point`` has issued up to ``until`` (0 for now).
@@ -264,7 +294,7 @@ class Revocations:
     async def _expire_in_txn(self, txn: Transaction, name: str) -> None:
         """Revoke a due lease that exists only in storage, within ``txn``."""
         entry = await self._leases.get(txn, unescape(name))
-        if isinstance(entry, LeaseEntry) and entry.due and is_due(entry.due, self._clock.time()):
+        if isinstance(entry, LeaseEntry) and entry.due and self._clock.is_due(entry.due):
             mount, request = self._leases.build_request(txn, entry, "revoke")
             await mount.engine.revoke(request, entry.to_lease())
             self._delete_lease(txn, entry)
@@ -308,7 +338,7 @@ class Revocations:
             issued_at = (
                 0.0 if entry is None else entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
             )
-            if int(issued_at * 1000) <= round(due.when * 1000):
+            if was_issued_before(issued_at, round(due.when * 1000), self._clock.time()):
                 await self._revoke_or_reschedule(id_)
 
         async def finish(txn: Transaction) -> None:
@@ -375,6 +405,11 @@ async def schedule_token_lease_revocation(
         expiry_index.add(view, token_namespace_prefix(key), now, _TOKEN_LEASES_KIND, key)
     if owners:
         on_commit(view, expiry_index.wakeup.set)
+
+
+def _can_have_logins(prefix: str) -> bool:
+    """Return whether auth methods, including the token method, issue tokens under a path."""
+    return _with_trailing_slash(prefix).startswith("auth/")
 
 
 def _with_trailing_slash(prefix: str) -> str:

@@ -17,7 +17,7 @@ from typing import Protocol
 
 import orjson
 
-from ....framework.clock import Clock
+from ....framework.clock import Clock, Moment
 from ....framework.errors import PermissionDenied, StoreError, Unavailable
 from ....framework.records import dataclass
 from ....framework.storage import ReadView, View
@@ -44,12 +44,11 @@ class _Tenant(Protocol):
 
 @dataclass(slots=True)
 class _Failures:
-    """Consecutive failed logins for a name. ``last`` is the time of the last one, and ``key`` the storage key of the
-    lockout, if there is one."""
+    """Consecutive failed logins for a name. ``key`` is the storage key of the lockout, if there is one."""
 
     tenant: _Tenant
+    last: Moment
     count: int = 0
-    last: float = 0.0
     key: str = ""
 
 
@@ -71,21 +70,24 @@ class Lockout:
 
     async def record_failure(self, tenant: _Tenant, mount: Mount, name: str, *, known: bool) -> None:
         """Count a failed login, and store the lockout if it causes one. ``known`` is whether the user exists."""
-        rules, key, now = self._rules(mount), (mount.entry.accessor, lockout_name(name)), self._clock.time()
+        rules, key, now = self._rules(mount), (mount.entry.accessor, lockout_name(name)), self._clock.moment()
         if rules.disable_lockout:
             return
         table, limit = (self._known, _MAX_KNOWN_NAMES) if known else (self._unknown, _MAX_UNKNOWN_NAMES)
-        failures = table.setdefault(key, _Failures(tenant))
+        failures = table.setdefault(key, _Failures(tenant, now))
         table.move_to_end(key)
         changes: dict[str, bytes | None] = {table.popitem(last=False)[1].key: None} if len(table) > limit else {}
-        if failures.last + rules.lockout_counter_reset <= now or failures.count >= rules.lockout_threshold:
+        if (
+            self._clock.age_of(failures.last) >= rules.lockout_counter_reset
+            or failures.count >= rules.lockout_threshold
+        ):
             failures.count = 0  # the counter reset interval has passed, or a lockout has expired
         failures.count += 1
         failures.last = now
         if self._is_locked(failures, rules):
             if known:
                 _log.warning("%r of %s is locked out after %d failed logins", name, mount.point, failures.count)
-            failures.key, record = _build_record(tenant.namespace, *key, failures.count, now, known=known)
+            failures.key, record = _build_record(tenant.namespace, *key, failures.count, now.time, known=known)
             changes[failures.key] = record
         await _persist(tenant.store, changes)
 
@@ -123,7 +125,8 @@ class Lockout:
                 raw, mount = await get_intact(tenant.store, key), mounts.get(accessor.rstrip("/"))
                 if raw is not None and mount is not None:
                     record = orjson.loads(raw)
-                    failures = _Failures(tenant, record["count"], record["last"], key)
+                    last = Moment(record["last"], self._clock.monotonic() - max(self._clock.time() - record["last"], 0))
+                    failures = _Failures(tenant, last, record["count"], key)
                     if self._is_locked(failures, self._rules(mount)):
                         table = self._known if record["known"] else self._unknown
                         table.setdefault((mount.entry.accessor, record["name"]), failures)
@@ -188,7 +191,7 @@ class Lockout:
         return (
             not rules.disable_lockout
             and 0 < rules.lockout_threshold <= failures.count
-            and self._clock.time() < failures.last + rules.lockout_duration
+            and self._clock.age_of(failures.last) < rules.lockout_duration
         )
 
     def _rules(self, mount: Mount) -> UserLockoutConfig:

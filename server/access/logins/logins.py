@@ -17,7 +17,7 @@ from ....storage.prefix import PrefixView
 from ..expiry.ttl import Lifetime, calculate_ttl
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..requests.request import CoreRequest
-from ..tokens.entry import BROWSER, TokenEntry
+from ..tokens.entry import ACCOUNT, BROWSER, MOUNT, TokenEntry
 from .browser import describe_browser
 from .scope import LoginRequest, TokenRequest
 
@@ -68,6 +68,10 @@ async def issue_login_token(
         login_role=role,
         extensions={BROWSER: browser} if browser else NOTHING,
     )
+    if kind == "batch" and (login_account := getattr(mount.engine, "login_account", None)):
+        entry = entry._replace(extensions={**entry.extensions, ACCOUNT: login_account(auth.internal)})
+    if kind == "batch" and profile is not None:
+        entry = entry._replace(extensions={**entry.extensions, MOUNT: mount.entry.accessor})
     entry, text = await tenant.tokens.create(req.root, entry)
     count_token_creation(req, entry)
     response.auth = build_auth_response(req, entry, text, () if profile is None else profile.policies)
@@ -127,6 +131,7 @@ async def renew_with_auth_method(
         bound_cidrs=list(entry.bound_cidrs),
         token_type=entry.type,
         internal=entry.internal,
+        issue_time=entry.creation_time,
     )
     renew_request: Request = CoreRequest(
         "update", path, PrefixView(req.root, mount.prefix), id=req.id, mount_point=mount.point,

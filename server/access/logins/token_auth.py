@@ -177,7 +177,7 @@ class TokenAuth(TokenCreation):
 
     # Revocation
 
-    @update("revoke")
+    @update("revoke", revokes=True)
     async def revoke_token(self, req: TokenRequest, p: TokenParams) -> None:
         """Revoke a token and all its children."""
         if not p.token:
@@ -192,18 +192,18 @@ class TokenAuth(TokenCreation):
         _reject_batch_token(req.logical_request.token)
         await _revoke(req, req.caller)
 
-    @update("revoke-accessor")
+    @update("revoke-accessor", revokes=True)
     async def revoke_accessor(self, req: TokenRequest, p: AccessorParams) -> Response | None:
         """Revoke a token and all its children, by its accessor."""
         if not p.accessor:
             raise InvalidRequest(MultipleErrors("missing accessor").args[0])
-        entry = _accessible_token(req, await req.tenant.tokens.by_accessor(req.root, p.accessor))
+        entry = _accessible_token(req, await req.tenant.tokens.by_accessor(req.root, p.accessor, to_revoke=True))
         if entry is None:
             return Response(warnings=["No token found with this accessor"])
         await _revoke(req, entry)
         return None
 
-    @update("revoke-orphan")
+    @update("revoke-orphan", revokes=True)
     async def revoke_orphan(self, req: TokenRequest, p: TokenParams) -> None:
         """Revoke a token, and turn its children into orphans. Requires sudo."""
         if not uses_sudo(req):
@@ -212,7 +212,9 @@ class TokenAuth(TokenCreation):
             raise InvalidRequest("missing token ID")
         _reject_batch_token(p.token)
         entry = await _lookup_token(req, p.token, live=False)
-        if entry is None or not await _revoke(req, entry, spare_children=True):
+        # The children of a token that is revoked but not deleted yet must not become valid again.
+        is_valid = await req.tenant.tokens.unless_revoked(req.root, entry) is not None
+        if entry is None or not await _revoke(req, entry, spare_children=is_valid):
             raise InvalidRequest("token to revoke not found")
 
     @update("tidy", writes=False, node="active")

@@ -10,7 +10,6 @@ from typing import Annotated, NamedTuple, TypeAlias
 
 from ....framework import Field, Params, Response, update
 from ....framework.errors import InvalidRequest, PermissionDenied
-from ....framework.messages import NOTHING
 from ....framework.toolkit.limits import min_limit
 from ....framework.wire import PAIRS, STRINGS, parse_duration
 from ...mounts.layout import Namespace
@@ -18,7 +17,7 @@ from ..expiry.ttl import Lifetime, calculate_ttl
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..requests.handler_checks import uses_sudo
 from ..requests.quota_enforcement import enforce_lease_quota
-from ..tokens.entry import CREATOR
+from ..tokens.entry import CREATOR, ORIGIN
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry
 from .logins import build_auth_response, count_token_creation, identity_policies, token_type
 from .scope import TokenRequest
@@ -98,6 +97,8 @@ class TokenCreation(TokenRoles):
             if not sudo():
                 raise InvalidRequest("root or sudo privileges required to create orphan token")
             orphan = True
+        if orphan and not await req.tenant.tokens.trees.is_valid_at_commit(req.root, parent):
+            raise PermissionDenied  # a child would be revoked with the caller, but an orphan would escape
         entity_id = "" if orphan else effective_parent.entity_id
         if p.entity_alias:
             entity_id = await _entity_of(req, p.entity_alias, role)
@@ -135,7 +136,7 @@ class TokenCreation(TokenRoles):
             bound_cidrs=cidrs,
             role=role.name if role else "",
             entity_id=entity_id,
-            extensions={CREATOR: creators} if creators else NOTHING,
+            extensions=({CREATOR: creators} if creators else {}) | ({} if parent.is_root else {ORIGIN: parent.origin}),
         )
         if req.tenant.quotas.limits_leases and "root" not in policies:
             await enforce_lease_quota(req)

@@ -13,8 +13,9 @@ from ....framework.routes import Route
 from ...mounts.path_names import PathName
 from .merged_rule import Decision, MergedRule, intern_merged_rule
 from .parse import Policy, Rule
-from .paths import PathRules, has_wild_segment, normalize_slashes, specificity
+from .paths import PathRules, can_override, has_wild_segment, normalize_slashes, specificity
 from .respelled import RespelledRules
+from .restrictions import restricts
 from .templating import fill_filter_path, render_rule
 
 if TYPE_CHECKING:
@@ -60,10 +61,12 @@ class ACL:
     def __init__(self, policies: Iterable[Policy], identity: Subject | None = None, *, now: float) -> None:
         self.is_root = False
         self.expires_at: float | None = None
+        self.valid_from: float | None = None  # when the last of the ignored policies and rules expired
         self.blocked: list[BlockedRule] = []
         rules: dict[str, list[tuple[str, Rule]]] = {}
         denied: dict[tuple[str, bool], MergedRule] = {}
         denied_patterns: dict[str, MergedRule] = {}
+        restricting_patterns = set[str]()
         for policy in policies:
             if not self._track_expiration(policy.expiration, now):
                 continue
@@ -86,13 +89,21 @@ class ACL:
                         if has_wild_segment(rule.path):
                             pattern = path if prefix or path[-1] != "*" else path.rpartition("/")[0] + "/+"
                             denied_patterns[pattern] = MergedRule(pattern, denial)
+                            restricting_patterns.update([pattern] * restricts(rule))
                         if "deny" not in rule.capabilities:
                             self.blocked.append(BlockedRule(policy.name, rule, path, char))
                             continue
                 if path is not None:
                     rules.setdefault(path, []).append((policy.name, rule))
         merged = {path: intern_merged_rule(path, tuple(path_rules)) for path, path_rules in rules.items()}
-        self._rules = PathRules(denied_patterns | merged, denied)
+        # A rule that only allows something restricts nothing but the rules that it overrides. Without such a rule,
+        # denying its pattern would needlessly block KV grants.
+        patterns = {
+            pattern: denial_rule
+            for pattern, denial_rule in denied_patterns.items()
+            if pattern in restricting_patterns or any(can_override(pattern, other) for other in merged)
+        }
+        self._rules = PathRules(patterns | merged, denied)
         self._blocked_denials = denied
         self._blocked_rules = PathRules({blocked.path: blocked for blocked in self.blocked}) if self.blocked else None
         self._respelled = RespelledRules(self._rules)
@@ -111,6 +122,7 @@ class ACL:
         """Return whether something that expires at ``until`` is still valid, and if so, update ``expires_at``."""
         if until is not None:
             if until <= now:
+                self.valid_from = max(until, self.valid_from or until)
                 return False
             self.expires_at = min(until, self.expires_at or until)
         return True
@@ -126,6 +138,10 @@ class ACL:
         if self.is_root:
             return _ROOT
         return self._evaluate(self._find_rule(op, path), op, path, data, wrap_ttl)
+
+    def rule_for(self, op: str, path: str) -> MergedRule | None:
+        """Return the rule that decides ``op`` on a path without case-insensitive names, such as that of a secret."""
+        return self._find_rule(op, path)
 
     def _find_rule(self, op: str, path: str, names: Sequence[PathName] = ()) -> MergedRule | None:
         """Find the rule for a canonical path. A rule for any spelling of its ``names`` applies."""
@@ -181,6 +197,8 @@ class ACL:
         decision = self._evaluate(merged, op, path, data, wrap_ttl)
         if route is None:
             return decision
+        if route.any_token and self._is_unrelated(merged, op, path, route):
+            return _apply_route_settings(_NO_RULE, route)
         if decision.allowed and (names or "//" in path or path[-1:] == "/"):
             for similar in self._similar_rules(op, path, names):
                 if decision.allowed and similar is not None and specificity(similar.path) > specificity(decision.path):
@@ -190,6 +208,20 @@ class ACL:
             if normalized != data and (reason := merged.denial_reason(op, normalized, wrap_ttl)):
                 decision = replace(decision, allowed=False, reason=reason)
         return _apply_route_settings(decision, route)
+
+    def _is_unrelated(self, merged: MergedRule | None, op: str, path: str, route: Route) -> bool:
+        """Return whether a rule matches a route for the caller's own account only by accident.
+
+        These routes need no rule, so one that grants something else on a parent, such as ``read`` on ``identity/*``,
+        must not take them away. A ``deny`` does, and so does a rule that is written for ``self``.
+        """
+        return (
+            merged is not None
+            and route.own_account
+            and "/self" not in merged.path
+            and op not in merged.rule.capabilities
+            and self.deny_rules().find(path) is None
+        )
 
     def _similar_rules(self, op: str, path: str, names: Sequence[PathName]) -> Iterator[MergedRule | None]:
         """Find the rules for paths that another system may treat as the same, although the server does not.
@@ -207,6 +239,8 @@ class ACL:
         if self.is_root:
             return _ROOT
         merged = self._find_rule(op, path, names)
+        if route.any_token and self._is_unrelated(merged, op, path, route):
+            merged = None
         decision = _NO_RULE if merged is None else merged.decisions.get(op, _UNKNOWN)
         return _apply_route_settings(decision if decision.allowed else self._explain_denial(decision, op, path), route)
 
@@ -288,6 +322,10 @@ class ACL:
         folder, slash, key = path.rpartition("/")
         template = merged.rule.filter_path
         return not template or self._is_visible(fill_filter_path(template, folder + slash, key))
+
+    def has_event_rule(self) -> bool:
+        """Return whether any rule lists event types to subscribe to. Without one, the token receives no events."""
+        return self.is_root or any(merged.rule.event_types for merged in self._rules.matching_prefix(""))
 
     def grants_under(self, prefix: str) -> bool:
         """Return whether any rule grants a capability on ``prefix`` or on a path below it.

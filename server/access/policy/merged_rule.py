@@ -28,6 +28,7 @@ class Decision:
     for the client. ``pagination_limit`` (0: none) is the default ``limit`` of a list request. ``filter_path`` is for
     ``ACL.visible_keys``. ``control`` has the required approvals, or None. With ``filter_before_paging``, ``after`` and
     ``limit`` apply to the filtered list, because otherwise the boundaries of pages would reveal the hidden keys.
+    ``templated`` is whether only rules with an identity template allow the operation.
     """
 
     allowed: bool
@@ -41,6 +42,7 @@ class Decision:
     filter_path: str = ""
     control: Control | None = None
     filter_before_paging: bool = False
+    templated: bool = False
 
 
 class MergedRule:
@@ -90,6 +92,7 @@ class MergedRule:
             pagination_limit=rule.pagination_limit if is_listing else 0,
             filter_path=rule.filter_path if is_listing else "",
             control=_control(rule, operation) if allowed else None,
+            templated=allowed and all("{{" in each.path for _, each in self.rules if operation in each.capabilities),
         )
 
     def sources(self) -> dict[str, set[str]]:

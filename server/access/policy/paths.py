@@ -171,6 +171,13 @@ def specificity(path: str) -> tuple[int, bool, int, int]:
     return _rank(path)[:4]
 
 
+def can_override(path: str, other: str) -> bool:
+    """Return whether the rule ``path`` may take priority over the wildcard rule ``other`` for some request."""
+    is_wild = other.endswith("*") or has_wild_segment(other)
+    literal_start = other.encode()[: _rank(other)[0]]
+    return is_wild and _rank(other) < _rank(path) and path.encode().startswith(literal_start)
+
+
 def _rank(path: str) -> _Rank:
     """Return a rule path's priority as a sort key, where greater wins. The module docstring lists the criteria."""
     glob = path.endswith("*")

@@ -135,9 +135,12 @@ class PolicyStore:
         *,
         cas: int | None = None,
         cas_required: bool = False,
+        has_ttl: bool = False,
         **settings: Any,
     ) -> Policy:
         """Parse and store a policy. ``settings`` are passed to ``parse_policy``.
+
+        ``has_ttl`` means that the expiration was derived from the current time.
 
         Raises InvalidRequest if it is invalid or reserved, or if its current version is not ``cas`` (-1: it must not
         exist).
@@ -162,10 +165,10 @@ class PolicyStore:
         self._unschedule_expiry(view, name, old)
         await self._clear_ambiguity_marker(view, name)
         version = current.version + 1 if current is not None else 1
-        self.save(view, StoredPolicy(text, policy, version, self._clock.time(), cas_required))
+        self.save(view, StoredPolicy(text, policy, version, self._clock.time(), cas_required), has_ttl=has_ttl)
         return policy
 
-    def save(self, view: View, stored: StoredPolicy) -> None:
+    def save(self, view: View, stored: StoredPolicy, *, has_ttl: bool = False) -> None:
         """Store a policy without validation. No policy with this name may exist yet, except for ``default``."""
         policy = stored.policy
         # Every field is stored, so that a change of a default cannot change the meaning of a stored policy.
@@ -181,7 +184,8 @@ class PolicyStore:
         view.put(self._key(policy.name), raw)
         self._parsed.prime(policy.name, raw, stored)
         if policy.expiration is not None:
-            self._expiry_index.add(view, self._namespace, policy.expiration, POLICY_KIND, escape(policy.name))
+            id_ = escape(policy.name)
+            self._expiry_index.add(view, self._namespace, policy.expiration, POLICY_KIND, id_, is_date=not has_ttl)
 
     async def delete(self, view: View, name: str) -> None:
         """Delete a policy and cancel its expiry. Raises InvalidRequest for default, root and reserved policies."""
@@ -208,7 +212,8 @@ class PolicyStore:
         """Delete a policy that is due, unless its expiration has changed."""
         name = unescape(id_)
         stored = await self._read(txn, name)
-        if stored is not None and self._is_policy_expired(stored.policy):
+        expiration = None if stored is None else stored.policy.expiration
+        if expiration is not None and self._clock.is_due(expiration):
             txn.delete(self._key(name))
 
     def cached_acl(self, token_policies: tuple[str, ...]) -> ACL | None:
@@ -265,6 +270,8 @@ class PolicyStore:
         return unchanged(cached[2]) and not self._is_acl_expired(cached[0])
 
     def _is_acl_expired(self, acl: ACL) -> bool:
+        if acl.valid_from is not None and self._clock.time() < acl.valid_from:  # the clock has gone back
+            return True
         return acl.expires_at is not None and acl.expires_at <= self._clock.time()
 
 

@@ -11,11 +11,14 @@ _FOLDER_ITSELF: Final = "/"
 UNKNOWN: Final = "{{"
 
 
+def denies(rule: Rule) -> bool:
+    return "deny" in rule.capabilities or not rule.capabilities
+
+
 def restricts(rule: Rule) -> bool:
     """Return whether a rule denies requests, or has a control group, a parameter constraint or a limit."""
-    denies = "deny" in rule.capabilities or not rule.capabilities
     limits = rule.min_wrapping_ttl or rule.max_wrapping_ttl or rule.pagination_limit
-    return bool(denies or limits or rule.allowed or rule.denied or rule.required or rule.factors)
+    return bool(denies(rule) or limits or rule.allowed or rule.denied or rule.required or rule.factors)
 
 
 def matched_part(pattern: str, path: str) -> str | None:

@@ -1,7 +1,13 @@
-"""Applies quotas to requests. This is the first step for a request, even before its token is looked up."""
+"""Applies quotas to requests. This is the first step for a request, even before its token is looked up.
+
+A client must not be able to block its own revocation by using up a rate limit that it shares with the administrator.
+Every request is counted in the same way, but once the limit is used up, one that may remove someone else's access is
+counted against a *reserve* of the same size. See ``reserve_owner`` for who shares one.
+"""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Protocol
 
 from ....framework import Request
@@ -9,6 +15,7 @@ from ....framework.errors import CaveauError, MultipleErrors, RateLimited
 from ....storage.prefix import PrefixView
 from ...mounts.canonical import ResolvedPath
 from ...mounts.mounts import Mount
+from ..tokens.entry import ORIGIN, TokenEntry
 from .quotas import LeaseCount, Quotas, RateLimit
 from .request import CoreRequest, LogicalRequest, Scope
 
@@ -28,11 +35,18 @@ class QuotaScope(Scope, Protocol):
 
 
 async def enforce_rate_limit(
-    quotas: Quotas, tenant: Scope, request: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
+    quotas: Quotas,
+    tenant: Scope,
+    request: LogicalRequest,
+    resolved: ResolvedPath,
+    find_reserve_owner: Callable[[], Awaitable[str]],
+    *,
+    has_body: bool = True,
 ) -> None:
     """Count a request against its rate limit quota. Raises RateLimited if it exceeds the quota.
 
     Without ``has_body``, the request is not counted yet, and is rejected only if it would certainly be rejected later.
+    ``find_reserve_owner`` returns "" if the request may not use a reserve.
     """
     namespace = tenant.namespace.path
     if quotas.is_exempt(namespace, request.path, resolved.names):
@@ -49,19 +63,41 @@ async def enforce_rate_limit(
         return
     meter = quotas.meter(quota)  # fetched now, because the quota may be deleted while the client is determined
     client, secondary = await _client_key(quota, tenant, request)
+    owner = await find_reserve_owner() if meter.would_reject(client, tenant.clock.time()) else ""
+    client += owner and f" reserve of {owner}"
     if not has_body:
-        if meter.would_reject(client, tenant.clock.time()):
+        if meter.would_reject(client, tenant.clock.monotonic()):
             raise RateLimited
         return
-    verdict = meter.take(client, tenant.clock.time(), secondary=secondary)
+    verdict = meter.take(client, tenant.clock.monotonic(), secondary=secondary)
     if quotas.config.response_headers:
         request.outcome.response_headers = verdict.headers()
     if not verdict.admitted:
         if not quotas.config.audit_logging:
             request.outcome.audit = None
-        error = RateLimited(f'request path "{request.requested_path}": rate limit quota exceeded')
+        error = _exceeded(request)
         error.response = None if mount is None else mount.engine.refusal(path, error)
         raise error
+    request.outcome.uses_reserve = bool(owner)
+
+
+def reserve_owner(token: TokenEntry) -> str:
+    """Return the name of a token's reserve.
+
+    Each origin has one reserve for itself, and one for all tokens that were created from it. So more tokens give it no
+    more requests, and neither they nor another origin can use up the reserve with which it revokes them.
+    """
+    return f"tokens from {token.origin}" if ORIGIN in token.extensions else token.origin
+
+
+def forbid_reserve(request: LogicalRequest) -> None:
+    """Raise RateLimited if a request has exceeded its limit. Call this when it turns out to remove no access."""
+    if request.outcome.uses_reserve:
+        raise _exceeded(request)
+
+
+def _exceeded(request: LogicalRequest) -> RateLimited:
+    return RateLimited(f'request path "{request.requested_path}": rate limit quota exceeded')
 
 
 async def enforce_lease_quota(req: CoreRequest[QuotaScope], *, login: bool = False) -> str:

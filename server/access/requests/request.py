@@ -29,8 +29,14 @@ AfterCommit = Callable[[], Awaitable[object]]
 
 
 class ClientConnection(Protocol):
+    """The connection on which a request arrived. See ``http/client_presence.py``."""
+
+    on_abandoned: Callable[[], object] | None
+
     @property
     def disconnected(self) -> bool: ...
+    def require_waiting(self) -> None: ...
+    async def confirm_waiting(self) -> None: ...
 
 
 class AuditRecord(Protocol):
@@ -64,6 +70,7 @@ class ParentRequest(NamedTuple):
     after_commit: list[AfterCommit] | None
     handler: Handler | None
     stored_name: bool = False
+    exempts_subrequests: bool = False  # see ``Outcome``
 
 
 @dataclass(slots=True)
@@ -76,6 +83,8 @@ class Outcome:
     login: bool = False  # whether the request is for an unauthenticated path of an auth method
     passkey_verified: bool = False  # whether it is a login for which a passkey has replaced the password
     invalid_token: bool = False  # whether its token does not exist or is no longer valid
+    exempts_subrequests: bool = False  # whether rate limit quotas ignore its subrequests
+    uses_reserve: bool = False  # whether it exceeds a rate limit, and was admitted because it may remove access
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
     result: tuple[Any] | None = None  # cached result of ``Request.once``
     subrequest_count: int = 0  # number of subrequests made so far
@@ -118,6 +127,11 @@ class LogicalRequest:
     def requested_path(self) -> str:
         """The path as the client spelled it. Clients compare it with the ``creation_path`` of a wrapping token."""
         return self.original_path or self.path
+
+    async def confirm_client(self) -> None:
+        """Raise ClientGone unless the client is still waiting. Call this right before a step that has an effect."""
+        if self.connection is not None:
+            await self.connection.confirm_waiting()
 
 
 class InFlightRequest(NamedTuple):

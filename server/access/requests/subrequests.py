@@ -61,7 +61,9 @@ class Subrequests(Caller):
             peer=parent.peer,
             namespace=parent.namespace,
             large=large,
-            parent=ParentRequest(req.root, req.after_commit, handler, self._stored_names),
+            parent=ParentRequest(
+                req.root, req.after_commit, handler, self._stored_names, parent.outcome.exempts_subrequests
+            ),
         )
         try:
             return await req.tenant.handle_subrequest(request)

@@ -8,7 +8,7 @@ once, when the index is first used there, and readers ignore entries whose token
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+from collections.abc import AsyncIterator, Iterable
 
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView, View
@@ -35,18 +35,27 @@ class EntityIndex:
         if token.entity_id:
             view.delete(_index_key(token))
 
-    async def keys(self, store: ReadView, view: ReadView, prefix: str, entity_ids: Iterable[str]) -> list[str]:
+    async def keys(self, store: ReadView, prefix: str, entity_ids: Iterable[str]) -> list[str]:
         """Return the keys of the tokens of these entities in the namespace with this ``prefix``. Some of the tokens may
-        no longer exist. If ``view`` is a transaction, it conflicts with a concurrent login of one of the entities."""
+        no longer exist."""
+        await self.complete(store, prefix)
+        return [key for entity_id in entity_ids async for key in self.walk(store, prefix, entity_id)]
+
+    async def complete(self, store: ReadView, prefix: str) -> None:
+        """Find the tokens of a namespace that are missing from the index. The first call reads all of its tokens."""
         if prefix not in self._unindexed:
             async with self._scanning:
                 if prefix not in self._unindexed:  # pragma: no branch - Python 3.11 misreports this jump
                     self._unindexed[prefix] = await _scan(store, prefix)
-        keys = list[str]()
-        for entity_id in entity_ids:
-            keys += await view.list(_folder(prefix, entity_id))
-            keys += self._unindexed[prefix].get(entity_id, ())
-        return list(dict.fromkeys(keys))
+
+    async def walk(self, view: ReadView, prefix: str, entity_id: str) -> AsyncIterator[str]:
+        """Yield the keys of an entity's tokens, without those of earlier releases unless ``complete`` was called."""
+        after = ""
+        while keys := await view.list(_folder(prefix, entity_id), after, _PAGE_SIZE):
+            for after in keys:
+                yield after
+        for key in self._unindexed.get(prefix, {}).get(entity_id, ()):
+            yield key
 
 
 async def _scan(store: ReadView, prefix: str) -> dict[str, list[str]]:

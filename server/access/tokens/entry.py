@@ -15,10 +15,18 @@ from ....framework.messages import NOTHING
 from ....framework.stored_record import needed
 
 _NUM_USES = "num_uses"
+ACCOUNT = "account?"
+"""Key in ``TokenEntry.extensions``: the user or role of a batch token's login, since it has no ``internal``."""
 BROWSER = "browser?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.browser``."""
 CREATOR = "creator?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.creators``."""
+GENERATION = "generation?"
+"""Key in ``TokenEntry.extensions``: the generation of the token's entity when it was issued. See ``generations``."""
+MOUNT = "mount?"
+"""Key in ``TokenEntry.extensions``: the accessor of the auth mount that issued a batch token, which outlives a move."""
+ORIGIN = "origin?"
+"""Key in ``TokenEntry.extensions``: see ``TokenEntry.origin``. Absent if the token is its own origin."""
 ROOT_POLICY = "root"
 ROOT_PATH = "auth/token/root"
 """Path of root tokens that the server creates at initialization and with generate-root."""
@@ -82,10 +90,10 @@ class TokenEntry(NamedTuple):
 
     @property
     def is_direct_login(self) -> bool:
-        """Whether an auth method issued this token to a user who logged in, and the token can be revoked.
+        """Whether an auth method issued this token to a user who logged in, and the token is stored.
 
         Only such a token may obtain or change its user's credentials. A token that another token created may have
-        been given to an application, and a batch token stays valid after its user's sessions are revoked.
+        been given to an application, and a batch token cannot be listed or revoked individually.
         """
         return self.type == "service" and self.path.startswith("auth/") and not self.path.startswith("auth/token/")
 
@@ -96,6 +104,16 @@ class TokenEntry(NamedTuple):
     @property
     def client_id(self) -> str:
         return self.entity_id or _client_id(self.policies, self.namespace)
+
+    @property
+    def origin(self) -> str:
+        """The client that logged in, or the token that a root token created, from which this token descends.
+
+        Unlike ``parent`` and ``creators``, this is also kept by orphans. It matters only for rate limits.
+        """
+        is_separate = self.path.startswith("auth/token/") and not self.entity_id  # a login can be repeated at will
+        origin: str = self.extensions.get(ORIGIN) or (self.key if is_separate else "") or self.client_id
+        return origin
 
     @property
     def granted_ttl(self) -> int:

@@ -9,15 +9,17 @@ from ...mounts.layout import TOKEN_SALT_KEY, Namespace, token_namespace_prefix
 from ..expiry.expiry_index import entry_key
 from ..expiry.lease_index import escape, unescape
 from .entry import ROOT_PATH, TokenEntry, lease_id, token_key_of_lease
+from .generations import FIRST, cleanup_key
 from .token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from .tokens import BATCH_GENERATION_KEY, EXPIRY_KIND, new_batch_generation
 
 TOKEN_KEY = re.compile(r"namespaces/([^/]+)/sys/token/id/([^/]+)")
+_GENERATION_KEY = re.compile(r"(namespaces/[^/]+/)sys/token/generation/([^/]+)")
 _LEASE_KEY = re.compile(r"namespaces/[^/]+/sys/lease/id/(.+)")
 _EMPTY_KEY = re.compile(r"namespaces/[^/]+/sys/(expire|token/parent|token/visited)/.+")
 _RISKS = RepairRules(
     grants=("token/id/", "token/batch-keys", "cubbyhole/"),
-    data=("expire/", "lease/", "token/parent/", "token/visited/", "token/entity/", "token/accessor/"),
+    data=("expire/", "lease/", "token/parent/", "token/visited/", "token/entity/", "token/accessor/", "token/anchor/"),
 )
 
 
@@ -44,6 +46,10 @@ class TokenRules(RepairRules):
             return Fate.REVOCATION_RESTARTED
         if not lost.existed:
             return None
+        if match := _GENERATION_KEY.fullmatch(key):  # an older or missing value would revive revoked sessions
+            storage.put(key, FIRST.next(lost.now).dump())
+            storage.put(cleanup_key(match[1], match[2]), b"")
+            return Fate.REVOCATION_RESTARTED
         if match := TOKEN_KEY.fullmatch(key):
             # An older copy could have uses left that the token has spent. A used-up token that is due makes the server
             # revoke everything that depends on it.

@@ -9,12 +9,14 @@ rejected as if they were already deleted.
 from __future__ import annotations
 
 import asyncio
+import copy
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import field
 from time import perf_counter
 from typing import Protocol
 
+from ....framework.clock import Clock
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import Sealed
 from ....framework.metrics import Timing
@@ -25,8 +27,9 @@ from ....storage.store import MAX_ATTEMPTS, Store, Transaction
 from ....storage.transaction import on_commit
 from ...mounts.layout import ROOT, Namespace
 from ..expiry.lease_index import escape, unescape
-from .entry import TokenEntry
+from .entry import ROOT_PATH, TokenEntry
 
+_CUTOFF_TOLERANCE_SECONDS = 5.0
 _log = logging.getLogger("caveau.server.token_trees")
 FRONTIER_PREFIX = f"{ROOT.prefix}sys/token/ending/"
 DISABLED_MOUNTS_PREFIX = f"{ROOT.prefix}sys/token/disabled/"
@@ -121,9 +124,20 @@ class TokenTrees:
 
         This check is only needed while ``TokenStore.is_revoking``.
         """
+        return await self._unless_revoked(view, entry, self._tokens.disabled)
+
+    async def is_valid_at_commit(self, txn: View, entry: TokenEntry) -> bool:
+        """Like ``unless_revoked``, but also make ``txn`` conflict with a revocation by prefix that commits first."""
+        disabled = copy.copy(self._tokens.disabled)
+        await disabled.load(txn)
+        return not disabled or await self._unless_revoked(txn, entry, disabled) is not None
+
+    async def _unless_revoked(
+        self, view: ReadView, entry: TokenEntry | None, disabled: DisabledMounts
+    ) -> TokenEntry | None:
         yielder, current = CooperativeYield(), entry
         while current is not None:
-            if self._tokens.disabled.covers(current):
+            if disabled.covers(current):
                 return None
             if not current.parent:
                 break
@@ -205,13 +219,19 @@ class TokenTrees:
             tree.done.set()
 
 
+def was_issued_before(issue_time: float, cutoff_ms: int, now: float) -> bool:
+    """Return whether something was issued before a revocation, possibly by a clock that has since been set back."""
+    return int(issue_time * 1000) <= cutoff_ms or issue_time > max(cutoff_ms / 1000, now) + _CUTOFF_TOLERANCE_SECONDS
+
+
 class DisabledMounts:
-    """The disabled auth mounts, in all namespaces, whose tokens have not been deleted yet.
+    """The disabled auth mounts and revoked prefixes, in all namespaces, whose tokens have not been deleted yet.
 
     Those tokens are rejected immediately, and deleted in the background if there are many.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
         self._cutoffs_ms: dict[str, dict[str, int]] = {}  # milliseconds, by id of the namespace and by mount point
 
     def __bool__(self) -> bool:
@@ -250,7 +270,9 @@ class DisabledMounts:
 
     def covers(self, token: TokenEntry) -> bool:
         """Return whether a disabled mount issued the token. Always false for batch tokens, which cannot be revoked."""
-        return token.type != "batch" and int(token.creation_time * 1000) <= self._cutoff_ms(token)
+        if token.type == "batch" or (cutoff_ms := self._cutoff_ms(token)) < 0:
+            return False
+        return was_issued_before(token.creation_time, cutoff_ms, self._clock.time())
 
     def adjust_creation_time(self, token: TokenEntry) -> TokenEntry:
         """Move a new token's creation time past the cutoff of a former mount at its path, in case the clock was set
@@ -264,7 +286,9 @@ class DisabledMounts:
         none.
         """
         points = self._cutoffs_ms.get(token.namespace or ROOT.id, {})
-        return max((until for point, until in points.items() if token.path.startswith(point)), default=-1)
+        # A revoked prefix is recorded like a mount. It matches the folder of the token's lease, if there is a lease.
+        folder = "" if token.path == ROOT_PATH else f"{token.path}/"
+        return max((until for point, until in points.items() if folder.startswith(point)), default=-1)
 
     @staticmethod
     def _key(namespace: Namespace, point: str) -> str:

@@ -21,7 +21,8 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
-from ....framework.clock import Clock
+from ....framework.clock import Clock, is_from_future
+from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.memo import Memo
@@ -34,13 +35,15 @@ from ....storage.barrier import Barrier
 from ....storage.prefix_deletion import delete_prefix
 from ....storage.store import Store, Transaction
 from ...mounts.layout import ROOT, Namespace, cubbyholes_prefix, token_namespace_prefix
-from ..expiry.expiry_index import ExpiryIndex, is_due
+from ..expiry.expiry_index import ExpiryIndex
 from ..expiry.lease_index import LeaseIndexes
-from . import adopted
+from . import adopted, anchors
 from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH
+from .anchors import is_anchor, needs_anchor
 from .entity_index import EntityIndex
-from .entry import ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, token_key_of_lease
+from .entry import GENERATION, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, token_key_of_lease
+from .generations import FIRST, Generation, Generations
 from .token_trees import DisabledMounts, TokenTrees
 
 __all__ = ["ROOT_PATH", "ROOT_POLICY", "TokenEntry", "token_key_of_lease"]  # others import them from here
@@ -105,8 +108,9 @@ class TokenStore:
         self._decoded = Memo(TokenEntry.load)
         self.on_revoke = list(on_revoke)
         self.by_entity = EntityIndex()
+        self.generations = Generations()
         self.trees = TokenTrees(self)
-        self.disabled = DisabledMounts()
+        self.disabled = DisabledMounts(clock)
 
     @property
     def is_revoking(self) -> bool:
@@ -151,15 +155,60 @@ class TokenStore:
         Raises StoredByNewer if it has a restriction that only later versions understand.
         """
         if text.startswith(BATCH_PREFIX):
-            return await self._lookup_batch(view, text)
-        key = self.hash(text)
-        raw = await view.get(_storage_key("id", key))
-        if raw is None:
-            return await self._lookup_batch(view, text) if text.startswith(adopted.BATCH_PREFIX) else None
-        entry = self._if_valid(self._decoded(key, raw))
-        if entry is not None and entry.extensions:
-            check_known(entry.extensions)
-        return await self.trees.unless_revoked(view, entry) if self.is_revoking else entry
+            entry = await self._lookup_batch(view, text)
+        elif (raw := await view.get(_storage_key("id", key := self.hash(text)))) is None:
+            entry = await self._lookup_batch(view, text) if text.startswith(adopted.BATCH_PREFIX) else None
+        else:
+            entry = self._if_valid(self._decoded(key, raw))
+            if entry is not None and entry.extensions:
+                check_known(entry.extensions)
+            if entry is not None and (entry.entity_id or entry.extensions or self.is_revoking):  # saves a call
+                entry = await self.unless_revoked(view, entry)
+        if entry is not None and entry.parent and self._clock.is_in_doubt:
+            return None if await self._has_expired_ancestor(view, entry) else entry
+        return entry
+
+    async def _has_expired_ancestor(self, view: ReadView, entry: TokenEntry) -> bool:
+        """While the time is in doubt, an expired token is kept, and so are its descendants."""
+        now, yielder = self._clock.time(), CooperativeYield()
+        while entry.parent and (parent := await self.by_key(view, entry.parent)) is not None:
+            if 0 < parent.expire_time <= now:
+                return True
+            entry = parent
+            await yielder.maybe_yield()
+        return False
+
+    async def unless_revoked(self, view: ReadView, entry: TokenEntry | None, hash_: str = "") -> TokenEntry | None:
+        """Return ``entry``, or None if it is revoked but not deleted yet. A batch token needs its ``hash_``."""
+        if self.is_revoking:
+            entry = await self.trees.unless_revoked(view, entry)
+        if entry is None:
+            return None
+        # These are all the entities of the token's ancestors. The ancestors are read only while one is being revoked.
+        revoking: dict[str, Generation] = {}
+        for entity_id, namespace in ((entry.entity_id, entry.namespace), *entry.creators):
+            generation = await self.generations.get(view, namespace, entity_id) if entity_id else FIRST
+            if generation is not FIRST and (generation.is_pending or entry.type == "batch"):
+                revoking[entity_id] = generation
+        if not revoking:
+            return entry
+        current: TokenEntry | None = entry
+        yielder = CooperativeYield()
+        while current is not None:
+            if await self.is_revoked_session(view, current, revoking.get(current.entity_id, FIRST), hash_):
+                return None
+            current = await self.by_key(view, current.parent) if current.parent else None
+            await yielder.maybe_yield()
+        return entry
+
+    async def is_revoked_session(
+        self, view: ReadView, token: TokenEntry, generation: Generation, batch_hash: str = ""
+    ) -> bool:
+        """Return whether a token is a session that ``generation``, which is that of its entity, has revoked."""
+        if not generation.covers(token, token.key or batch_hash):
+            return False
+        parent = await self.for_revocation(view, token.parent) if token.parent else None
+        return parent is None or parent.entity_id != token.entity_id
 
     async def by_key(self, view: ReadView, key: str) -> TokenEntry | None:
         """Return the token with this hash, even if it has expired, or None."""
@@ -177,8 +226,11 @@ class TokenStore:
         except DamagedEntry:
             return TokenEntry(path=ROOT_PATH, namespace=key.partition(".")[2], num_uses=-1, key=key)  # without a lease
 
-    async def by_accessor(self, view: ReadView, accessor: str) -> TokenEntry | None:
-        """Return the valid token with this accessor, or None."""
+    async def by_accessor(self, view: ReadView, accessor: str, *, to_revoke: bool = False) -> TokenEntry | None:
+        """Return the valid token with this accessor, or None.
+
+        ``to_revoke`` includes a token that would be valid again if a time that is in doubt turned out to be wrong.
+        """
         _, dot, namespace = accessor.partition(".")
         if dot and namespace not in self._namespaces:
             return None
@@ -188,13 +240,17 @@ class TokenStore:
             key = self._accessors.to_key(accessor)
         if not key:
             return None
-        entry = self._if_valid(await self.by_key(view, key))
-        return await self.trees.unless_revoked(view, entry) if self.is_revoking else entry
+        return await self.unless_revoked(view, self._if_valid(await self.by_key(view, key), to_revoke))
 
-    def _if_valid(self, entry: TokenEntry | None) -> TokenEntry | None:
+    def _if_valid(self, entry: TokenEntry | None, to_revoke: bool = False) -> TokenEntry | None:
         """Return ``entry``, or None if it is expired or used up."""
-        if entry is None or entry.num_uses < 0 or (entry.expire_time and entry.expire_time <= self._clock.time()):
+        if entry is None or entry.num_uses < 0:
             return None
+        if entry.expire_time:
+            now = self._clock.earliest() if to_revoke else self._clock.time()
+            # The expiry index corrects the deadline of a stored token if the clock was ahead.
+            if entry.expire_time <= now or (entry.type == "batch" and is_from_future(entry.creation_time, now)):
+                return None
         return entry
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
@@ -204,7 +260,7 @@ class TokenStore:
             migrated[(await view.get(folder + accessor) or b"").decode()] = accessor
         return [
             migrated.get(key) or self._accessors.from_key(key)
-            for key in await view.list(_storage_prefix(namespace.prefix, "id"))
+            for key in await view.list(_storage_prefix(namespace.prefix, "id"), anchors.LAST_KEY)
         ]
 
     async def create(self, view: View, entry: TokenEntry, text: str = "") -> tuple[TokenEntry, str]:
@@ -216,9 +272,14 @@ class TokenStore:
         suffix = f".{entry.namespace}" if entry.namespace else ""
         if entry.creation_ttl:
             entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
+        if entry.entity_id:
+            generation = (await self.generations.get(view, entry.namespace, entry.entity_id)).number
+            if generation or entry.type == "batch":
+                entry = entry._replace(extensions={**entry.extensions, GENERATION: generation})
         if entry.type == "batch":
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
-            sealed = self._barrier.encrypt(await _batch_associated_data(view), entry.dump())
+            encoded = entry._replace(parent=await self._shared_anchor(view, entry)) if needs_anchor(entry) else entry
+            sealed = self._barrier.encrypt(await _batch_associated_data(view), encoded.dump())
             return entry, BATCH_PREFIX + encode_urlsafe(sealed) + suffix
         began = perf_counter()
         random = not text
@@ -236,6 +297,34 @@ class TokenStore:
         if "root" in entry.policies:
             self._root_creations.add()
         return entry, text
+
+    async def lease_owner(self, view: View, token: TokenEntry) -> str:
+        """Return the key of the stored token with which the leases of ``token`` are revoked, or "" if there is none.
+
+        For a batch token from a login, this creates its own anchor if necessary.
+        """
+        if not needs_anchor(token):
+            return token.key or token.parent
+        generation = (await self.generations.get(view, token.namespace, token.entity_id)).number
+        anchor = anchors.own_anchor(token, generation)
+        if await self.for_revocation(view, anchor.key) is None:
+            self._add(view, anchor, token_namespace_prefix(anchor.key))
+        return anchor.key
+
+    async def _shared_anchor(self, view: View, token: TokenEntry) -> str:
+        """Return the key of the shared anchor for a new batch token. Creates or extends the anchor as necessary."""
+        generation = (await self.generations.get(view, token.namespace, token.entity_id)).number
+        prefix = token_namespace_prefix(f".{token.namespace}")
+        pointer = prefix + anchors.FOLDER + anchors.pointer_name(token, generation)
+        key = await view.get(pointer)
+        anchor = await self.for_revocation(view, key.decode()) if key else None
+        if anchor is None or anchor.num_uses < 0:  # the placeholder of a damaged one
+            anchor = anchors.shared_anchor(token, generation)
+            self._add(view, anchor, prefix)
+            view.put(pointer, anchor.key.encode())
+        elif anchor.expire_time < token.expire_time:
+            self.extend(view, anchor, anchors.MARGIN_SECONDS, token.expire_time)
+        return anchor.key
 
     def adopt(self, view: View, entry: TokenEntry) -> None:
         """Store a migrated token under its ``key``, keeping its accessor and lease ID."""
@@ -293,6 +382,9 @@ class TokenStore:
         """Delete one token's entry and index entries, but not its children, cubbyhole or leases."""
         view.delete(_storage_key("id", entry.key))
         self.by_entity.remove(view, entry)
+        if is_anchor(entry.key) and entry.display_name == anchors.SHARED_NAME:
+            name = anchors.pointer_name(entry, entry.extensions.get(GENERATION, 0))
+            view.delete(token_namespace_prefix(entry.key) + anchors.FOLDER + name)
         if is_migrated_accessor(entry.accessor):
             view.delete(_storage_key("accessor", entry.accessor))
         if entry.parent:
@@ -315,7 +407,7 @@ class TokenStore:
         return bool(id_) and await is_stored(view, self._leases[token_namespace_prefix(entry.key)].key(id_))
 
     def _is_due(self, entry: TokenEntry) -> bool:
-        return bool(entry.expire_time) and is_due(entry.expire_time, self._clock.time())
+        return bool(entry.expire_time) and self._clock.is_due(entry.expire_time)
 
     async def prepare_to_expire(self, view: View, key: str) -> None:
         """Delete the storage keys of an expired token that sort by time: its lease and its entry in the expiry index.
@@ -394,9 +486,13 @@ class TokenStore:
         if entry is None or entry.namespace != namespace:
             return None
         check_known(entry.extensions)
-        if entry.parent and self._if_valid(await self.by_key(view, entry.parent)) is None:
-            return None
-        return self._if_valid(await self.trees.unless_revoked(view, entry) if self.is_revoking else entry)
+        has_parent = not entry.parent or self._if_valid(await self.by_key(view, entry.parent)) is not None
+        hash_ = self.hash(text) if entry.entity_id else ""
+        if is_anchor(entry.parent):
+            entry = entry._replace(parent="")
+            # A revocation deletes the shared anchor even if it spares the batch token that requested it.
+            has_parent = has_parent or (await self.generations.get(view, namespace, entry.entity_id)).spares(hash_)
+        return self._if_valid(await self.unless_revoked(view, entry, hash_)) if has_parent else None
 
 
 async def _batch_associated_data(view: ReadView) -> str:

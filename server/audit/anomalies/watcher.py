@@ -80,13 +80,13 @@ class AnomalyWatcher:
         if active:
             self._store = store
         self.loaded.set()
-        saved = self._clock.time()
+        saved = self._clock.monotonic()
         while True:
             await asyncio.sleep(PROCESS_INTERVAL_SECONDS)
             try:
                 await self.process()
-                if active and self._clock.time() - saved >= _SAVE_INTERVAL_SECONDS:
-                    saved = self._clock.time()
+                if active and self._clock.monotonic() - saved >= _SAVE_INTERVAL_SECONDS:
+                    saved = self._clock.monotonic()
                     await self._save(store)
             except Exception:
                 _log.exception("anomaly detection failed and will be retried")

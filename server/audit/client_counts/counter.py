@@ -42,7 +42,7 @@ class ClientCounter:
     def __init__(self, namespaces: Namespaces, current_config: Callable[[], ClientCounting]) -> None:
         self._namespaces, self._clock, self._current_config = namespaces, namespaces.clock, current_config
         self._seen: set[_ClientKey] = set()
-        self._month_end = 0.0  # when the month ends, in seconds since the epoch
+        self._month_start = self._month_end = 0.0  # when the month ends, in seconds since the epoch
         # not stored yet; a token is paired with the request time
         self._pending: list[Client | tuple[TokenEntry, float]] = []
         self._save_lock = asyncio.Lock()
@@ -67,7 +67,7 @@ class ClientCounter:
         and cannot be forwarded.
         """
         client_key = token.entity_id or token.policies, token.namespace
-        if client_key not in self._seen or self._clock.time() >= self._month_end:
+        if client_key not in self._seen or not self._month_start <= self._clock.time() < self._month_end:
             self._count_unseen(client_key, token, local_only=local_only)
 
     def _count_unseen(self, client_key: _ClientKey, token: TokenEntry, *, local_only: bool) -> None:
@@ -75,9 +75,9 @@ class ClientCounter:
         standby.
         """
         now, active = self._clock.time(), self._namespaces.active
-        if now >= self._month_end or len(self._seen) >= _CACHE_SIZE:
+        if not self._month_start <= now < self._month_end or len(self._seen) >= _CACHE_SIZE:
             self._seen.clear()
-            self._month_end = start_of(add_months(month_of(now), 1))
+            self._month_start, self._month_end = start_of(month_of(now)), start_of(add_months(month_of(now), 1))
         if local_only and not active:
             return
         self._seen.add(client_key)
@@ -130,7 +130,7 @@ class ClientCounter:
     async def prune(self) -> None:
         """Delete the client data that is older than the retention period."""
         months = self._current_config().retention_months
-        oldest = add_months(month_of(self._clock.time()), -months if months else 1)
+        oldest = add_months(month_of(self._clock.earliest()), -months if months else 1)
         await ledger.prune(self._namespaces.store, oldest)
 
     def schedule_prune(self) -> None:

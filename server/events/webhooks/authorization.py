@@ -6,7 +6,7 @@ The owner is the user who created the webhook, or who last took ownership of it.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Any, Protocol, Self
+from typing import TYPE_CHECKING, Any, Final, Self
 
 from ....framework.errors import NotFound, PermissionDenied
 from ....framework.formats.globs import matches
@@ -15,40 +15,53 @@ from ...identity.records import Profile
 from ...mounts.path_names import PathName
 from ...namespaces.events import Event
 from ..subscription import Recipient
+from .origin import current_policies, is_revoked
 from .webhook import Webhook
 
 if TYPE_CHECKING:
-    from ...identity.scope import IdentityScope
-    from ..subscription import SubscriberScope
+    from .origin import OwnerScope
 
-    class OwnerScope(SubscriberScope, Protocol):
-        """For also looking up the owner of a webhook, who may belong to another namespace."""
+_TAKE_OVER: Final = "take_over=true makes you the owner"
 
-        def contains_token(self, token: TokenEntry) -> bool: ...
-        async def token_tenant(self, token: TokenEntry) -> IdentityScope: ...
+
+class OwnerUnavailable(Exception):
+    """Nothing may be delivered for a webhook's owner. The message completes "it receives no events, because"."""
 
 
 class Owner:
     """A webhook's owner with their current permissions. ``types`` are the ``event_types`` they may subscribe to."""
 
-    def __init__(self, webhook: Webhook, recipient: Recipient) -> None:
-        self._recipient = recipient
+    def __init__(self, webhook: Webhook, recipients: Sequence[Recipient]) -> None:
+        self._recipients = recipients
         self.types = [
             event_type
             for event_type in webhook.event_types
-            if recipient.may_subscribe(webhook.subscription(event_type))
+            if all(recipient.may_subscribe(webhook.subscription(event_type)) for recipient in recipients)
         ]
 
     @classmethod
-    async def load(cls, tenant: OwnerScope, webhook: Webhook) -> Self | None:
-        """Load the owner of a webhook in the namespace of ``tenant``. Return None if the owner is disabled or
-        deleted.
-        """
+    async def load(cls, tenant: OwnerScope, webhook: Webhook) -> Self:
+        """Load the owner of a webhook in the namespace of ``tenant``. Raises OwnerUnavailable."""
         owner = webhook.owner()
         try:
-            return cls(webhook, Recipient(tenant, owner, await tenant.acl(owner)))
+            recipients = [Recipient(tenant, owner, await tenant.acl(owner))]
+            if await is_revoked(tenant, webhook):
+                raise OwnerUnavailable("it was revoked when its owner's account was recovered")
+            policies = await current_policies(tenant, webhook)
+            if policies is None:
+                raise OwnerUnavailable("the user, role, alias or auth method with which its owner logged in is gone")
+            if policies != owner.policies:
+                # Both sets must allow an event. The current one alone would give a restricted child token the access
+                # of its login, and their intersection would lack a deny rule that the owner has been given since.
+                recipients.append(Recipient(tenant, owner, await tenant.acl(owner._replace(policies=policies))))
         except (PermissionDenied, NotFound):
-            return None
+            raise OwnerUnavailable("its owner is disabled or no longer exists") from None
+        return cls(webhook, recipients)
+
+    @property
+    def has_event_rule(self) -> bool:
+        """Whether the owner's policies allow any event at all."""
+        return all(recipient.has_event_rule for recipient in self._recipients)
 
     def matching_type(self, event: Event, names: Sequence[PathName]) -> str:
         """Return the pattern in ``types`` that lets the owner receive an event, or an empty string if there is none.
@@ -56,7 +69,7 @@ class Owner:
         ``names`` is the result of ``path_names``.
         """
         matching = (pattern for pattern in self.types if matches(event.type, (pattern,)))
-        return next(matching, "") if self._recipient.may_receive(event, names) else ""
+        return next(matching, "") if all(each.may_receive(event, names) for each in self._recipients) else ""
 
 
 async def is_owner(tenant: OwnerScope, webhook: Webhook, token: TokenEntry) -> bool:
@@ -89,12 +102,26 @@ async def describe_owner(tenant: OwnerScope, webhook: Webhook) -> dict[str, Any]
 
 
 async def authorization_problem(tenant: OwnerScope, webhook: Webhook) -> str:
-    """Return why the webhook does not get some or all of its events, or an empty string if it gets all."""
-    owner = await Owner.load(tenant, webhook)
-    if owner is None:
-        return "the webhook receives no events, because its owner is disabled or no longer exists"
+    """Return a warning about the permissions of the webhook's owner, or an empty string."""
+    try:
+        owner = await Owner.load(tenant, webhook)
+    except OwnerUnavailable as reason:
+        return f"the webhook receives no events, because {reason}; if you trust its url, {_TAKE_OVER}"
     if missing := [event_type for event_type in webhook.event_types if event_type not in owner.types]:
-        return f"the webhook does not receive {', '.join(missing)}, because its owner lacks permission to subscribe"
+        return (
+            f"the webhook does not receive {', '.join(missing)}, because its owner lacks permission to subscribe; "
+            f"{_TAKE_OVER}"
+        )
+    if not owner.has_event_rule:
+        return (
+            "the webhook receives no events, because no policy of its owner has a rule with the capabilities list and "
+            'subscribe and with subscribe_event_types, such as subscribe_event_types = ["*"]'
+        )
+    if webhook.has_unknown_origin:
+        return (
+            "the webhook keeps its token policies even if its owner loses them, because an earlier release created "
+            "it: the owner should write take_over=true"
+        )
     return ""
 
 

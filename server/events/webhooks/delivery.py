@@ -21,7 +21,7 @@ from ...mounts.layout import ROOT, Namespace
 from ...namespaces.events import Event
 from ...namespaces.namespaces import Namespaces
 from ..subscription import EventSelector, path_names
-from .authorization import Owner
+from .authorization import Owner, OwnerUnavailable
 from .webhook import Webhook
 
 _log = logging.getLogger("caveau.server.webhooks.delivery")
@@ -57,7 +57,7 @@ class Delivery:
         self._namespaces, self._namespace, self._disable = namespaces, namespace, disable
         self._store, self._clock, self._http = namespaces.store, namespaces.clock, http
         self._folder = f"{EVENTS_PREFIX}{webhook.id}/"
-        self._queue: list[tuple[float, int, str]] = []  # a heap of (due time, previous attempts, key)
+        self._queue: list[tuple[float, int, str]] = []  # a heap of (monotonic due time, previous attempts, key)
         self._posting = False
         self._sequence = 0
         self._wakeup = asyncio.Event()
@@ -104,7 +104,7 @@ class Delivery:
             "last_success": optional_rfc3339(self._last_success),
             "last_failure": optional_rfc3339(self._last_failure),
             "last_error": self._error,
-            "next_attempt": optional_rfc3339(due),
+            "next_attempt": optional_rfc3339(due and self._clock.time_at(due)),
         }
 
     async def run(self) -> None:
@@ -113,7 +113,7 @@ class Delivery:
             self._wakeup.clear()
             pause = _POLL_INTERVAL_SECONDS
             while self.webhook.enabled and self._queue:
-                wait = self._queue[0][0] - self._clock.time()
+                wait = self._queue[0][0] - self._clock.monotonic()
                 if wait > 0:
                     pause = min(pause, wait)
                     break
@@ -128,9 +128,10 @@ class Delivery:
         """Try to deliver one event. Delete it on success, and otherwise schedule a retry or drop it after a day."""
         now, webhook = self._clock.time(), self.webhook
         accepted, _, id_ = key.removeprefix(self._folder).split(".")
-        deadline = int(accepted) / 1000 + _MAX_EVENT_AGE_SECONDS
+        remaining = int(accepted) / 1000 + _MAX_EVENT_AGE_SECONDS - self._clock.earliest()
+        began = self._clock.monotonic()
         try:
-            error = await self._send(id_, key) if now < deadline else "delivery has been failing for a day"
+            error = await self._send(id_, key) if remaining > 0 else "delivery has been failing for a day"
             if not error:
                 await self._store.remove(key)
         except (Sealed, NotActive):  # the event stays stored for the next active server
@@ -143,13 +144,13 @@ class Delivery:
             if self._error:
                 _log.info("webhook %s has recovered", self.name)
             self._last_success, self._error = now, ""
-        elif now < deadline:
+        elif remaining > 0:
             if not self._error and self.webhook.enabled:
                 _log.warning("delivery to webhook %s failed and will be retried: %s", self.name, error)
             self._last_failure, self._error = now, error
             # with jitter
             pause = _RETRY_DELAYS_SECONDS[min(attempts, len(_RETRY_DELAYS_SECONDS) - 1)] * (1 + randbelow(100) / 1000)
-            due = min(now + pause, deadline) if self.webhook is webhook else 0.0
+            due = began + min(pause, remaining) if self.webhook is webhook else 0.0
             heappush(self._queue, (due, attempts + 1, key))
         else:
             self.lost += 1
@@ -182,12 +183,13 @@ class Delivery:
     # Authorization
 
     async def owner(self) -> Owner | None:
-        """Return the webhook's owner, or None if the owner is disabled or deleted, or the namespace no longer
-        exists.
-        """
+        """Return the webhook's owner, or None if the owner has lost access or the namespace no longer exists."""
         while self._namespace is ROOT or self._namespace.id in self._namespaces.live:
             webhook = self.webhook
-            owner = await Owner.load(await self._namespaces.tenant(self._namespace), webhook)
+            try:
+                owner = await Owner.load(await self._namespaces.tenant(self._namespace), webhook)
+            except OwnerUnavailable:
+                owner = None
             if webhook is self.webhook:  # otherwise it was changed in the meantime
                 return owner
         return None

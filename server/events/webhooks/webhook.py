@@ -33,7 +33,11 @@ class Webhook(Settings):
 
     ``id`` is part of the storage keys of its events. A new URL gets a new ID, and with it a new queue, so that no
     receiver gets events that were meant for another. ``home`` (a namespace ID), ``policies``, ``entity_id`` and
-    ``creator`` are copied from the owner's token, and determine which events the webhook gets.
+    ``creator`` are copied from the owner's token, and limit the events that the webhook gets.
+
+    ``login`` is the login that assigned those policies: the accessor of its mount, its entity ID, the name of its
+    alias, and the result of ``AssignsPolicies.login_account``. It is empty if no login assigned them. ``generations``
+    has the generation of each of the ``entities`` at the time when the owner was set.
     """
 
     url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", LINE)] = ""
@@ -64,6 +68,18 @@ class Webhook(Settings):
     policies: tuple[str, ...] = ()
     entity_id: str = ""
     creator: tuple[str, ...] = later_field((), ignorable=True)
+    login: tuple[str, ...] = later_field((), ignorable=True)
+    generations: tuple[str, ...] = later_field((), ignorable=True)
+
+    @property
+    def entities(self) -> list[tuple[str, str]]:
+        """The owner's entity and those that created the owner's token, each as its ID and ``Namespace.token_id``."""
+        return [pair for pair in ((self.entity_id, self.home), *self.owner().creators) if pair[0]]
+
+    @property
+    def has_unknown_origin(self) -> bool:
+        """Whether an earlier release stored this webhook for an entity, without recording its login."""
+        return bool(self.entity_id) and not (self.generations or self.login)
 
     def check(self) -> None:
         """Validate the URL, event types, filter and signing secret. Raises InvalidRequest if one is invalid, or the URL

@@ -6,7 +6,9 @@ Events are stored before they are posted. After a restart, all remaining ones ar
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -25,10 +27,14 @@ from ...namespaces.events import Event
 from ...namespaces.namespaces import Namespaces
 from ..subscription import path_names
 from .delivery import EVENTS_PREFIX, MAX_PENDING_EVENTS, Delivery
+from .origin import with_inferred_login
 from .webhook import Webhook
+
+_log = logging.getLogger("caveau.server.webhooks")
 
 _CONFIG_PREFIX: Final = "core/webhooks/config/"
 _BATCH_SIZE: Final = 500  # events that are stored in one transaction
+_DISABLE_WAIT_SECONDS: Final = 1.0
 _FLUSH_TIMEOUT_SECONDS: Final = 5.0  # for storing the last events before the server is sealed
 
 
@@ -98,13 +104,17 @@ class Webhooks:
             path = f"{namespace.path}sys/events/webhooks/{name}"
             disable = partial(self._disable, namespace, name, webhook.id)
             delivery = Delivery(self._namespaces, namespace, path, webhook, self._http, disable)
-            delivery.task = self._tasks.spawn(self._work(delivery), path)
+            delivery.task = self._tasks.spawn(self._work(namespace, name, delivery), path)
             self._deliveries[namespace.id, name] = delivery
         self._update_subscription()
 
-    async def _work(self, delivery: Delivery) -> None:
+    async def _work(self, namespace: Namespace, name: str, delivery: Delivery) -> None:
         """Wait for ``start``, and then run a webhook's delivery loop, restarting it after errors."""
         await self._started.wait()
+        if (old := delivery.webhook).has_unknown_origin:
+            with suppress(CaveauError):  # reading the webhook warns until the next start has succeeded
+                new = await with_inferred_login(await self._namespaces.tenant(namespace), old)
+                await self._change(namespace, name, lambda stored: new if stored == old else stored)
         await tasks.retry_until_success(delivery.run, f"the webhook {delivery.name} has stopped", 60.0)
 
     def deactivate(self, namespace: Namespace, name: str) -> None:
@@ -130,27 +140,45 @@ class Webhooks:
         """Return the delivery state of a webhook. Raises NotFound if it does not exist."""
         return existing(self._deliveries.get((namespace.id, name)))
 
+    async def disable_owned_by(self, home: Namespace, entity_ids: set[str]) -> None:
+        """Disable the webhooks that these entities of ``home`` own. If that takes long, it ends in the background."""
+        owned = {key: delivery.webhook for key, delivery in self._owned_by(home, entity_ids).items()}
+
+        async def disable() -> None:
+            for (namespace_id, name), webhook in owned.items():
+                if namespace := ROOT if namespace_id == ROOT.id else self._namespaces.live.get(namespace_id):
+                    _log.warning("webhook %ssys/events/webhooks/%s was revoked", namespace.path, name)
+                    await self._disable(namespace, name, webhook.id)
+
+        if owned:
+            await asyncio.wait([self._tasks.spawn(disable(), "disable webhooks")], timeout=_DISABLE_WAIT_SECONDS)
+
     def owned_by(self, home: Namespace, entity_ids: set[str]) -> list[str]:
         """Return the full paths of the enabled webhooks that these entities of ``home`` own, in any namespace."""
+        return [delivery.name for delivery in self._owned_by(home, entity_ids).values()]
+
+    def _owned_by(self, home: Namespace, entity_ids: set[str]) -> dict[tuple[str, str], Delivery]:
         owners = {(entity_id, home.token_id) for entity_id in entity_ids}
-        return [
-            delivery.name
-            for delivery in self._deliveries.values()
-            if (webhook := delivery.webhook).enabled
-            and not owners.isdisjoint({(webhook.entity_id, webhook.home), *webhook.owner().creators})
-        ]
+        return {
+            key: delivery
+            for key, delivery in self._deliveries.items()
+            if delivery.webhook.enabled and not owners.isdisjoint(delivery.webhook.entities)
+        }
 
     async def _disable(self, namespace: Namespace, name: str, id_: str) -> None:
         """Store a webhook as disabled, unless its ID has changed in the meantime."""
+        await self._change(namespace, name, lambda old: replace(old, enabled=False) if old.id == id_ else old)
 
-        async def disable(txn: Transaction) -> None:
+    async def _change(self, namespace: Namespace, name: str, change: Callable[[Webhook], Webhook]) -> None:
+        """Apply ``change`` to a stored webhook, if it still exists."""
+
+        async def store(txn: Transaction) -> None:
             webhooks = stored_webhooks(namespace)
-            if (webhook := await webhooks.get(txn, name)) is not None and webhook.id == id_:
-                disabled = replace(webhook, enabled=False)
-                webhooks.put(txn, name, disabled)
-                txn.on_commit(lambda: self.activate(namespace, name, disabled))
+            if (old := await webhooks.get(txn, name)) is not None and (new := change(old)) != old:
+                webhooks.put(txn, name, new)
+                txn.on_commit(lambda: self.activate(namespace, name, new))
 
-        await self._store.run(disable)
+        await self._store.run(store)
 
     def _update_subscription(self) -> None:
         """Subscribe to events only while a webhook is enabled, so that none are created needlessly."""

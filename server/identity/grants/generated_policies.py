@@ -7,9 +7,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 from ....framework.records import dataclass
+from ...access.policy import Policy
 from ...access.policy.kv_grants import EDITOR, LEVELS, V2_ENDPOINTS, WRITER, KvGrant, endpoints_of, is_folder
 from ...access.policy.paths import has_wild_segment
 from ...access.policy.policies import StoredPolicy
@@ -26,6 +28,16 @@ _READ: Final = ("read", "list")
 _WRITE: Final = ("create", "read", "update", "patch", "delete", "list")
 _CUSTOM_METADATA_ONLY: Final = '  allowed_parameters = {\n    "custom_metadata" = []\n  }\n'
 _LIST_FILTER: Final = '  list_scan_response_keys_filter_path = "{{ .path }}{{ .key }}"\n'
+
+GENERATED_OPERATIONS: Final = {
+    "": _WRITE,
+    "data/": _WRITE,
+    "metadata/": (*_READ, "update"),
+    "detailed-metadata/": ("read",),
+    "delete/": ("update",),
+    "undelete/": ("update",),
+}
+"""What a generated editor policy allows on a secret, by endpoint. An editor grant allows more."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +70,15 @@ def recognize(stored: StoredPolicy, router: Router) -> GeneratedPolicy | None:
     if name_match and stored.text.startswith(_generated_text(mount, paths[0], name_match[1]).partition("\n}\n")[0]):
         return _describe(stored, mount, paths[0], name_match[1], edited=True)
     return None
+
+
+def intended_policy(stored: StoredPolicy, router: Router) -> Policy:
+    """Return a policy without the parameter constraint that the UI gave every editor, which is not meant for grants."""
+    policy = stored.policy
+    generated = recognize(stored, router) if _CUSTOM_METADATA_ONLY in stored.text else None
+    if generated is None or generated.flags:
+        return policy
+    return replace(policy, rules=tuple(replace(rule, allowed={}) for rule in policy.rules))
 
 
 def _describe(stored: StoredPolicy, mount: Mount, path: str, level: str, *, edited: bool) -> GeneratedPolicy:

@@ -1,10 +1,12 @@
 """Moves grants together with their secrets, in the transaction of ``sys/move``, and reports whose access changes.
 
-The grants of one holder follow all together or not at all, because a narrow grant can restrict a wider one.
+The grants of one holder follow all together, because a narrow grant can restrict a wider one. If they cannot, they all
+stay, and those that restrict the holder at the new path are copied there.
 """
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
@@ -12,9 +14,11 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.toolkit.kv_backend import KvBackend
 from ....storage.prefix import PrefixView
 from ...access.policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces_access
+from ...access.policy.samples import OTHER
 from ...mounts.mounts import Mount
-from .following import Relocation
-from .holders import MAX_GRANTS, Holder, authorize_granting, grant_path_problem, holders_in, may_see
+from .comparison import Comparison, Place, Transition
+from .following import lost_restriction, outermost
+from .holders import MAX_GRANTS, Holder, authorize_granting, grant_path_problem, holders_in, may_grant, may_see
 from .scope import GrantRequest
 
 _MAX_NAMED_HOLDERS: Final = 20
@@ -42,7 +46,8 @@ class GrantMove:
         self._old_uuid, self._new_uuid = source.mount.entry.uuid, target.mount.entry.uuid
         self._moved_names = {(self._old_uuid, name) for name in moved}
         self._moved_names |= {(self._new_uuid, name) for name in moved.values()}
-        self._relocation = Relocation(req, source.mount, target.mount)
+        self._old_names = sorted(moved)
+        self._comparison = Comparison(req)
         self._yielder = CooperativeYield()
         self._has_others: dict[tuple[str, str], bool] = {}  # by mount UUID and folder
         self._restriction = ""
@@ -60,10 +65,13 @@ class GrantMove:
                 await authorize_granting(self._req, holder)  # for the audit log
                 await self._req.tenant.mounts.stored_entry(self._req.root, self._target.mount)  # see ``set_grants``
                 await holder.save(self._req, grants=grants)
-            changes = await self._level_changes(before, MountGrants(grants, self._new_uuid))
+            after = MountGrants(grants, self._new_uuid)
+            changes = await self._level_changes(before, after)
             if any(reduces_access(old, new) for old, new in changes):
                 losing.append(holder)
-            if any(old and reduces_access(new, old) for old, new in changes):  # a restricting grant no longer applies
+            # A narrower grant or a policy may have restricted the holder only at the old path.
+            is_raised = any(old and reduces_access(new, old) for old, new in changes)
+            if is_raised or (any(map(all, changes)) and await self._escapes_policy(holder, before, after)):
                 gaining.append(holder)
         warnings = [
             f"The move {effect} the access granted to: {self._describe(holders)}."
@@ -83,24 +91,64 @@ class GrantMove:
             # A grant for a whole mount belongs to that mount.
             if grant.mount == self._old_uuid and grant.path and covers(source.path, grant.path)
         }
-        if not moves:
-            return grants
-        if obstacle := await self._relocation.obstacle(holder, ((old.path, new.path) for old, new in moves.items())):
-            self._restriction = self._restriction or obstacle.restriction
+        if not moves or not may_grant(self._req, holder):
             return grants
         result = {(grant.mount, grant.path): grant for grant in grants if grant not in moves}
-        for old, new in moves.items():
-            if result.setdefault((new.mount, new.path), new) != new or not await self._covers_same(old.path, new.path):
-                return grants
+        possible = [
+            new
+            for old, new in moves.items()
+            if result.setdefault((new.mount, new.path), new) == new and await self._covers_same(old.path, new.path)
+        ]
         remaining = MountGrants(result.values(), self._old_uuid)
         for old in moves:  # parents first
             # Deleted secrets are not moved. A grant that keeps a wider one from restoring them stays with them too.
             if reduces_access(remaining.level(old.path), old.level) and await self._has_restorable(source, old.path):
                 result[old.mount, old.path], remaining.levels[old.path] = old, old.level
-        if len(result) > MAX_GRANTS:
-            return grants
+        followed = tuple(result[key] for key in sorted(result))
+        if len(possible) < len(moves) or len(followed) > MAX_GRANTS or await self._widens(holder, moves, followed):
+            return self._with_restricting(grants, possible)
         self.moved_count += len(moves)
-        return tuple(result[key] for key in sorted(result))
+        return followed
+
+    async def _widens(self, holder: Holder, moves: Mapping[KvGrant, KvGrant], followed: Sequence[KvGrant]) -> bool:
+        """Return whether the grants ``followed`` would allow more than the holder has now, and record the reason."""
+        before, after = MountGrants(holder.record.grants, self._old_uuid), MountGrants(followed, self._new_uuid)
+        standing = MountGrants(holder.record.grants, self._new_uuid)
+        paths = {old.path: new.path for old, new in moves.items()}
+        changes = [
+            Transition(Place(self._source.mount, path, before), Place(self._target.mount, paths[path], after), standing)
+            for path in outermost(paths)
+        ]
+        reason = await lost_restriction(self._comparison, holder, changes)
+        self._restriction = self._restriction or reason
+        return bool(reason)
+
+    def _with_restricting(self, grants: tuple[KvGrant, ...], candidates: Sequence[KvGrant]) -> tuple[KvGrant, ...]:
+        """Add the ``candidates`` that keep a wider grant from applying to the moved secrets. They add no access."""
+        standing = MountGrants(grants, self._new_uuid)
+        unused = (new for new in candidates if new.path not in standing.levels)
+        within = [new for new in unused if not reduces_access(new.level, standing.level(new.path))]
+        if all(new.level == standing.level(new.path) for new in within) or len(grants) + len(within) > MAX_GRANTS:
+            return grants
+        return tuple(sorted([*grants, *within], key=lambda grant: (grant.mount, grant.path)))
+
+    async def _escapes_policy(self, holder: Holder, before: MountGrants, after: MountGrants) -> bool:
+        """Return whether a secret that stays shared with the holder leaves a rule that restricted the grant."""
+        source, target = self._source, self._target
+        change = Transition(
+            Place(source.mount, source.path, before),
+            Place(target.mount, target.path, after),
+            MountGrants((), self._new_uuid),
+            concerns=lambda sample: bool(before.level(sample)) and self._may_be_moved(sample),
+        )
+        return bool(await lost_restriction(self._comparison, holder, [change]))
+
+    def _may_be_moved(self, sample: str) -> bool:
+        """Return whether a sample name can stand for one of the moved secrets."""
+        prefix, other, _ = sample.partition(OTHER)
+        index = bisect_left(self._old_names, prefix)
+        following = self._old_names[index : index + 1]
+        return any(name.startswith(prefix) if other else covers(sample, name) for name in following)
 
     async def _covers_same(self, old: str, new: str) -> bool:
         """Return whether a grant for the path ``new`` covers the same secrets as one for ``old`` did."""

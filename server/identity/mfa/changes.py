@@ -4,6 +4,7 @@ A login never becomes easier without proof or permission, so ``change_factors`` 
 
 - ``ADMINISTRATOR``: the caller may administer the user's MFA.
 - ``proof.Owner`` and ``proof.ConfirmedRegistration``: the user proves a current factor, from a direct login.
+- ``EntityDeletion``: the factors disappear with their entity.
 - ``Enrollment``: a user who has no second factor sets up the first one, during a login or through an invitation.
 """
 
@@ -75,12 +76,12 @@ async def change_factors(
         identity.passkeys.replace_passkeys(view, entity_id, (*kept, *add_passkeys))
 
 
-async def remove_factors(req: FactorRequest, entity_id: str) -> None:
-    """Remove all factors of an entity, as an administrator."""
+async def remove_factors(req: FactorRequest, entity_id: str, authority: Authority[FactorRequest] | None = None) -> None:
+    """Remove all factors of an entity, by default as an administrator."""
     identity = req.tenant.identity
     keys = dict.fromkeys(await identity.mfa.keys_of(req.root, entity_id))
     passkeys = await identity.passkeys.of(req.root, entity_id)
-    await change_factors(req, entity_id, ADMINISTRATOR, keys=keys, remove_passkeys=passkeys)
+    await change_factors(req, entity_id, authority or ADMINISTRATOR, keys=keys, remove_passkeys=passkeys)
 
 
 class Administrator:
@@ -107,6 +108,16 @@ class Administrator:
 
 
 ADMINISTRATOR: Final = Administrator()
+
+
+@dataclass(frozen=True, slots=True)
+class EntityDeletion:
+    """The caller needs the permission only for the ``effect`` on the logins that outlive the entity."""
+
+    effect: Change
+
+    async def authorize(self, req: FactorRequest, change: Change) -> None:
+        await ADMINISTRATOR.authorize(req, self.effect)
 
 
 @dataclass(frozen=True, slots=True)

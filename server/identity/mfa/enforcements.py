@@ -79,7 +79,8 @@ async def _check_targets(
 ) -> None:
     """Raise InvalidRequest if ``updates`` names an auth mount, auth method type, group or entity that does not exist.
 
-    The ``old`` auth mounts and types can stay, because a disabled mount may be restored.
+    The targets of ``old`` can stay, so that what was read can always be written back. The ID of a merged entity stands
+    for the entity that it was merged into.
     """
     identity = req.tenant.identity
     mounts = [mount.entry for mount in req.tenant.router if mount.entry.table == "auth"]
@@ -93,10 +94,10 @@ async def _check_targets(
     if not types.issuperset(updates.get("auth_method_types", ())):
         raise InvalidRequest("one of the auth method types provided is invalid")
     for id_ in updates.get("identity_group_ids", ()):
-        if await identity.groups.get(req.root, id_) is None:
+        if id_ not in old.identity_group_ids and await identity.groups.get(req.root, id_) is None:
             raise InvalidRequest("one of the provided group ids doesn't exist")
     for id_ in updates.get("identity_entity_ids", ()):
-        if await identity.entities.get(req.root, id_) is None:
+        if id_ not in old.identity_entity_ids and await identity.profile(req.root, id_) is None:
             raise InvalidRequest("one of the provided entity ids doesn't exist")
 
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
 
-from ....framework.clock import Clock
+from ....framework.clock import Clock, Moment, is_from_future
 from ....framework.records import dataclass
 from ....framework.storage import View
 from ....storage.store import Store
@@ -41,9 +41,14 @@ class Proof:
             if self.recovery_hash in stored.recovery_hashes:
                 unused = tuple(other for other in stored.recovery_hashes if other != self.recovery_hash)
                 return replace(stored, recovery_hashes=unused)
-            if self.counter > stored.used:
+            if _is_unused(self.counter, stored):
                 return replace(stored, used=self.counter)
         raise MfaFailed("code already used")
+
+
+def _is_unused(counter: int, secret: Secret) -> bool:
+    """Return whether a code is newer than the last used one, unless that was used while the clock was ahead."""
+    return counter > secret.used or is_from_future(secret.used * secret.totp.period, counter * secret.totp.period)
 
 
 class FactorState:
@@ -51,8 +56,8 @@ class FactorState:
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
-        # Maps (method ID, entity ID) to the number of attempts and the time at which the counter expires.
-        self.attempts: dict[tuple[str, str], tuple[int, float]] = {}
+        # Maps (method ID, entity ID) to the number of attempts, the last one, and for how long they count.
+        self.attempts: dict[tuple[str, str], tuple[int, Moment, int]] = {}
         self.in_flight: set[tuple[str, str]] = set()
 
     def verify_code(self, method_id: str, settings: TotpSettings, entity_id: str, secret: Secret, code: str) -> Proof:
@@ -68,7 +73,7 @@ class FactorState:
             raise MfaFailed("your second factor is a passkey: log in to the web UI, or enter an unused recovery code")
         elif (counter := secret.totp.match(code, self.clock.time())) is None:
             raise MfaFailed(_INVALID_CREDENTIALS_MESSAGE)
-        elif counter <= secret.used:
+        elif not _is_unused(counter, secret):
             raise MfaFailed(f"code already used; new code is available in {secret.totp.period} seconds")
         else:
             proof = Proof(secret, counter)
@@ -86,18 +91,18 @@ class FactorState:
 
     def count_attempt(self, key: tuple[str, str], limit: int, period: int) -> None:
         """Count a validation attempt. Raises MfaFailed if the limit has been reached."""
-        now = self.clock.time()
+        now, age_of = self.clock.moment(), self.clock.age_of
         if len(self.attempts) > _PRUNE_THRESHOLD:
-            self.attempts = {other: entry for other, entry in self.attempts.items() if entry[1] > now}
-        count, expires = self.attempts.get(key, (0, 0.0))
-        if expires <= now:
+            self.attempts = {other: entry for other, entry in self.attempts.items() if age_of(entry[1]) < entry[2]}
+        count, last, window = self.attempts.get(key, (0, now, 0))
+        if age_of(last) >= window:
             count = 0
         if count >= limit:
             raise MfaFailed(
                 f"maximum TOTP validation attempts {count + 1} exceeded the allowed attempts {limit}. "
                 f"Please try again in {period} seconds"
             )
-        self.attempts[key] = count + 1, now + period
+        self.attempts[key] = count + 1, now, period
 
 
 @dataclass(slots=True)

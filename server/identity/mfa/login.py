@@ -47,9 +47,9 @@ class PendingLogin:
     """A login that has passed its first factor and awaits MFA validation.
 
     ``path`` is the request path, and ``relative_path`` the part after the mount. ``role`` is the login role, if a quota
-    needs it. ``expires`` is in seconds since the epoch. ``enrolling`` holds the TOTP keys that were generated for this
+    needs it. ``expires`` is a monotonic time. ``enrolling`` holds the TOTP keys that were generated for this
     login, by method ID. They are stored when the login completes. ``passkey_verified`` is true if the first factor
-    was a passkey.
+    was a passkey. ``generation`` is that of the entity's pending logins, which a revocation changes.
     """
 
     id: str
@@ -63,6 +63,7 @@ class PendingLogin:
     expires: float
     warnings: Sequence[str]
     passkey_verified: bool
+    generation: str
     enrolling: dict[str, Secret] = field(default_factory=dict, repr=False)
 
     @property
@@ -87,7 +88,6 @@ class LoginMfa:
         self._enforcer = enforcer
         self._clock = clock
         self._pending: dict[str, PendingLogin] = {}
-        self._verifying: dict[str, PendingLogin] = {}  # logins whose factors are being verified right now
         self.factors = FactorState(clock)
 
     async def begin(
@@ -121,21 +121,19 @@ class LoginMfa:
             auth,
             "" if profile is None else profile.id,
             role,
-            self._clock.time() + PENDING_LOGIN_TTL_SECONDS,
+            self._clock.monotonic() + PENDING_LOGIN_TTL_SECONDS,
             response.warnings,
             passkey_verified,
+            "" if profile is None else await req.tenant.identity.login_generations.current(req.root, profile.id),
         )
         if credentials := _parse_mfa_headers(req.logical_request.headers):
             response.auth, response.bare = None, True  # there is nothing to wrap until there is a token
 
             async def finish() -> None:
-                self._verifying[pending.id] = pending
                 try:
                     await self._complete_login(req, response, pending, credentials)
                 except MfaFailed:
                     raise PermissionDenied from None
-                finally:
-                    self._verifying.pop(pending.id, None)
 
             req.after_commit.append(finish)
             return
@@ -191,7 +189,7 @@ class LoginMfa:
 
     def _add_pending(self, pending: PendingLogin) -> None:
         """Store a pending login, after removing expired ones and evicting the oldest if a limit is reached."""
-        now = self._clock.time()
+        now = self._clock.monotonic()
         for id_ in [id_ for id_, other in self._pending.items() if other.expires <= now]:
             del self._pending[id_]
         same_client = [id_ for id_, other in self._pending.items() if other.client == pending.client]
@@ -201,18 +199,17 @@ class LoginMfa:
             del self._pending[next(iter(self._pending))]
         self._pending[pending.id] = pending
 
-    def discard(self, entity_ids: set[str]) -> None:
-        """Discard the pending logins of these entities, including those whose factors are being verified."""
-        for logins in (self._pending, self._verifying):
-            for id_ in [id_ for id_, pending in logins.items() if pending.entity_id in entity_ids]:
-                del logins[id_]
-
-    def _get_pending(self, req: MfaLoginRequest, request_id: str) -> PendingLogin:
-        """Return a pending login. Raises InvalidRequest if it is unknown, has expired, or belongs to another
+    async def _get_pending(self, req: MfaLoginRequest, request_id: str) -> PendingLogin:
+        """Return a pending login. Raises InvalidRequest if it is unknown, expired or revoked, or belongs to another
         namespace.
         """
         pending = self._pending.get(request_id)
-        if pending is None or pending.expires <= self._clock.time() or pending.namespace.id != req.tenant.namespace.id:
+        if (
+            pending is None
+            or pending.expires <= self._clock.monotonic()
+            or pending.namespace.id != req.tenant.namespace.id
+            or await _is_revoked(req, req.root, pending)
+        ):
             raise InvalidRequest("invalid request ID")
         return pending
 
@@ -222,7 +219,7 @@ class LoginMfa:
         Raises InvalidRequest if the request ID is invalid, and PermissionDenied if the user may not enroll in this
         method.
         """
-        pending = self._get_pending(req, request_id)
+        pending = await self._get_pending(req, request_id)
         profile = await req.tenant.enabled_profile(pending.entity_id, req.root)
         authenticator = (await enrollable_at_login(req.tenant, req.root, pending.mount, profile)).get(method_id)
         if authenticator is None:
@@ -232,27 +229,23 @@ class LoginMfa:
         pending.enrolling[method_id] = Secret(totp, recovery_hashes=hashes)
         return response
 
-    def validate(self, req: MfaLoginRequest, request_id: str, credentials: Credentials) -> Response:
+    async def validate(self, req: MfaLoginRequest, request_id: str, credentials: Credentials) -> Response:
         """Verify ``credentials`` and complete a pending login, after ``req`` commits. Raises InvalidRequest if the
         request ID is invalid.
         """
-        pending = self._get_pending(req, request_id)
+        pending = await self._get_pending(req, request_id)
         response = Response(warnings=pending.warnings, bare=True)
 
         async def finish() -> None:
             if self._pending.pop(request_id, None) is None:  # only one of several concurrent requests succeeds
                 raise InvalidRequest("invalid request ID")
-            self._verifying[request_id] = pending
             try:
                 await self._complete_login(req, response, pending, credentials)
             except BaseException as error:
-                if request_id in self._verifying:  # otherwise it was discarded in the meantime
-                    self._pending[request_id] = pending
+                self._pending[request_id] = pending
                 if isinstance(error, MfaFailed):
                     raise PermissionDenied(str(error)) from None
                 raise
-            finally:
-                self._verifying.pop(request_id, None)
 
         req.after_commit.append(finish)
         return response
@@ -285,12 +278,12 @@ class LoginMfa:
                         raise MfaFailed("the passkey has been removed")
                     matching = tenant.mfa.matching_enforcements(tenant.namespace, mount, profile)
                     await close_enrollment(tenant, txn, profile, matching)
+            if await _is_revoked(req, txn, pending):
+                raise PermissionDenied
             if tenant.quotas.limits_leases:
                 await enforce_lease_quota(login_req)
             issued = Response(warnings=response.warnings)
             await issue_login_token(login_req, issued, pending.auth, profile, pending.role, pending.path)
-            if pending.id not in self._verifying:  # the user's sessions were revoked in the meantime
-                raise PermissionDenied
             if request.wrap_ttl and has_content(issued):
                 return await wrap(tenant, txn, issued, request.path, request.wrap_ttl, request.id)
             return issued
@@ -335,6 +328,15 @@ class LoginMfa:
             else:
                 raise MfaFailed(_failure_message(enforcement, failures, missing))
         return verifier.proofs, passkey
+
+
+async def _is_revoked(req: MfaLoginRequest, view: ReadView, pending: PendingLogin) -> bool:
+    """Return whether the entity of a pending login was deleted or merged, or its pending logins were revoked."""
+    identity, entity_id = req.tenant.identity, pending.entity_id
+    return bool(entity_id) and (
+        await identity.entities.get(view, entity_id) is None
+        or await identity.login_generations.current(view, entity_id) != pending.generation
+    )
 
 
 def _failure_message(enforcement: Enforcement, failures: Sequence[str], missing: Sequence[str]) -> str:

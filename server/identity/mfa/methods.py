@@ -194,7 +194,7 @@ class MethodRoutes(Engine):
             raise InvalidRequest("the key must be in base32")
         return await _generate_key(req, p.method_id, p.entity_id, ADMINISTRATOR, key=p.key)
 
-    @update("mfa/method/totp/admin-destroy")
+    @update("mfa/method/totp/admin-destroy", restricts=True)
     async def admin_destroy_totp(self, req: ProofRequest, p: AdminParams) -> None:
         """Delete an entity's TOTP key and recovery codes, so that a new key can be generated."""
         method, _, entity_id = await _resolve_method_and_entity(req, p.method_id, p.entity_id, "missing entity ID")

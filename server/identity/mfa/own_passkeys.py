@@ -49,7 +49,7 @@ class RequireParams(ProofParams):
 
 
 class OwnPasskeyRoutes(Engine):
-    @read("mfa/self/passkeys", any_token=True, node="active")
+    @read("mfa/self/passkeys", any_token=True, own_account=True, node="active")
     async def read_own_passkeys(self, req: ProofRequest, p: NoParams) -> dict[str, Any]:
         """List the caller's passkeys, and report whether the caller can change them."""
         profile = await caller_profile(req)
@@ -64,7 +64,7 @@ class OwnPasskeyRoutes(Engine):
             "unavailable_reason": _unavailable_reason(req, profile, mount),
         }
 
-    @update("mfa/self/passkeys/challenge", any_token=True, writes=False, node="active")
+    @update("mfa/self/passkeys/challenge", any_token=True, own_account=True, writes=False, node="active")
     async def challenge_own_passkeys(self, req: ProofRequest, p: NoParams) -> dict[str, Any]:
         """Return the options for navigator.credentials.get, whose result is the current_passkey of one request."""
         passkeys = await usable_passkeys(req.tenant, req.root, (await _require_caller(req)).profile)
@@ -72,7 +72,7 @@ class OwnPasskeyRoutes(Engine):
             raise InvalidRequest("you have no passkey")
         return await ceremonies.request_options(req, proof_purpose(req), passkeys)
 
-    @update("mfa/self/passkeys/options", any_token=True)
+    @update("mfa/self/passkeys/options", any_token=True, own_account=True)
     async def prepare_own_passkey(self, req: ProofRequest, p: ProofParams) -> dict[str, Any]:
         """Check the caller's identity, and return the options for navigator.credentials.create.
 
@@ -95,7 +95,7 @@ class OwnPasskeyRoutes(Engine):
         purpose = await caller.registration_purpose(req)
         return await ceremonies.creation_options(req, purpose, profile.id, name, excluded, strict=False)
 
-    @update("mfa/self/passkeys/add", any_token=True)
+    @update("mfa/self/passkeys/add", any_token=True, own_account=True)
     async def add_own_passkey(self, req: ProofRequest, p: AddParams) -> dict[str, Any]:
         """Add the passkey that was created with the options from identity/mfa/self/passkeys/options."""
         caller = await _require_caller(req)
@@ -113,7 +113,7 @@ class OwnPasskeyRoutes(Engine):
         await close_enrollment(req.tenant, req.root, profile, caller.status.enforcements)
         return await _format_passkey(req, profile, passkey)
 
-    @update("mfa/self/passkeys/remove", any_token=True)
+    @update("mfa/self/passkeys/remove", any_token=True, own_account=True)
     async def remove_own_passkey(self, req: ProofRequest, p: RemoveParams) -> None:
         """Check the caller's identity, and remove one of the caller's passkeys."""
         caller = await _require_caller(req)
@@ -129,7 +129,7 @@ class OwnPasskeyRoutes(Engine):
                 raise InvalidRequest("this passkey is your only way to log in; add another one before you remove it")
         await change_factors(req, caller.profile.id, Owner(p, p.password), remove_passkeys=removed)
 
-    @update("mfa/self/passkeys/require", any_token=True)
+    @update("mfa/self/passkeys/require", any_token=True, own_account=True)
     async def require_own_passkey(self, req: ProofRequest, p: RequireParams) -> dict[str, Any]:
         """Turn on two-factor authentication with the caller's passkeys instead of an app. Returns recovery codes."""
         caller = await _require_caller(req)

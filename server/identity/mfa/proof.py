@@ -8,14 +8,15 @@ from dataclasses import field, replace
 from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ....framework import Field, NoParams, Params
-from ....framework.errors import InvalidCredentials, InvalidRequest
+from ....framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied
 from ....framework.records import dataclass
 from ....framework.wire import MAP
 from ...access.logins.logins import attempt_login
 from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Mount
 from ..passkeys import ceremonies
-from ..passkeys.accounts import Account, account_on, bound_account
+from ..passkeys.accounts import Account, account_on, bound_account, logs_in_only_with_passkeys
 from ..records import Profile
 from .changes import Change
 from .records import PASSKEY_METHOD_ID, Enforcement
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 NOT_A_DIRECT_LOGIN: Final = (
     "only a token issued at login can change your second factors, not child tokens or batch tokens"
 )
+_SELF_SERVICE_PATH: Final = "identity/mfa/self"
+_PASSKEY_REQUIRED: Final = "current_passkey is required: confirm this change with a passkey in the web UI"
 _RECENT_LOGIN_SECONDS: Final = 300
 _MAX_WRONG_CODES: Final = 10  # consecutive wrong values of current_code
 _LOCKOUT_SECONDS: Final = 3600
@@ -119,6 +122,7 @@ class Owner:
     async def authorize(self, req: ProofRequest, change: Change) -> None:
         user, methods = await logged_in_user(req), change.added | change.removed
         assert user.profile.id == change.entity_id
+        _check_self_service_allowed(req)
         status, passkey = user.status, None
         if self.proof.current_passkey:
             assertion = await ceremonies.parse_assertion(self.proof.current_passkey)
@@ -139,13 +143,16 @@ class Owner:
             if status.external_ids & rule.factor_ids:
                 _require_recent_login(req, user, rule)
             elif PASSKEY_METHOD_ID in status.held & rule.factor_ids:
-                raise InvalidRequest("current_passkey is required: confirm this change with a passkey in the web UI")
+                raise InvalidRequest(_PASSKEY_REQUIRED)
             elif status.held & rule.factor_ids:
                 raise InvalidRequest("this change needs codes from several authenticators; ask an administrator")
             elif PASSKEY_METHOD_ID in methods.intersection(rule.mfa_method_ids):
                 _require_recent_login(req, user, rule)
         if PASSKEY_METHOD_ID in methods and user.account is None and not proven:
             _require_recent_login(req, user)  # in place of the password
+        # No enforcement has to name the passkeys of such a user: each login has proved one.
+        if status.passkeys and not proven and await logs_in_only_with_passkeys(req.tenant, req.root, user.profile):
+            raise InvalidRequest(_PASSKEY_REQUIRED)
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +165,18 @@ class ConfirmedRegistration:
         user = await logged_in_user(req)
         assert change == Change(user.profile.id, added=frozenset({PASSKEY_METHOD_ID}))
         ceremonies.use_challenge(req, self.challenge, await user.registration_purpose(req))
+
+
+def _check_self_service_allowed(req: ProofRequest) -> None:
+    """Raise PermissionDenied if the request bypasses a rule that is written for self-service and blocks it.
+
+    A broader rule does not count, because Vault's way to let users enroll is to deny identity/* and allow only
+    totp/generate.
+    """
+    if not (req.mount.point + req.path).startswith(_SELF_SERVICE_PATH):
+        decision = Subrequests(req).decision("update", f"{_SELF_SERVICE_PATH}/enable")
+        if decision is not None and not decision.allowed and "/self" in decision.path:
+            raise PermissionDenied(f"permission denied: a policy blocks {_SELF_SERVICE_PATH}/ for this account")
 
 
 def _enforcements_to_prove(status: TwoFactorStatus, methods: frozenset[str]) -> list[Enforcement]:
@@ -224,5 +243,5 @@ def _require_recent_login(req: ProofRequest, user: User, rule: Enforcement | Non
     at_login = req.tenant.mfa.matching_enforcements(req.tenant.namespace, user.mount, user.profile)
     if rule is not None and rule not in at_login:
         raise InvalidRequest("to make this change, log in with the auth method for which an administrator requires MFA")
-    if req.caller.creation_time + _RECENT_LOGIN_SECONDS < req.tenant.clock.time():
+    if abs(req.tenant.clock.time() - req.caller.creation_time) > _RECENT_LOGIN_SECONDS:
         raise InvalidRequest("log in again, and then make this change within five minutes")

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from ...mounts.layout import Namespace
     from ...mounts.mounts import StoredMounts
     from ..directory import Directory, GroupStore
+    from ..generations import Generations
     from ..records import Entity, Profile
     from .enforcer import MfaEnforcer
     from .store import MfaStore
@@ -24,6 +25,7 @@ class FactorRecords(PasskeyRecords, Protocol):
     mfa: MfaStore
     entities: Directory[Entity]
     groups: GroupStore
+    login_generations: Generations
 
     async def profile(self, view: ReadView, entity_id: str) -> Profile | None: ...
 

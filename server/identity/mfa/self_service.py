@@ -75,7 +75,7 @@ class RequireParams(Params):
 class SelfServiceRoutes(Engine):
     # Only the active node has up-to-date enforcements in memory, so it also serves the read-only routes.
 
-    @read("mfa/self/status", any_token=True, node="active")
+    @read("mfa/self/status", any_token=True, own_account=True, node="active")
     async def read_own_two_factor(self, req: ProofRequest, p: NoParams) -> dict[str, Any]:
         """Read whether two-factor authentication is on for the caller, and whether the caller can change that."""
         profile = await caller_profile(req)
@@ -84,7 +84,7 @@ class SelfServiceRoutes(Engine):
         reason = await _unavailable_reason(req, profile, status, authenticator)
         return await _format_status(req, profile, status) | {"available": not reason, "unavailable_reason": reason}
 
-    @update("mfa/self/generate", any_token=True, writes=False, node="active")
+    @update("mfa/self/generate", any_token=True, own_account=True, writes=False, node="active")
     async def generate_own_two_factor(self, req: ProofRequest, p: NoParams) -> Response:
         """Generate a TOTP key for the caller. It has no effect until it is sent to identity/mfa/self/enable.
 
@@ -95,7 +95,7 @@ class SelfServiceRoutes(Engine):
         response.data.update(await req.tenant.identity.passkeys.wire(req.root, user.profile.id))
         return response
 
-    @update("mfa/self/enable", any_token=True)
+    @update("mfa/self/enable", any_token=True, own_account=True)
     async def enable_own_two_factor(self, req: ProofRequest, p: EnableParams) -> dict[str, Any]:
         """Turn on two-factor authentication for the caller, or replace the authenticator. Returns new recovery codes.
 
@@ -110,13 +110,13 @@ class SelfServiceRoutes(Engine):
         method_id = authenticator.method_id if authenticator.secret else await provision(req)
         return await save_with_recovery_codes(req, user, Owner(p, p.password), method_id, secret, passkeys)
 
-    @update("mfa/self/recovery-codes", any_token=True)
+    @update("mfa/self/recovery-codes", any_token=True, own_account=True)
     async def renew_own_recovery_codes(self, req: ProofRequest, p: FactorProof) -> dict[str, Any]:
         """Replace the caller's recovery codes with new ones, which are returned only once."""
         user, authenticator = await require_manageable(req)
         return await save_with_recovery_codes(req, user, Owner(p), authenticator.method_id, _current_key(authenticator))
 
-    @update("mfa/self/disable", any_token=True)
+    @update("mfa/self/disable", any_token=True, own_account=True)
     async def disable_own_two_factor(self, req: ProofRequest, p: FactorProof) -> None:
         """Turn off two-factor authentication for the caller, unless an enforcement requires it."""
         user, authenticator = await require_manageable(req)

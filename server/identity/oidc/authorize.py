@@ -23,7 +23,14 @@ from . import signing
 from .assignments import AssignmentRoutes
 from .base import OAuthError
 from .clients import PUBLIC
-from .parameters import CHALLENGE_METHODS, RESPONSE_MODES, UNSUPPORTED_PARAMETERS, AuthorizeParams, parse_claims
+from .parameters import (
+    CHALLENGE_METHODS,
+    RESPONSE_MODES,
+    UNSUPPORTED_PARAMETERS,
+    UNSUPPORTED_RESPONSE_MODE,
+    AuthorizeParams,
+    parse_claims,
+)
 from .providers import ProviderRoutes, provider_issuer
 from .records import Client, Code, Provider
 from .request import OidcRequest
@@ -77,7 +84,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         for name in UNSUPPORTED_PARAMETERS:
             if getattr(p, name):
                 raise OAuthError(f"{name}_not_supported", f"{name} parameter is not supported")
-        if p.response_mode not in ("", *RESPONSE_MODES):
+        if UNSUPPORTED_RESPONSE_MODE.fullmatch(p.response_mode):
             raise OAuthError("invalid_request", f"response_mode must be one of {', '.join(RESPONSE_MODES)}")
         provider = await self.oidc.providers.get(req.storage, p.name)
         if provider is None:
@@ -178,8 +185,11 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
 def _is_expected_user(p: AuthorizeParams, subjects: list[list[object]], identity: Profile) -> bool:
     """Return whether the user is the one whom ``id_token_hint`` and ``claims`` name, if any (section 3.1.2.2)."""
     # The hint can only prevent a login, so its signature does not matter.
-    hinted = signing.unverified_claim(p.id_token_hint, "sub") if p.id_token_hint else None
-    return hinted in (None, identity.id) and all(identity.id in accepted for accepted in subjects)
+    issuer, subject = (signing.unverified_claim(p.id_token_hint, name) for name in ("iss", "sub"))
+    # Text that is no ID token, or one from another product, names none of our users. That is a reason to fail only
+    # without any interaction, where the client relies on the hint alone to keep the user from changing unnoticed.
+    has_hint = "/identity/oidc/provider/" in issuer or (p.id_token_hint and "none" in p.prompt.split())
+    return (not has_hint or subject == identity.id) and all(identity.id in accepted for accepted in subjects)
 
 
 def _check_interaction(req: OidcRequest, p: AuthorizeParams, login: TokenEntry, is_expected_user: bool) -> None:
@@ -192,7 +202,7 @@ def _check_interaction(req: OidcRequest, p: AuthorizeParams, login: TokenEntry, 
     just_logged_in = is_login_after_challenge(req, _request_identity(p), p.login_challenge, login)
     if "login" in prompts and not just_logged_in:
         raise OAuthError("login_required", "active re-authentication is required by prompt=login")
-    is_too_old = not p.max_age or req.tenant.clock.time() - int(login.creation_time) > p.max_age
+    is_too_old = not p.max_age or abs(req.tenant.clock.time() - int(login.creation_time)) > p.max_age
     if "max_age" in p.given and is_too_old and not just_logged_in:
         error = "login_required" if "none" in prompts else "max_age_violation"
         raise OAuthError(error, "active re-authentication is required by max_age")

@@ -14,7 +14,6 @@ from ....framework import Field, View, delete, update
 from ....framework.errors import InvalidRequest
 from ....framework.toolkit.folder import Folder
 from ....framework.wire import SECONDS
-from ...access.expiry.expiry_index import is_due
 from . import signing
 from .base import Name, OidcEngine, check_unused
 from .records import Key
@@ -57,7 +56,9 @@ class KeyRoutes(OidcEngine):
         if key.signing is None:
             key = await _generate_missing_pairs(key)
         elif key.algorithm != old.algorithm:
-            key = await _generate_missing_pairs(_retire_signing_pair(key, now + key.verification_ttl, now))
+            key = await _generate_missing_pairs(
+                _retire_signing_pair(key, now + key.verification_ttl, self.clock.earliest())
+            )
         due = now + key.rotation_period
         self._save_key(req, p.name, old, replace(key, next_rotation=min(key.next_rotation or due, due)))
 
@@ -97,7 +98,7 @@ class KeyRoutes(OidcEngine):
     async def rotate_if_due(self, view: View, name: str) -> float:
         """Rotate a key if it is due. Returns the time of its next rotation, or 0 if it was not due."""
         key = await self.oidc.keys.get(view, name)
-        if key is None or not is_due(key.next_rotation, self.clock.time()):
+        if key is None or not self.clock.is_due(key.next_rotation):
             return 0
         key = await self._rotate_key(key, key.verification_ttl)
         self.oidc.keys.put(view, name, key)
@@ -109,7 +110,10 @@ class KeyRoutes(OidcEngine):
         """
         now = self.clock.time()
         if key.signing is not None:  # the default key has no pairs before its first use
-            key = _retire_signing_pair(key, now + verification_ttl, now, key.following)
+            earliest = self.clock.earliest()  # a key that is withdrawn at once must not return after a correction
+            key = _retire_signing_pair(
+                key, now + verification_ttl if verification_ttl else earliest, earliest, key.following
+            )
         return replace(await _generate_missing_pairs(key), next_rotation=now + key.rotation_period)
 
     def _save_key(self, req: OidcRequest, name: str, old: Key, key: Key) -> None:

@@ -17,6 +17,7 @@ from ....framework.errors import InvalidRequest, existing
 from ....framework.formats.redirect_uris import is_allowed_redirect
 from . import signing
 from .base import Name, oidc_url
+from .parameters import REPEATABLE
 from .providers import ProviderRoutes, provider_issuer
 from .records import Client, Provider
 from .request import OidcRequest
@@ -35,8 +36,8 @@ class LogoutParams(RedirectParams):
         str, Field("An ID token that the client received for the user. It may have expired.", sensitive=True)
     ] = ""
     state: Annotated[str, Field("Opaque value that is returned to the client unchanged.")] = ""
-    logout_hint: Annotated[str, Field("The user to log out. A browser has only one session to choose from.")] = ""
-    ui_locales: Annotated[str, Field("Preferred languages of the logout page, which is always in English.")] = ""
+    logout_hint: Annotated[str, Field("The user to log out. A browser has only one session.", REPEATABLE)] = ""
+    ui_locales: Annotated[str, Field("Preferred languages of the logout page, which is in English.", REPEATABLE)] = ""
 
 
 class LogoutCheckParams(RedirectParams):

@@ -1,33 +1,47 @@
 """The parameters of an authorization request (OpenID Connect Core 1.0, sections 3.1.2.1, 5.2, 5.5, 6 and 7.2.1).
 
-Every parameter that the specification defines is declared here. Others are ignored, as RFC 6749 requires.
+Unknown parameters are ignored, as RFC 6749 requires. So is an optional parameter whose value asks for nothing, such as
+the text "undefined" that a script sends for a variable that is not set.
 """
 
 from __future__ import annotations
 
+import re
 from contextlib import suppress
 from typing import Annotated, Any, Final, NamedTuple
 
 from ....framework import Field
 from ....framework.formats import jsontext
-from ....framework.wire import ANY
+from ....framework.wire import ANY, STRING, Wire
 from .base import Name, OAuthError
 
 RESPONSE_MODES: Final = ("query", "fragment", "form_post")
 PROMPTS: Final = ("none", "login", "consent", "select_account")
 CHALLENGE_METHODS: Final = ("plain", "S256")
-UNSUPPORTED_PARAMETERS: Final = ("request", "request_uri", "registration")
+UNSUPPORTED_PARAMETERS: Final = ("request", "request_uri")
 """The specification defines the error ``NAME_not_supported`` for each of these."""
+UNSUPPORTED_RESPONSE_MODE: Final = re.compile(r"web_message|(\w+\.)?jwt")
+"""Other specifications define these modes. Any other unknown value means the default."""
 _MAX_CLAIMS_LENGTH: Final = 8192
+
+
+def _last_text(raw: object) -> str:
+    last = raw[-1] if isinstance(raw, list) and raw else raw
+    return last if isinstance(last, str) else ""
+
+
+REPEATABLE: Final = Wire("string", STRING.schema, _last_text, str)
+"""A parameter whose last value counts. Applications add theirs to a configured URL, which may already have one. This
+is not for parameters that tie the response to its request, such as ``state``: an injected value would replace them."""
 
 
 class AuthorizeParams(Name):
     client_id: Annotated[str, Field("ID of the client.")] = ""
-    scope: Annotated[str, Field("Scopes, separated by spaces; must include openid.")] = ""
+    scope: Annotated[str, Field("Scopes, separated by spaces; must include openid.", REPEATABLE)] = ""
     redirect_uri: Annotated[str, Field("Where to redirect the user.")] = ""
     response_type: Annotated[str, Field("The type of response; must be code.")] = ""
     response_mode: Annotated[
-        str, Field("How the web UI passes the response to the client: query, fragment or form_post.")
+        str, Field("How the web UI passes the response to the client: query, fragment or form_post.", REPEATABLE)
     ] = ""
     state: Annotated[str, Field("Opaque value that is returned to the client unchanged.")] = ""
     nonce: Annotated[str, Field("Value for the nonce claim in the ID token.")] = ""
@@ -38,18 +52,18 @@ class AuthorizeParams(Name):
     ] = "plain"
     request: Annotated[str, Field("Not supported.")] = ""
     request_uri: Annotated[str, Field("Not supported.")] = ""
-    registration: Annotated[str, Field("Not supported.")] = ""
+    registration: Annotated[str, Field("Ignored, because clients are registered in advance.")] = ""
     claims: Annotated[Any, Field(
         "Requirements for the ID token, as JSON: values for sub, or auth_time. An essential acr is rejected. All "
         "other claims are selected by scope.", ANY,
     )] = None  # fmt: skip
-    login_hint: Annotated[str, Field("Username that the login page suggests.")] = ""
-    display: Annotated[str, Field("Preferred layout. The login page adapts to every window and device.")] = ""
-    ui_locales: Annotated[str, Field("Preferred languages of the login page, which is always in English.")] = ""
-    claims_locales: Annotated[str, Field("Preferred languages of the claims, which each have only one value.")] = ""
-    acr_values: Annotated[str, Field("Preferred authentication classes. ID tokens have no acr claim.")] = ""
+    login_hint: Annotated[str, Field("Username that the login page suggests.", REPEATABLE)] = ""
+    display: Annotated[str, Field("Preferred layout. The login page adapts to every device.", REPEATABLE)] = ""
+    ui_locales: Annotated[str, Field("Preferred languages of the login page, which is in English.", REPEATABLE)] = ""
+    claims_locales: Annotated[str, Field("Preferred languages of the claims, which have only one.", REPEATABLE)] = ""
+    acr_values: Annotated[str, Field("Preferred authentication classes. ID tokens have no acr claim.", REPEATABLE)] = ""
     prompt: Annotated[
-        str, Field("Required interactions, separated by spaces: login, consent or select_account. Or none.")
+        str, Field("Required interactions, separated by spaces: login, consent or select_account. Or none.", REPEATABLE)
     ] = ""
     id_token_hint: Annotated[str, Field("An ID token of the user who must be logged in.", sensitive=True)] = ""
     login_challenge: Annotated[str, Field(
@@ -69,13 +83,15 @@ class Requirements(NamedTuple):
 
 
 def parse_claims(request: object) -> Requirements:
-    """Parse ``claims``, an object or its JSON text. Raises OAuthError if it is malformed or cannot be satisfied.
+    """Parse ``claims``, an object or its JSON text. Raises OAuthError if it is too long or cannot be satisfied.
 
     The user's own claims are not selected here: the client receives those of its scopes, which section 5.5.1 allows.
     """
-    if isinstance(request, str) and len(request) <= _MAX_CLAIMS_LENGTH:
-        with suppress(ValueError):  # the text is rejected below
-            request = jsontext.loads(request.encode() or b"{}")
+    if text := _last_text(request):
+        if len(text) > _MAX_CLAIMS_LENGTH:
+            raise OAuthError("invalid_request", f"claims must not exceed {_MAX_CLAIMS_LENGTH} characters")
+        with suppress(ValueError):
+            request = jsontext.loads(text.encode())
     claims = _json_object(_json_object(request).get("id_token"))
     acr = _json_object(claims.get("acr"))
     if acr.get("essential") and (acr.get("values") or acr.get("value")):  # section 5.5.1.1
@@ -85,16 +101,12 @@ def parse_claims(request: object) -> Requirements:
 
 def _requested_values(claim: object) -> list[list[object]]:
     """Return a list of accepted values for each of the members ``value`` and ``values`` that a claim has."""
-    members = _json_object(claim)
+    members = {"value": claim} if isinstance(claim, str) else _json_object(claim)
     value, values = members.get("value"), members.get("values")
     accepted = [] if value is None else [[value]]
     return accepted if values is None else [*accepted, values if isinstance(values, list) else [values]]
 
 
 def _json_object(value: object) -> dict[str, Any]:
-    """Return a member of the ``claims`` parameter. PHP encodes an empty object as ``[]``, so that is accepted too."""
-    if value is None or value == []:
-        return {}
-    if not isinstance(value, dict):
-        raise OAuthError("invalid_request", f"claims must be a JSON object of at most {_MAX_CLAIMS_LENGTH} characters")
-    return value
+    """Return a member of the ``claims`` parameter. Anything other than an object asks for nothing."""
+    return value if isinstance(value, dict) else {}

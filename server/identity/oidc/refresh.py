@@ -14,6 +14,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, Protocol, runtime_checkable
 
+from ....framework.clock import is_from_future
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.storage import ReadView
 from ....storage.prefix import PrefixView
@@ -35,8 +36,8 @@ _INVALID_MESSAGE: Final = "refresh token is invalid, expired or revoked"
 class StoresAccounts(Protocol):
     """An auth method that stores the users or roles with which clients log in."""
 
-    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
-        """Identify the user or role of a token by its ``Auth.internal``. The result contains no secret."""
+    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+        """Identify the user or role of a token by these fields of its ``Auth``. The result contains no secret."""
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         """Return whether the user or role that ``login_account`` has identified still exists."""
@@ -72,6 +73,9 @@ async def issue(req: OidcRequest, client: Client, code: Code, identity: Profile)
     engine, user = match[0].engine, account_on(match[0], identity)
     if user is not None and user.username != session.meta.get("username", "").lower():
         return None  # After a rename or a merge, the entity's alias names another user than the one who logged in.
+    account = (
+        engine.login_account(session.internal, session.creation_time) if isinstance(engine, StoresAccounts) else ()
+    )
     token = RefreshToken(identity.id, random_id(_RANDOM_LENGTH), random_id(_RANDOM_LENGTH))
     grant = RefreshGrant(
         provider=code.provider,
@@ -86,11 +90,11 @@ async def issue(req: OidcRequest, client: Client, code: Code, identity: Profile)
         rotation_time=now,
         rotation_key=random_id(_RANDOM_LENGTH),
         token_hash=_hash(token.secret),
-        account=engine.login_account(session.internal) if isinstance(engine, StoresAccounts) else (),
+        account=account,
     )
     if not await has_login(req, grant, identity):
         return None
-    await tenant.identity.refresh_grants.add(req.root, identity.id, token.grant_name, grant)
+    await tenant.identity.refresh_grants.add(req.root, identity.id, token.grant_name, grant, tenant.clock.earliest())
     return token
 
 
@@ -105,8 +109,10 @@ async def look_up(req: OidcRequest, text: str, provider: str, client: Client) ->
     grant = await req.tenant.identity.refresh_grants.get(req.root, token.entity_id, token.grant_name)
     if grant is None or grant.provider != provider or not client.is_same(grant.client_id, grant.client_instance):
         raise OAuthError("invalid_grant", _INVALID_MESSAGE)
-    if now >= min(grant.expire_time, grant.creation_time + client.refresh_token_ttl):
-        revoke(req, token)
+    expire_time = min(grant.expire_time, grant.creation_time + client.refresh_token_ttl)
+    if now >= expire_time or is_from_future(grant.creation_time, now):
+        if not req.tenant.clock.is_in_doubt:
+            revoke(req, token)
         raise OAuthError("invalid_grant", _INVALID_MESSAGE)
     token_hash = _hash(token.secret)
     is_retry = hmac.compare_digest(token_hash, grant.previous_token_hash) and (

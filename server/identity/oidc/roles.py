@@ -47,7 +47,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
             raise InvalidRequest(
                 "a role's token ttl cannot be longer than the verification_ttl of the key it references"
             )
-        template.check(role.template, old.template if old else "")
+        template.check(role.template)
         if not role.client_id:
             role = replace(role, client_id=random_id(_CLIENT_ID_LENGTH))
         if old is not None and old.key != role.key:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
-from ....framework import delete, update
+from ....framework import Response, delete, update
 from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import decode_text
 from ....framework.storage import ReadView
@@ -23,6 +23,8 @@ STANDARD_SCOPES = {
     "groups": ("groups",),
 }
 """The built-in scopes with their claims, which only clients with ``standard_scopes`` can request."""
+_SESSION_CLAIMS = frozenset({"sid", "azp"})
+"""Clients trust these claims to name the session and the client to which a token belongs."""
 
 
 class ScopeParams(Name, fields_of=Scope): ...
@@ -30,15 +32,21 @@ class ScopeParams(Name, fields_of=Scope): ...
 
 class ScopeRoutes(OidcEngine):
     @update("oidc/scope/{name}", exists="oidc_exists")
-    async def write_oidc_scope(self, req: OidcRequest, p: ScopeParams) -> None:
+    async def write_oidc_scope(self, req: OidcRequest, p: ScopeParams) -> Response | None:
         """Create or update a scope."""
         if p.name == OPENID:
             raise InvalidRequest(f'the "{OPENID}" scope name is reserved')
-        old = await self.oidc.scopes.get(req.storage, p.name) or Scope()
-        scope = old.changed(p)
+        scope = (await self.oidc.scopes.get(req.storage, p.name) or Scope()).changed(p)
         scope = replace(scope, template=decode_text(scope.template))
-        template.check(scope.template, old.template)
+        template.check(scope.template)
         self.oidc.scopes.put(req.storage, p.name, scope)
+        if template.claims_of(scope.template).keys() & _SESSION_CLAIMS:
+            return Response(
+                warnings=[
+                    "A client never receives a scope's sid, and receives its azp only if that is the client's ID."
+                ]
+            )
+        return None
 
     @delete("oidc/scope/{name}", loses="nothing")
     async def delete_oidc_scope(self, req: OidcRequest, p: Name) -> None:
@@ -54,7 +62,7 @@ class ScopeRoutes(OidcEngine):
         conflicts = []
         for name in scopes:
             scope = await self.oidc.scopes.get(view, name)
-            claims = template.claims_of(scope.template) if scope else {}
+            claims = [c for c in template.claims_of(scope.template) if c not in _SESSION_CLAIMS] if scope else []
             conflicts += [(claim, scope_by_claim[claim], name) for claim in claims if claim in scope_by_claim]
             scope_by_claim |= dict.fromkeys(claims, name)
         return conflicts
@@ -76,6 +84,9 @@ class ScopeRoutes(OidcEngine):
                 claims |= template.render(scope.template, identity, self.clock.time())
             except InvalidRequest as error:
                 raise OAuthError("invalid_request", str(error)) from None
+        claims.pop("sid", None)
+        if claims.get("azp") != client.client_id:
+            claims.pop("azp", None)
         return claims
 
 

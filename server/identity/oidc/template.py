@@ -15,21 +15,12 @@ from ..records import Entity, Profile
 
 RESERVED_CLAIMS: Final = ("iat", "aud", "exp", "iss", "sub", "namespace", "nonce", "auth_time", "at_hash", "c_hash")
 """Claims that the server sets itself, as Vault lists them in its error message."""
-_SESSION_CLAIMS: Final = ("sid", "azp")
-"""Claims that tell a client which session and client a token belongs to. Vault lets templates set them."""
 _EMPTY_PROFILE: Final = Profile.of(Entity("", "", 0, 0), {}, ())
 
 
-def check(template: str, stored: str = "") -> None:
-    """Raise InvalidRequest if a template is invalid or sets a reserved claim.
-
-    ``stored`` is the template that it replaces. If that one already sets ``sid`` or ``azp``, it may stay unchanged, so
-    that the other settings of its scope or role can still be written. ``render`` omits these claims.
-    """
+def check(template: str) -> None:
+    """Raise InvalidRequest if a template is invalid or sets a reserved claim."""
     claims = _parse(template, _EMPTY_PROFILE, 0)
-    for claim in _SESSION_CLAIMS:
-        if claim in claims and template != stored:
-            raise InvalidRequest(f'top level key "{claim}" not allowed: clients trust it to come from the server')
     for claim in RESERVED_CLAIMS:
         if claim in claims:
             raise InvalidRequest(f'top level key "{claim}" not allowed. Restricted keys: {", ".join(RESERVED_CLAIMS)}')
@@ -49,7 +40,7 @@ def render(template: str, identity: Profile, now: float) -> dict[str, Any]:
     Raises InvalidRequest if the template is invalid.
     """
     claims = _parse(template, identity, now)
-    return {name: value for name, value in claims.items() if name not in RESERVED_CLAIMS + _SESSION_CLAIMS}
+    return {name: value for name, value in claims.items() if name not in RESERVED_CLAIMS}
 
 
 def _parse(template: str, identity: Profile, now: float) -> dict[str, Any]:

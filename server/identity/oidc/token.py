@@ -117,9 +117,6 @@ class TokenRoutes(AuthorizeRoutes):
         secret_matches = hmac.compare_digest(client.client_secret.encode(), secret.encode("utf-8", "surrogatepass"))
         if client.client_type == CONFIDENTIAL and not secret_matches:
             raise OAuthError("invalid_client", "client failed to authenticate")
-        # RFC 6749 section 2.3 allows only one method. Many clients repeat the same values, which is harmless.
-        if p.client_id not in ("", client_id) or p.client_secret not in ("", secret):
-            raise OAuthError("invalid_request", "the header and the parameters have different credentials")
         return client
 
     async def _redeem(
@@ -132,8 +129,7 @@ class TokenRoutes(AuthorizeRoutes):
         identity = await self.enabled_profile(req, code.entity_id)
         if identity is None:
             raise OAuthError("invalid_request", "identity entity for authorization grant not found")
-        # The code of an earlier release has no source, so nothing would show that it was revoked.
-        source = await req.tenant.tokens.lookup(req.root, code.source) if code.source else None
+        source = await _code_source(req, code)
         if source is None or await _is_revoked(req, source, identity):
             raise OAuthError("invalid_grant", "the user has logged out since the authorization code was issued")
         if not await self.is_assigned(req.storage, client, identity):
@@ -253,7 +249,8 @@ class TokenRoutes(AuthorizeRoutes):
             raise OAuthError("invalid_request", "provider not found")
         if req.logical_request.headers.get("X-Vault-Token"):
             raise OAuthError("invalid_token", "access token must be sent as a Bearer token")
-        if not req.token.path.startswith(_TOKEN_PATH_PREFIX):
+        # A wrapping token has the path of the request that it wraps, which can be the same in a mount named oidc.
+        if req.token.type != "batch" or not req.token.path.startswith(_TOKEN_PATH_PREFIX):
             raise OAuthError("invalid_token", "access token is malformed or invalid")
         if req.token.path != _token_path(name):
             raise OAuthError("invalid_token", "permission denied")
@@ -272,6 +269,18 @@ class TokenRoutes(AuthorizeRoutes):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
         claims = await self.scope_claims(req.storage, provider, client, meta["scopes"].split(), identity)
         return claims | {"sub": identity.id}
+
+
+async def _code_source(req: OidcRequest, code: Code) -> TokenEntry | None:
+    """Return the token that stands for the login behind a code, or None if that has expired or was revoked."""
+    tokens = req.tenant.tokens
+    if code.source:
+        return await tokens.lookup(req.root, code.source)
+    # A release before 0.3.0 issued this code, at most five minutes ago. It may name its session, but has no generation,
+    # so it is valid only for a user whose access tokens have never been revoked.
+    if code.session and not await tokens.trees.unless_revoked(req.root, await tokens.by_key(req.root, code.session)):
+        return None
+    return TokenEntry(meta={"entity_id": code.entity_id})
 
 
 async def _is_revoked(req: OidcRequest, token: TokenEntry, user: Profile) -> bool:

@@ -7,9 +7,10 @@ the account is deleted or its password is reset, and the passkeys then no longer
 
 from __future__ import annotations
 
-from typing import Protocol, runtime_checkable
+from typing import Any, Protocol, runtime_checkable
 
 from ....framework import Request, Response, View
+from ....framework.errors import InvalidRequest, NotFound, UnsupportedPath
 from ....framework.records import dataclass
 from ....framework.storage import ReadView
 from ....storage.prefix import PrefixView
@@ -72,6 +73,16 @@ def account_on(mount: Mount, profile: Profile) -> Account | None:
     if alias is None or mount.entry.type != "userpass" or not isinstance(mount.engine, PasskeyAuthMethod):
         return None
     return Account(mount, mount.engine, alias.name.lower())
+
+
+async def read_account(root: View, mount: Mount, alias_name: str) -> Any:
+    """Return the userpass user of an alias, or None. An alias can have a name that no user can have."""
+    if "/" in alias_name:
+        return None
+    try:
+        return (await mount.call_engine(root, "read", f"users/{alias_name}")).data
+    except (NotFound, InvalidRequest, UnsupportedPath):
+        return None
 
 
 async def bound_account(tenant: Scope, root: View, profile: Profile, passkey: Passkey) -> Account | None:

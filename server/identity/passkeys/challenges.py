@@ -30,7 +30,7 @@ class Challenges:
 
     def issue(self, purpose: str) -> bytes:
         """Return a new challenge."""
-        body = _BODY.pack(self._clock.time() + CHALLENGE_TTL_SECONDS, secrets.token_bytes(16))
+        body = _BODY.pack(self._clock.monotonic() + CHALLENGE_TTL_SECONDS, secrets.token_bytes(16))
         return body + self._mac(body, purpose)
 
     def is_valid(self, challenge: bytes, purpose: str) -> bool:
@@ -38,7 +38,7 @@ class Challenges:
         body, mac = challenge[: _BODY.size], challenge[_BODY.size :]
         if not hmac.compare_digest(mac, self._mac(body, purpose)):
             return False
-        return _expire_time(challenge) > max(self._clock.time(), self._forgotten_until)
+        return _expire_time(challenge) > max(self._clock.monotonic(), self._forgotten_until)
 
     def use(self, challenge: bytes, purpose: str, request_id: str) -> bool:
         """Mark a challenge as used. Return False if it is not valid, or if another request has used it.
@@ -51,7 +51,7 @@ class Challenges:
         # invalidated with it. A flood of logins thus shortens the lifetime of challenges, but never blocks new ones.
         while self._used:
             oldest = next(iter(self._used))
-            if len(self._used) <= _MAX_USED_CHALLENGES and _expire_time(oldest) > self._clock.time():
+            if len(self._used) <= _MAX_USED_CHALLENGES and _expire_time(oldest) > self._clock.monotonic():
                 break
             self._forgotten_until = max(self._forgotten_until, _expire_time(oldest))
             del self._used[oldest]

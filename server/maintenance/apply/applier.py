@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from ....framework.errors import InvalidRequest
 from .api import Api, ApiError
 from .entry import ConfigFilesError, Data, DeclaredConfig
 from .files import load
+from .held_grants import can_restrict_grants, widens_grants
 from .plan import Change, Plan, Planner, Problem, fingerprint_values
 from .server_view import UnresolvedReference
 
@@ -29,13 +30,17 @@ class Applier(Planner):
         super().__init__(api, folder)
         self._done = done
         self._pending_fingerprints: dict[str, Data] = {}
+        self._failed_restrictions: set[str] = set()  # the paths of objects that grants must wait for
 
     async def apply(self, plan: Plan) -> list[Problem]:
         """Make the planned changes, and return a problem for each one that the server rejected.
 
         Rejected changes are retried as long as other changes succeed, because they may depend on those. Objects are
-        deleted last, and only if every other change succeeded.
+        deleted last, and only if every other change succeeded. See ``held_grants`` for when grants wait.
         """
+        unreadable = {problem.name for problem in plan.problems}
+        entries = (entry for stage in self.stages for entry in stage if entry.path in unreadable)
+        self._failed_restrictions = {entry.path for entry in entries if can_restrict_grants(entry.path, entry.fields)}
         by_entry = {id(change.entry): change for change in plan.changes if change.entry is not None}
         ordered = [[by_entry[id(entry)] for entry in stage if id(entry) in by_entry] for stage in self.stages]
         rejected = [failure for stage in ordered if stage for failure in await self._apply_changes(stage)]
@@ -50,9 +55,14 @@ class Applier(Planner):
             Problem(change.name, change.entry.origin if change.entry else "", reason) for change, reason in rejected
         ]
 
-    async def _apply_changes(self, changes: Iterable[Change]) -> list[tuple[Change, str]]:
+    async def _apply_changes(self, changes: Sequence[Change]) -> list[tuple[Change, str]]:
         """Make independent changes concurrently, and return the rejected ones with their errors."""
         outcomes = await asyncio.gather(*map(self._try_change, changes))
+        for change, outcome in zip(changes, outcomes, strict=True):
+            if change.entry is not None and outcome is None:
+                self._failed_restrictions.discard(change.entry.path)
+            elif change.entry is not None and can_restrict_grants(change.entry.path, change.fields):
+                self._failed_restrictions.add(change.entry.path)
         await self._flush_fingerprints()
         await self.server.refresh()
         return [outcome for outcome in outcomes if outcome is not None]
@@ -88,6 +98,8 @@ class Applier(Planner):
             if not target.is_fully_readable:
                 await self.fingerprints.record({target.name: {}})  # it may be recreated with a different password
             return
+        if self._failed_restrictions and widens_grants(target.name, fields, current):
+            raise ConfigFilesError(f"not written, because {min(self._failed_restrictions)} failed and may restrict it")
         if current is None or change.fields:
             settled = () if current is None else change.skipped_fields
             await target.write({name: value for name, value in fields.items() if name not in settled}, current)

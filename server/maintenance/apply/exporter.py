@@ -11,6 +11,7 @@ from typing import Any, Final, NamedTuple
 from ....framework.host.files import write_private
 from ...access.policy import builtin
 from ...access.requests.quotas import DEFAULT_EXEMPT_PATHS
+from ...mounts.mounts import CASE_SENSITIVE_TYPES
 from .api import MAX_CONCURRENT_REQUESTS, Api
 from .api_schema import ApiSchema
 from .compare import is_equivalent
@@ -62,6 +63,7 @@ class Exporter:
         self._server = ServerView(api, {})
         self._schema = ApiSchema({})
         self._references_by_id: dict[str, str] = {}
+        self.warnings: list[str] = []
 
     async def files(self) -> Files:
         """Export everything except KV secrets. Raises ApiError if a request fails."""
@@ -71,12 +73,21 @@ class Exporter:
         self._references_by_id |= {str(data[name]): f"${{{_reference(item.object)}.{name}}}"
                       for item, data in zip(items, responses, strict=True) if item.file == "identity"
                       for name in _ID_FIELDS if data and data.get(name)}  # fmt: skip
+        for entity in filter(None, responses):  # an enforcement still names an entity that was merged into this one
+            for merged_id in entity.get("merged_entity_ids") or ():
+                self._references_by_id[merged_id] = self._references_by_id.get(str(entity.get("id")), merged_id)
         files: Files = {}
         login_entity_ids = _login_only_entity_ids(responses, {item.object.path for item in items})
         for item, data in zip(items, responses, strict=True):
             if data is None or _is_builtin_default(item.object, data):
                 continue
             if {str(data.get("id")), str(data.get("canonical_id"))} & login_entity_ids:
+                continue
+            if _is_foreign_webhook(item.object, data):
+                self.warnings.append(
+                    f"{item.object.path} was not exported, because it belongs to another user. Applying it would "
+                    "send your events to that user's URL."
+                )
                 continue
             fields = self._export_fields(item, data)
             # these exist only if a user created them
@@ -164,6 +175,10 @@ class Exporter:
                 settings = _non_default_fields(self._schema.fields(f"{item.schema}/tune"), actual.get("config") or {})
                 default_setting = ("token_type", "default-service")  # the default of every new auth method
                 fields["config"] = dict(setting for setting in settings.items() if setting != default_setting)
+                if actual["type"] in CASE_SENSITIVE_TYPES:  # its default depends on the type, so the schema has none
+                    fields["config"].pop("case_sensitive_alias", None)
+                    if actual["config"].get("case_sensitive_alias") is False:
+                        fields["config"]["case_sensitive_alias"] = False
                 fields["options"] = _without_secrets(fields.get("options"))
                 if actual["type"] == "kv":
                     fields |= {"type": f"kv-v{(actual.get('options') or {}).get('version') or 1}", "options": {}}
@@ -231,6 +246,16 @@ def _is_builtin_default(resource: Resource, actual: Data) -> bool:
     return is_unmodified_builtin(resource.path, actual)
 
 
+def _is_foreign_webhook(resource: Resource, actual: Data) -> bool:
+    """Return whether the object is a webhook that could gain access if the caller created it again.
+
+    Files cannot name an owner: a webhook belongs to the token that applies them. Nobody has more access than root.
+    """
+    return resource.path.startswith("sys/events/webhooks/") and not (
+        actual.get("owned_by_caller") or "root" in (actual.get("owner") or {}).get("policies", ())
+    )
+
+
 def _login_only_entity_ids(responses: Iterable[Data | None], paths: Collection[str]) -> set[str]:
     """Return the IDs of entities that were created by a login and never customized or referenced.
 
@@ -245,7 +270,8 @@ def _login_only_entity_ids(responses: Iterable[Data | None], paths: Collection[s
         for data in all_data
         if _GENERATED_ENTITY_NAME.fullmatch(str(data.get("name")))
         and f"sys/grants/entity/name/{data.get('name')}" not in paths
-        and not (data.get("disabled") or data.get("id") in referenced_ids)
+        and not data.get("disabled")
+        and referenced_ids.isdisjoint((data.get("id"), *(data.get("merged_entity_ids") or ())))
         and not (
             data.get("policies") or data.get("metadata") or {*(data.get("direct_group_ids") or ())} - external_group_ids
         )

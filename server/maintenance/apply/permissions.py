@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import re
-import time
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
 from ....framework import Context
+from ....framework.clock import system_time
 from ....framework.errors import CaveauError
 from ....framework.records import dataclass
 from ...access.policy import ACL, Decision, Policy, builtin, parse_policy
@@ -62,7 +62,7 @@ class PermissionTests:
             if policy is None:
                 yield f"{test.origin}: {test.path} has the policy {name}, which does not exist"
         try:
-            acl = ACL([policy for policy in policies if policy is not None], subject.identity, now=time.time())
+            acl = ACL([policy for policy in policies if policy is not None], subject.identity, now=system_time())
         except CaveauError as error:
             raise ConfigFilesError(f"{test.origin}: {test.path}: {error}") from None
         acl = with_grants(acl, subject.identity, self._router)

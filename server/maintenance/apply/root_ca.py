@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Mapping
 from typing import Any, Final
 
+from ....framework.clock import system_time
 from .api import Api, ApiError
 from .entry import Data
 from .objects import CreateOnceResource
@@ -89,7 +89,7 @@ def _is_matching_root(pem: str, fields: Mapping[str, Any]) -> bool:
     return (
         is_root
         and common_names == [fields.get("common_name")]
-        and certificate.not_valid_after_utc.timestamp() > time.time()
+        and certificate.not_valid_after_utc.timestamp() > system_time()
         and (not fields.get("key_type") or isinstance(key, key_classes.get(str(fields["key_type"]), ())))
         and str(fields.get("key_bits") or 0) in ("0", str(getattr(key, "key_size", 0)))
     )

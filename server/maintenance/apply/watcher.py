@@ -79,7 +79,7 @@ class Watcher:
                 await self.poll()
             except Exception:  # keep watching, so that later changes are still applied
                 _log.exception("unexpected error while applying %s", self._config.path)
-                self._next_check = self._clock.time() + self._config.interval
+                self._next_check = self._clock.monotonic() + self._config.interval
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     async def poll(self) -> None:
@@ -93,8 +93,8 @@ class Watcher:
             lambda: (_stat_files(self._path), checkout.git_head_stamp(self._path))
         )
         settled, self._last = (file_stats, head) == self._last, (file_stats, head)  # a checkout may be in progress
-        if settled and (file_stats != self._applied or self._clock.time() >= self._next_check):
-            self._next_check = self._clock.time() + self._config.interval
+        if settled and (file_stats != self._applied or self._clock.monotonic() >= self._next_check):
+            self._next_check = self._clock.monotonic() + self._config.interval
             await self._reconcile(file_stats)
 
     async def _reconcile(self, file_stats: FileStats) -> None:
@@ -131,7 +131,8 @@ class Watcher:
             with suppress(CaveauError):  # the server may have been sealed
                 await self._deletions.due(self._server.unsealed().store, ())
             self._update_status(Plan(applied, [], self.status.unchanged), (str(error),), is_drift=is_drift)
-        self._next_check = min([self._next_check, *(change.until for change in self.status.deferred if change.until)])
+        if deadlines := [change.until for change in self.status.deferred if change.until]:
+            self._next_check = min(self._next_check, self._clock.monotonic() + (min(deadlines) - self._clock.time()))
 
     def _update_status(self, plan: Plan, problems: tuple[str, ...], *, is_drift: bool) -> None:
         """Update the status with the result of a comparison, and log and publish only what is new."""

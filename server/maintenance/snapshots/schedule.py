@@ -39,7 +39,6 @@ _log = logging.getLogger("caveau.server.snapshots.schedule")
 CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/"
 _RETRY_INTERVAL_SECONDS = 300.0  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
-_CLOCK_SYNC_SECONDS = 600.0  # a machine without an RTC battery sets its clock over the network after boot
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,14 +82,9 @@ class Status(StoredRecord):
         """Whether the last stored snapshot is of damaged storage."""
         return self.url.endswith(INCOMPLETE_SUFFIX)
 
-    def is_due(self, now: float, unsealed_at: float) -> bool:
-        """Return whether the next snapshot is due. ``unsealed_at`` is when the server was unsealed.
-
-        If the last snapshot started after ``now``, the clock was ahead then, and so is ``due``, so a snapshot is taken.
-        The exception is shortly after a start, when the clock may be behind instead: if every start caused a snapshot,
-        a few power failures would replace all the old ones.
-        """
-        return self.due <= now or (now < self.started and not unsealed_at <= now < unsealed_at + _CLOCK_SYNC_SECONDS)
+    def is_due(self, now: float) -> bool:
+        """Return whether the next snapshot is due. It is if the clock was ahead when the last one started."""
+        return not self.started <= now < self.due
 
 
 class Schedules:
@@ -104,7 +98,6 @@ class Schedules:
         self.statuses: dict[str, Status] = {}
         self.in_progress: dict[str, tuple[float, str]] = {}  # start time and destination
         self._changed = asyncio.Event()
-        self._unsealed_at = 0.0
         self._task: asyncio.Task[None] | None = None
 
     async def load(self, store: Store) -> None:
@@ -122,7 +115,6 @@ class Schedules:
     def start(self) -> None:
         """Start taking snapshots in the background. The server must be unsealed."""
         self._metrics.gauges("snapshots", self._gauges)
-        self._unsealed_at = self._clock.time()
         self._task = asyncio.create_task(self._run(), name="scheduled snapshots")
 
     async def close(self) -> None:
@@ -187,7 +179,7 @@ class Schedules:
         for name, schedule in list(self.all.items()):
             if self.all.get(name) is not schedule:  # changed or deleted while another snapshot was taken
                 continue
-            if self.statuses[name].is_due(self._clock.time(), self._unsealed_at):
+            if self.statuses[name].is_due(self._clock.time()):
                 status = await self._take_snapshot(schedule)
                 if self.all.get(name) is schedule:
                     self.statuses[name] = status
@@ -228,7 +220,7 @@ class Schedules:
     async def _prune(self, schedule: Schedule, destination: Target, newest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
         try:
-            if schedule.retain:
+            if schedule.retain and not self._clock.is_in_doubt:
                 await prune(destination, self._clock, schedule.file_prefix, schedule.retain, newest)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,

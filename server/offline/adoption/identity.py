@@ -22,6 +22,7 @@ from ...identity.mfa.records import (
     TotpSettings,
 )
 from ...identity.records import Alias, Entity, Group
+from ...mounts.mounts import MountEntry
 from . import proto
 from .old_namespace import OldNamespace, in_batches
 
@@ -31,6 +32,7 @@ async def migrate_entities(old: OldNamespace, mount: str) -> None:
     prefix.
     """
     migrated, api_path, folder = 0, "identity/entity", f"{mount}packer/"
+    mounts = {each.accessor: each.to_mount_entry() for each in old.mounts() if each.table == "auth"}
     for bucket in old.keys(f"{folder}buckets/"):
         local_aliases = old.read_bucket(proto.LocalAliases, f"{folder}local-aliases/buckets/{bucket}")
         local = {id_: stored.aliases for id_, stored in local_aliases}
@@ -38,7 +40,7 @@ async def migrate_entities(old: OldNamespace, mount: str) -> None:
             async with old.transaction() as txn:
                 for id_, old_entity in entities:
                     aliases = [_convert_alias(alias) for alias in (*old_entity.aliases, *local.get(id_, ()))]
-                    entity = await _deduplicate_entity(old, txn, _convert_entity(old_entity), aliases)
+                    entity = await _deduplicate_entity(old, txn, _convert_entity(old_entity), aliases, mounts)
                     await old.tenant.identity.entities.save(txn, entity)
                     _migrate_totp_secrets(old, txn, old_entity)
             migrated += len(entities)
@@ -46,14 +48,17 @@ async def migrate_entities(old: OldNamespace, mount: str) -> None:
     old.record_migrated(api_path, migrated)
 
 
-async def _deduplicate_entity(old: OldNamespace, txn: Transaction, entity: Entity, aliases: list[Alias]) -> Entity:
+async def _deduplicate_entity(
+    old: OldNamespace, txn: Transaction, entity: Entity, aliases: list[Alias], mounts: dict[str, MountEntry]
+) -> Entity:
     """Return the entity with a unique name and its aliases. Aliases that another entity has are skipped and
     reported.
     """
     other = await old.tenant.identity.entities.by_name(txn, entity.name)
     entity = replace(entity, name=_unique_name(old, "entity", entity, other))
     for alias in aliases:
-        other = await old.tenant.identity.entities.by_alias(txn, alias.mount_accessor, alias.name)
+        accessor = alias.mount_accessor
+        other = await old.tenant.identity.entities.by_alias(txn, accessor, alias.name, mounts.get(accessor))
         if other is None:
             entity = entity.with_alias(alias)
         else:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import stat
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from pathlib import Path
 
 from cryptography import x509
 
+from ....framework.clock import system_datetime
 from ...config import ConfigError, ListenerConfig
 from ...http.tls import server_context
 from .report import ERROR, WARNING, Check
@@ -25,7 +26,7 @@ def check(result: Check, listener: ListenerConfig, now: datetime | None = None) 
     except ConfigError as error:
         result.status, result.message = ERROR, str(error)
         return
-    now = now or datetime.now(UTC)
+    now = now or system_datetime()
     try:
         chain = x509.load_pem_x509_certificates(Path(listener.tls_cert_file).read_bytes())
     except ValueError as error:  # OpenSSL accepts it, but this library is stricter

@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from dataclasses import field
 from typing import Any
 
-from ....framework.clock import rfc3339
+from ....framework.clock import rfc3339, system_time
 from ....framework.records import dataclass
 
 OK, WARNING, ERROR, SKIPPED = "ok", "warn", "error", "skipped"
@@ -26,7 +25,7 @@ class Check:
     message: str = ""
     advice: str = ""
     children: list[Check] = field(default_factory=list)
-    time: float = field(default_factory=time.time)
+    time: float = field(default_factory=system_time)
     advisory: bool = False
 
     def add(self, name: str, status: str = OK, message: str = "", advice: str = "") -> Check:

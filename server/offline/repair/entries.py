@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import time
 
+from ....framework.clock import system_time
 from ....framework.storage import View
 from ....storage.barrier import Barrier, CorruptEntry
 from ....storage.bit_flips import text_variants
@@ -16,7 +16,13 @@ from ...namespaces.lost_mounts import MOUNT_ENTRY_KEY
 from ...process.migration import MARKER_KEY
 from ...seal.root_key import UNENCRYPTED_KEYS
 from .outcome import Fate, Outcome
-from .revoked_tokens import check_leases, lost_revocation_markers, newest_token_time, relink_children
+from .revoked_tokens import (
+    check_leases,
+    lost_revocation_markers,
+    newest_token_time,
+    relink_children,
+    repeat_logged_revocations,
+)
 from .snapshots import FallbackSnapshot
 
 _UNREADABLE = b"unreadable in a repair"
@@ -76,7 +82,10 @@ class EntryRecovery:
         salvage, barrier, fates = self._salvage, self._barrier, self._outcome.fates
         for key in salvage.duplicates.keys() - _UNVERIFIABLE_KEYS:
             self._resolve_duplicates(key)
+        repeat_logged_revocations(salvage, fates)
         damaged = self._find_damaged()
+        if not self.has_corrected_key:
+            salvage.gaps = sorted({*salvage.gaps, *salvage.possible_gaps})
         missing = self._find_missing()
         if barrier is not None:
             missing |= lost_revocation_markers(salvage, barrier, {*missing, *fates})
@@ -84,9 +93,14 @@ class EntryRecovery:
             salvage.put(key, PLACEHOLDER)
         self._run_engine(damaged | missing)
         if barrier is not None:
-            check_leases(salvage, barrier, fates)
+            check_leases(salvage, barrier, fates, may_be_outdated=bool(salvage.lost_writes) or self.has_outdated_pages)
             relink_children(salvage, barrier, fates)
         self._outcome.is_uncertain |= Fate.WITHHELD in fates.values()
+
+    @property
+    def has_outdated_pages(self) -> bool:
+        salvage = self._salvage
+        return salvage.has_unreachable_entries or (salvage.is_out_of_order and not self.has_corrected_key)
 
     def _run_engine(self, damaged: set[str]) -> None:
         incomplete = asyncio.run(self._find_incomplete()) if self.has_keys else {}
@@ -94,7 +108,7 @@ class EntryRecovery:
             return
         self._snapshot.unpack()  # this blocks, so it must not happen on the event loop
         newest = self._barrier and newest_token_time(self._salvage, self._barrier)  # this machine's clock may be wrong
-        engine = RepairEngine(self, newest or time.time(), Choices())
+        engine = RepairEngine(self, newest or system_time(), Choices())
         asyncio.run(engine.repair(damaged, incomplete))
         if self.has_keys and any(map(MOUNT_ENTRY_KEY.fullmatch, engine.fates)):  # only now are their rules known
             asyncio.run(engine.repair((), asyncio.run(self._find_incomplete())))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Iterator
 
 from ....framework.toolkit.intact_reads import decrypt_intact
@@ -13,15 +14,32 @@ from ...access.tokens.entry import TokenEntry, lease_id
 from ...access.tokens.repair import TOKEN_KEY
 from ...access.tokens.token_trees import FRONTIER_PREFIX
 from ...access.tokens.tokens import BACKDATING_DIVISOR, EXPIRY_KIND
+from ...identity.credentials import KINDS
 from ...mounts.layout import NAMESPACES, ROOT_NAMESPACE_ID, token_namespace_prefix
 from .outcome import Fate
 
+_CREDENTIAL_KEY = re.compile(f"namespaces/[^/]+/({'|'.join(kind.folder for kind in KINDS if kind.folder)})")
 
-def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate]) -> None:
+
+def repeat_logged_revocations(salvage: Salvage, fates: dict[str, Fate]) -> None:
+    """Delete the credentials whose last readable write in the Raft log is a deletion.
+
+    This is right even if later log entries are lost, because a random ID is never used again. Only an invitation can
+    have been replaced by a new one, which is then revoked too.
+    """
+    for key in salvage.logged_deletions:
+        if _CREDENTIAL_KEY.match(key) and salvage.get(key) is not None:
+            salvage.put(key, None)
+            salvage.deleted.add(key)
+            fates[key] = Fate.WITHHELD
+
+
+def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], *, may_be_outdated: bool) -> None:
     """Delete each token that lacks its lease, or write the lease again if it was the damage that removed it.
 
     One commit deletes a token and its lease, which are on different pages unless the store is very small. A token must
-    not stay without a lease, because it would escape revocation by prefix. Call this after all entries are recovered.
+    not stay without a lease, because it would escape revocation by prefix. ``may_be_outdated`` means that there are
+    signs of dropped writes. Call this after all entries are recovered.
     """
     for key, token in _tokens(salvage, barrier):
         if not (id_ := lease_id(token)):
@@ -33,8 +51,11 @@ def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate]) -> 
         if salvage.get(entry_key(prefix, token.expire_time / BACKDATING_DIVISOR, EXPIRY_KIND, token.key)) is not None:
             continue  # ``TokenStore.prepare_to_expire`` has replaced the lease with this entry
         # A lease on a damaged page is no sign of a revocation. To delete its token would lock out a valid client, and
-        # would leave the child tokens and the leases of that token without an owner.
-        if salvage.may_be_missing(lease_key) and not (salvage.lost_writes or salvage.has_unreachable_entries):
+        # would leave the child tokens and the leases of that token without an owner. A revocation also deletes the
+        # token's entry in the expiry index, so that entry is checked instead.
+        expiry_key = entry_key(prefix, token.expire_time, EXPIRY_KIND, token.key)
+        lacks_expiry = token.expire_time and salvage.get(expiry_key) is None and not salvage.may_be_missing(expiry_key)
+        if salvage.may_be_missing(lease_key) and not (may_be_outdated or lacks_expiry):
             salvage.put(lease_key, barrier.encrypt(lease_key, token.key.encode() if token.lease else b""))
             fates[lease_key] = Fate.REPAIRED
         else:

@@ -5,12 +5,11 @@ from __future__ import annotations
 import asyncio
 import re
 import shutil
-import time
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
-from ....framework.clock import rfc3339
+from ....framework.clock import rfc3339, system_time
 from ....framework.errors import InvalidRequest
 from ....framework.host.files import write_private
 from ....framework.records import dataclass
@@ -102,7 +101,7 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path, ou
         recovery.recover()
     outcome.gaps, outcome.was_decrypted = salvage.gaps, barrier is not None
     outcome.lost_writes += salvage.lost_writes
-    if salvage.has_unreachable_entries or (salvage.is_out_of_order and not recovery.has_corrected_key):
+    if recovery.has_outdated_pages:
         # An outdated page can have a revoked token, and nothing shows how old the other pages are.
         outcome.lost_writes.append(f"some pages of {location.database.name} were outdated")
     _count_and_name(salvage, barrier, outcome)
@@ -127,7 +126,7 @@ def _save_alarm(location: Location, work: Path, outcome: Outcome) -> None:
     """Add the alarm to the new files, if it is needed. The server may not have run since an earlier repair."""
     if outcome.needs_alarm or outcome.revokes_tokens:
         earlier = Alarm.load(location)
-        alarm = Alarm(rfc3339(int(time.time())), outcome.revokes_tokens or bool(earlier and earlier.revoke_tokens))
+        alarm = Alarm(rfc3339(int(system_time())), outcome.revokes_tokens or bool(earlier and earlier.revoke_tokens))
         alarm.save(work / location.side_file(ALARM_FILE_NAME).name)
 
 

@@ -19,6 +19,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ....framework.clock import system_datetime
 from ....framework.errors import InvalidRequest
 from ....framework.tls.certificates import alternative_names, builder, key_pem, new_key
 from ....framework.tls.trust import load_certificate_chain
@@ -93,7 +94,7 @@ class ChallengeSolver:
 
 def _create_alpn_context(name: str, digest: bytes) -> ssl.SSLContext:
     """Create a TLS context with the validation certificate for tls-alpn-01 (RFC 8737, section 3)."""
-    key, now, subject = new_key(), datetime.datetime.now(datetime.UTC), x509.Name([])
+    key, now, subject = new_key(), system_datetime(), x509.Name([])
     certificate = (
         builder(subject, subject, key.public_key(), now - _DAY, now + _DAY)
         .add_extension(alternative_names([name]), critical=True)

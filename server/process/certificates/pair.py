@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from ....framework.clock import system_datetime
 from ....framework.host.files import write_private
 from ....framework.records import dataclass
 from ....framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
@@ -137,7 +138,7 @@ def load_or_create_pair(listener: ListenerConfig) -> CertificatePair:
 
 def _create_temporary_pair(names: Sequence[str]) -> CertificatePair:
     """Create a self-signed certificate for ``names``."""
-    key, now, name = new_key(), datetime.datetime.now(datetime.UTC), common_name(_TEMPORARY_COMMON_NAME)
+    key, now, name = new_key(), system_datetime(), common_name(_TEMPORARY_COMMON_NAME)
     certificate = (
         builder(name, name, key.public_key(), now, now + _YEAR)
         .add_extension(alternative_names(names), critical=False)

@@ -56,9 +56,7 @@ class Edge:
     """Converts the HTTP requests of a listener to requests for the core, and responses to HTTP."""
 
     def __init__(self, core: Core, listener: ListenerConfig, *, between_nodes: bool = False) -> None:
-        """``between_nodes`` is true if requests come from another node of the cluster; they are never forwarded
-        again.
-        """
+        """``between_nodes`` is true if requests come from another node of the cluster."""
         self._core = core
         self._between_nodes = between_nodes
         self._listener = listener
@@ -177,7 +175,7 @@ class Edge:
             return self._core.handle(logical_request)
         if self._unauthenticated_routes and self._allows_unauthenticated(logical_request.op, logical_request.path):
             return self._handle_unauthenticated(logical_request)
-        return self._core.role.handle(request, logical_request, forwarded=self._between_nodes)
+        return self._core.role.handle(request, logical_request)
 
     async def _handle_unauthenticated(self, request: LogicalRequest) -> Response:
         """Handle a request for an endpoint that this listener exposes without authentication, subject to rate

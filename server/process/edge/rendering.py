@@ -7,13 +7,14 @@ import posixpath
 from collections.abc import Collection
 
 from ....framework import Response
-from ....framework.errors import CaveauError, RequestTooLarge, UnsupportedOperation
+from ....framework.errors import CaveauError, OutcomeUnknown, RequestTooLarge, UnsupportedOperation, WrongTerm
 from ....framework.formats import jsontext
 from ....framework.messages import JSON_LINES
 from ...access.requests.envelope import envelope, is_empty
 from ...http import websocket
 from ...http.body_budget import BodyBudgetExhausted
 from ...http.http_request import HttpRequest
+from ...http.outcome import NOT_STARTED, OUTCOME, UNKNOWN
 from ...http.response import HttpResponse, StreamingResponse, build_error_response
 from .parsing import OPERATIONS
 
@@ -54,6 +55,7 @@ def render_timeout(seconds: float) -> HttpResponse:
             "changes that it had already committed are kept"
         ],
     )
+    http_response.headers[OUTCOME] = UNKNOWN
     http_response.force_close()  # the body may not have been read completely
     return http_response
 
@@ -91,6 +93,8 @@ def render_error(error: CaveauError, request_id: str) -> HttpResponse:
     http_response = build_error_response(error.status, error.messages)
     if isinstance(error, UnsupportedOperation) and error.allowed:
         http_response.headers["Allow"] = allowed_methods(error.allowed)
+    elif isinstance(error, OutcomeUnknown | WrongTerm):
+        http_response.headers[OUTCOME] = NOT_STARTED if isinstance(error, WrongTerm) else UNKNOWN
     elif isinstance(error, RequestTooLarge):
         http_response.force_close()
     elif isinstance(error, BodyBudgetExhausted):

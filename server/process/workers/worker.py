@@ -89,7 +89,7 @@ async def _serve(
     ]
     config = replace(config, **settings_from_json(ServerConfig, hello["settings"]))
     forwarders = [
-        (listener.config, RequestForwarder(_ServerConnector(upstream, index), can_partition=False))
+        (listener.config, RequestForwarder(_ServerConnector(upstream, index)))
         for index, listener in enumerate(listeners)
     ]
     tally = None if config.anomaly_detection.disabled else RequestTally()

@@ -84,9 +84,7 @@ class WorkerRole(Role):
                 self._upstream.read_changes()
             await self._following.wait_for_reload()
 
-    async def handle(
-        self, request: HttpRequest, logical_request: LogicalRequest, *, forwarded: bool = False
-    ) -> Response:
+    async def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Response:
         """Handle a request in this worker if possible, and otherwise forward it to the server."""
         try:
             if await self._can_handle_locally(logical_request):

@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import orjson
 
+from ....framework.clock import system_time_ns
 from . import log_levels
 from .log_levels import LEVEL_NAMES, LEVELS, display_name
 
@@ -121,7 +122,7 @@ class RotatingFile(logging.FileHandler):
 
     def _open(self) -> Any:
         """Open the log file for appending, creating it with mode 0640, and record the time for rotation by age."""
-        self.opened = time.time()
+        self.opened = time.monotonic()
         return open(self.baseFilename, "a", encoding="utf-8", errors="backslashreplace",
                     opener=lambda path, flags: os.open(path, flags, 0o640))  # fmt: skip
 
@@ -143,7 +144,7 @@ class RotatingFile(logging.FileHandler):
         """Return whether the file must be rotated, because of its age or size, before ``record`` is written."""
         if not os.path.isfile(self.baseFilename):  # a pipe, such as /dev/stdout
             return False
-        if self.max_seconds and time.time() - self.opened >= self.max_seconds:
+        if self.max_seconds and time.monotonic() - self.opened >= self.max_seconds:
             return True
         size = self.stream.tell() if self.stream else 0
         return bool(self.max_bytes and size and size + len(self.format(record)) >= self.max_bytes)
@@ -151,7 +152,7 @@ class RotatingFile(logging.FileHandler):
     def rotate_file(self) -> None:
         """Rename the file with a timestamp suffix, open a new one, and delete the rotated files beyond ``keep``."""
         path = Path(self.baseFilename).resolve()  # do not rename a symbolic link
-        rotated = path.with_name(f"{path.stem}-{time.time_ns()}{path.suffix}")
+        rotated = path.with_name(f"{path.stem}-{system_time_ns()}{path.suffix}")
         path.rename(rotated)
         try:
             self._reopen_stream()

@@ -6,13 +6,7 @@ slow link for a failure. The leader sends its election timeout to the followers 
 
 from __future__ import annotations
 
-import time
-from functools import partial
 from typing import Self
-
-boot_time = partial(time.clock_gettime, getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
-"""A clock in seconds that keeps running while the machine is suspended. On Linux, ``time.monotonic`` does not, so a
-leader that resumes would rely on a lease that has long expired."""
 
 _MIN_ELECTION_SECONDS = 0.8
 _MAX_ELECTION_SECONDS = 10.0

@@ -248,8 +248,11 @@ class TlsTransport:
         while True:
             connections = self._connections.get(peer)
             if connections:
-                await asyncio.wait([connections[-1].lost])
-                backoff = _MIN_BACKOFF_SECONDS
+                lost = connections[-1].lost
+                # With TLS 1.3, a peer that rejects this node's certificate closes the connection after the handshake.
+                await asyncio.sleep(backoff)
+                backoff = min(2 * backoff, _MAX_BACKOFF_SECONDS) if lost.done() else _MIN_BACKOFF_SECONDS
+                await asyncio.wait([lost])
                 continue
             try:
                 await self._connect(peer, address)

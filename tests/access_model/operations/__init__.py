@@ -1,18 +1,28 @@
 """What the actors can try. Each public function in these modules is an operation, and takes a ``Step``.
 
 An operation makes its choices, sends its requests, and records what the rules say must follow if they succeed. Any
-actor may try any operation: the server decides.
+actor may try any operation: the server decides. It sends a request that removes access with ``Step.take_away`` or
+``Step.give_up``, and one that has a dry run with ``Step.rehearse``.
 """
 
 from __future__ import annotations
 
 import inspect
 
-from caveau.tests.access_model.operations import accounts, factors, mounts, oidc, sharing, tokens
+from caveau.tests.access_model.operations import (
+    accounts,
+    configuration,
+    factors,
+    mounts,
+    oidc,
+    sharing,
+    tokens,
+    webhooks,
+)
 
 OPERATIONS = {
     name: function
-    for module in (accounts, factors, mounts, oidc, sharing, tokens)
+    for module in (accounts, configuration, factors, mounts, oidc, sharing, tokens, webhooks)
     for name, function in inspect.getmembers(module, inspect.isfunction)
     if function.__module__ == module.__name__ and not name.startswith("_")
 }

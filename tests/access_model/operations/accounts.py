@@ -17,10 +17,14 @@ def _existing_account(step):
     return step.choose("account", {name: each for name, each in step.world.accounts.items() if each.mount.enabled})
 
 
+def _restrict(step, account, method, path, /, **data):
+    return step.take_away(step.world.directory.entity_of(account), method, path, **data)
+
+
 def _set_password(step, account, password):
     if password is None or password != account.password:
         step.world.ledger.end("password", account)
-    account.password = password
+    account.password, account.exists = password, True
 
 
 def write_account(step):
@@ -40,22 +44,31 @@ def recreate_account(step):
 def _write(step, account):
     password = step.choose("password", list(PASSWORDS))
     path = account.path + step.choose("route", {"user": "", "password": "/password"}, ["user"])
-    if step.post(path, password_hash=PASSWORDS[password], **account.settings):
+    if _restrict(step, account, "update", path, password_hash=PASSWORDS[password], **account.settings):
         _set_password(step, account, password)
 
 
 def delete_account(step):
     account = _existing_account(step)
-    if step.send("delete", account.path):
+    if _restrict(step, account, "delete", account.path):
         _set_password(step, account, None)
+        account.exists = False
         account.deletions += 1
+
+
+def toggle_token_policy(step):
+    """Give an account a policy for its future logins, or remove that policy."""
+    account, client = _existing_account(step), step.world.client
+    if user := client.send(client.root_token, "read", account.path):
+        names = sorted({"watch-account"} ^ set(user.data["token_policies"]))
+        _restrict(step, account, "update", f"{account.path}/policies", token_policies=names)
 
 
 def change_password(step):
     account = step.choose("account", {name: each for name, each in step.world.accounts.items() if each.mount.enabled})
     caller = step.actor([account.actor])
     new = next(password for password in PASSWORDS if password != account.password)
-    if step.post(f"{account.path}/change-password", password=account.password or "", new_password=new):
+    if step.give_up(f"{account.path}/change-password", password=account.password or "", new_password=new):
         account.password = new
         step.world.ledger.end("logins", step.world.directory.entity_of(account), account.mount, spare=caller)
 
@@ -100,10 +113,11 @@ def reset_password(step):
     body = {"mount": account.mount.path.removeprefix("auth/")} | ({"password": password} if password else {})
     if remove_passkeys := step.choose("remove passkeys", [False, True], [False]):
         body["remove_passkeys"] = True
-    if entity and (reply := step.post(f"identity/entity/id/{entity}/reset-password", **body)):
+    if entity and (reply := step.take_away(entity, "update", f"identity/entity/id/{entity}/reset-password", **body)):
         _set_password(step, account, password)
         ledger.end("sessions", entity, spare=step.caller)
         ledger.end("invitations", entity)
+        ledger.end("recovery", entity)
         ledger.end("password", account, spare=step.caller)  # even if the password is the same as before
         if remove_passkeys and may_administer_mfa(step.caller):
             ledger.release_factors(entity, "passkey")
@@ -136,7 +150,7 @@ def accept_invitation(step):
 def withdraw_invitation(step):
     step.actor()
     entity = step.user()
-    if step.send("delete", f"identity/entity/id/{entity}/invitation"):
+    if step.take_away(entity, "delete", f"identity/entity/id/{entity}/invitation"):
         for invitation in step.world.ledger.live("invitation", entity).values():
             step.world.ledger.finish(invitation)
 
@@ -144,7 +158,7 @@ def withdraw_invitation(step):
 def disable_entity(step):
     step.actor()
     entity = step.user()
-    if step.post(f"identity/entity/id/{entity}", disabled=True):
+    if step.take_away(entity, "update", f"identity/entity/id/{entity}", disabled=True):
         step.world.ledger.end("user", entity)
 
 
@@ -171,15 +185,18 @@ def _note_deleted(step, entity):
     step.world.ledger.end("entity", entity)
     step.world.ledger.release_factors(entity, *FACTORS)
     _note_detached(step, step.world.accounts_of(entity))
+    for account in step.world.accounts_of(entity):
+        if not account.exists:  # without its account and its entity, a user who has this name is a new one
+            account.difficulty = 0
 
 
 def delete_entity(step):
     step.actor()
     entity = step.user()
     if step.choose("in a batch", [False, True]):
-        reply = step.post("identity/entity/batch-delete", entity_ids=[entity])
+        reply = step.take_away(entity, "update", "identity/entity/batch-delete", entity_ids=[entity])
     else:
-        reply = step.send("delete", f"identity/entity/id/{entity}")
+        reply = step.take_away(entity, "delete", f"identity/entity/id/{entity}")
     if reply:
         _note_deleted(step, entity)
 
@@ -187,13 +204,21 @@ def delete_entity(step):
 def offboard(step):
     step.actor()
     entity = step.user()
-    if step.post(f"identity/entity/id/{entity}/offboard"):
-        _note_deleted(step, entity)
+    if step.take_away(entity, "update", f"identity/entity/id/{entity}/offboard"):
+        step.world.ledger.end("recovery", entity)
         for account in step.world.accounts_of(entity):
-            # The response reports an account that the caller may not delete. That is of no use for a disabled mount.
-            if not account.mount.enabled or {"admin", "desk-accounts"} & step.caller.policies:
-                account.password, account.is_offboarded = None, True
+            # The response reports an account that the caller may not delete.
+            if {"admin", "desk-accounts"} & step.caller.policies:
+                account.password, account.exists, account.is_offboarded = None, False, True
                 account.deletions += 1
+                step.world.ledger.end("password", account)
+        if not (kept := step.world.client.send(step.world.client.root_token, "read", f"identity/entity/id/{entity}")):
+            _note_deleted(step, entity)
+        elif not kept.data["disabled"]:
+            step.violate(4, "offboarding leaves an entity enabled")
+        else:
+            step.world.ledger.end("user", entity)
+            step.world.ledger.end("sessions", entity)
 
 
 def merge(step):
@@ -222,9 +247,11 @@ def change_alias(step):
     path = f"identity/entity-alias/id/{alias['id']}" if alias else "identity/entity-alias"
     body = {"name": account.username, "mount_accessor": account.mount.accessor}
     if change == "delete":
-        reply = step.send("delete", path)
+        reply = _restrict(step, account, "delete", path)
     elif change == "rename":
-        reply = step.post(path, **body | {"name": "renamed", "canonical_id": alias["canonical_id"]})
+        reply = _restrict(
+            step, account, "update", path, **body | {"name": "renamed", "canonical_id": alias["canonical_id"]}
+        )
     else:
         others = {
             name: id_ for name, id_ in step.world.users().items() if id_ != step.world.directory.entity_of(account)
@@ -242,7 +269,8 @@ def change_members(step):
         step.user(),
     )
     members = set(world.client.root("read", f"identity/group/id/{group}").data["member_entity_ids"] or ()) ^ {entity}
-    if step.post(f"identity/group/id/{group}", member_entity_ids=list(members)) and world.enforced_groups:
+    reply = step.take_away(entity, "update", f"identity/group/id/{group}", member_entity_ids=list(members))
+    if reply and world.enforced_groups:
         logins.allow_easier(step.world, world.accounts_of(entity))
 
 
@@ -251,7 +279,7 @@ def delete_group(step):
     step.actor()
     groups = step.world.directory.groups
     name = step.choose("group", sorted(groups))
-    if step.send("delete", f"identity/group/id/{groups[name]}"):
+    if step.take_away("", "delete", f"identity/group/id/{groups[name]}"):
         step.post("identity/group", name=name)
         if step.world.enforced_groups:
             logins.allow_easier(step.world, step.world.accounts.values())

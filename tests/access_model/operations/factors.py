@@ -53,9 +53,15 @@ def _check_own_change(step, proven, *, confirmed=True):
     """Check a change that the server has let the caller make to its own factors."""
     if may_administer_mfa(step.caller):
         return
-    if not step.caller.direct:
+    world, entity = step.world, step.caller.entity
+    needs_factor = entity in world.directory.two_factor or (
+        world.ledger.live("passkey login", entity) and not any(each.password for each in world.accounts_of(entity))
+    )
+    if "no-self-service" in step.caller.policies:
+        step.violate(3, f"{step.operation} ignores the deny rule for self-service")
+    elif not step.caller.direct:
         step.violate(3, "a token that no login issued changes a factor")
-    elif not proven and (step.caller.entity in step.world.directory.two_factor or not confirmed):
+    elif not proven and (needs_factor or not confirmed):
         step.violate(3, "a factor changes without proof of a current one")
 
 
@@ -118,7 +124,7 @@ def issue_key(step):
 def destroy_key(step):
     step.actor()
     entity, (method, name) = step.user(), _method(step)
-    if step.post("identity/mfa/method/totp/admin-destroy", method_id=method, entity_id=entity):
+    if step.take_away(entity, "update", "identity/mfa/method/totp/admin-destroy", method_id=method, entity_id=entity):
         _check_administrator(step)
         _turn_off(step, entity)
         step.world.ledger.end("app", entity, name)
@@ -127,7 +133,8 @@ def destroy_key(step):
 def lost_phone(step):
     step.actor()
     entity, ledger = step.user(), step.world.ledger
-    if step.post(f"identity/entity/id/{entity}/lost-phone"):
+    if step.take_away(entity, "update", f"identity/entity/id/{entity}/lost-phone"):
+        ledger.end("recovery", entity)
         ledger.end("sessions", entity, spare=step.caller)
         ledger.end("invitations", entity)
         if may_administer_mfa(step.caller):
@@ -183,7 +190,7 @@ def enroll_at_login(step):
     if enrollment := world.client.post("", "identity/mfa/login-enrollment", **body):
         app = App(_key_in(enrollment.data), step.choices["method"])
         if reply := logins.complete(world, "nobody", requirement, app):
-            entity = logins.add_token(world, account.actor, reply.auth, account).entity
+            entity = logins.add_token(world, account.actor, reply.auth, account, is_login=True).entity
             if entity in world.directory.two_factor:
                 step.violate(3, "a user who has 2FA enrolls another app with only the password")
             _add_app(world, entity, app)

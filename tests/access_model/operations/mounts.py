@@ -65,7 +65,7 @@ def remount_auth(step):
 
 def disable_auth(step):
     mount = _choose(step, step.world.auth_mounts)
-    if step.send("delete", f"sys/{mount.path[:-1]}"):
+    if step.take_away("", "delete", f"sys/{mount.path[:-1]}"):
         _note_disabled(step, mount)
         step.world.ledger.end("mount", mount)
 

@@ -92,7 +92,7 @@ def log_in_to_application_with_role(step):
 
 def delete_role(step):
     step.actor(["admin"])
-    if step.send("delete", _ROLE):
+    if step.take_away("", "delete", _ROLE):
         step.world.ledger.end("role")
 
 

@@ -19,12 +19,17 @@ def grant(step):
     step.actor(["admin"])
     holder, (mount, path) = step.holder(), step.location()
     grants = {mount.path + path: step.choose("level", list(LEVELS))}
-    step.send(step.choose("method", ["patch", "update"], ["patch"]), f"sys/grants/{holder}", grants=grants)
+    step.rehearse(step.choose("method", ["patch", "update"], ["patch"]), f"sys/grants/{holder}", grants=grants)
 
 
 def remove_grants(step):
     step.actor()
-    step.send("delete", f"sys/grants/{step.holder()}")
+    holder = step.holder()
+    step.take_away(_entity_in(holder), "delete", f"sys/grants/{holder}")
+
+
+def _entity_in(holder):
+    return holder.partition("entity/id/")[2]
 
 
 def _attached(step, holder):
@@ -54,6 +59,27 @@ def attach_policy(step):
     _attach(step, holder, f"rule-{len(step.world.rules)}", (rule,))
 
 
+def toggle_policy(step):
+    """Attach a policy that is not about secrets, or detach it."""
+    step.actor(["admin"])
+    holder, name = step.holder(), step.choose("policy", ["watch-identity", "no-self-service", "directory"])
+    names = sorted({name} ^ set(_attached(step, holder)))
+    step.take_away(_entity_in(holder), "update", f"identity/{holder}", policies=names)
+
+
+def empty_policy(step):
+    """Delete a policy for events, or write it without its rule, or with it again."""
+    step.actor(["admin"])
+    name = step.choose("policy", ["watch-account", "watch-identity"])
+    rules, path = () if step.world.rules[name] else policies.FIXED[name], f"sys/policies/acl/{name}"
+    if not rules and step.choose("delete", [False, True]):
+        reply = step.take_away("", "delete", path)
+    else:
+        reply = step.take_away("", "update", path, policy=policies.text_of(rules) or "# empty")
+    if reply:
+        step.world.rules[name] = rules
+
+
 def share_by_policy(step):
     """Share a secret or folder as the UI of release 0.1.0 did."""
     holder, (mount, path), level = step.holder(), step.location(), step.choose("level", list(LEVELS))
@@ -63,16 +89,17 @@ def share_by_policy(step):
 def convert(step):
     step.actor(["admin"])
     holder = step.holder(lambda path: any(name.startswith("shared-") for name in _attached(step, path)))
-    step.post(f"sys/grants/convert/{holder}")
+    step.rehearse("update", f"sys/grants/convert/{holder}")
     step.relocated = {}
 
 
 def _transfer(step, route):
-    step.actor(["admin", "editor", "short"])
+    step.actor(["admin", "editor", "short", "reader"])
     (source, old), (target, place) = step.location("from"), step.location("into")
     is_folder = not old or old.endswith("/")
     new = policies.folders_of(place)[-1] + step.choose("as", ["new", "tax"]) + "/" * is_folder
-    reply = step.post(route, **{"from": source.path + old, "to": target.path + new})
+    send = step.rehearse if route == "sys/move" else step.send
+    reply = send("update", route, **{"from": source.path + old, "to": target.path + new})
     secrets = [path for mount, path in step.world.directory.secrets if mount is source and policies.covers(old, path)]
     return reply, {(target, new + path.removeprefix(old)): (source, path) for path in secrets}
 

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from caveau.tests.access_model import logins
 from caveau.tests.access_model.client import DAY
-from caveau.tests.access_model.credentials import Credential
 from caveau.tests.access_model.step import Impossible
 from caveau.tests.access_model.world import SHORT_TTL_SECONDS
 
-_PENDING_LOGIN_TTL_SECONDS = 300
 _DERIVED = {
     "child": ("auth/token/create", {}),
     "batch": ("auth/token/create", {"type": "batch"}),
@@ -29,14 +27,9 @@ def log_in(step):
 def begin_login(step):
     """Start a login that requires MFA, and leave it pending."""
     world, account = step.world, step.account()
-    entity, requirement = world.directory.entity_of(account), logins.start(world, account).auth.get("mfa_requirement")
-    if not requirement:
+    if not (requirement := logins.start(world, account).auth.get("mfa_requirement")):
         raise Impossible
-    sources = logins.sources_of(account, entity) | {("sessions", entity)}
-    pending = Credential("pending login", account.actor, entity, sources, secret=account)
-    pending.use = lambda: logins.complete(world, pending.entity, requirement)
-    pending.expires = world.client.now + _PENDING_LOGIN_TTL_SECONDS
-    world.ledger.add(pending)
+    logins.record_pending(world, "pending login", account, requirement)
 
 
 def finish_login(step):
@@ -51,7 +44,7 @@ def create_token(step):
     if reply := step.post(path, ttl=step.choose("ttl", [SHORT_TTL_SECONDS, 20 * DAY]), **body):
         parent = None if reply.auth["orphan"] else caller
         if reply.auth["entity_id"]:
-            logins.add_token(step.world, step.choices["kind"], reply.auth, caller.account, direct=False, parent=parent)
+            logins.add_token(step.world, step.choices["kind"], reply.auth, caller.account, parent=parent)
 
 
 def renew_token(step):
@@ -64,7 +57,7 @@ def renew_token(step):
 
 def log_out(step):
     caller = step.member()
-    if step.post("auth/token/revoke-self") and not caller.batch:
+    if step.give_up("auth/token/revoke-self") and not caller.batch:
         step.world.ledger.finish(caller)
 
 
@@ -76,7 +69,7 @@ def revoke_token(step):
     )
     path = f"identity/entity/id/{token.entity}/sessions/revoke" if route == "session" else f"auth/token/{route}"
     body = {"token": token.secret} if route in ("revoke", "revoke-orphan") else {"accessor": token.accessor}
-    if not step.post(path, **body):
+    if not step.take_away(token.entity, "update", path, **body):
         return
     if route == "revoke-orphan":
         ancestors = {("from", each) for each in token.lineage()}
@@ -92,12 +85,12 @@ def revoke_token(step):
 def revoke_sessions(step):
     step.actor()
     entity = step.user()
-    if step.post(f"identity/entity/id/{entity}/sessions/revoke", all=True):
+    if step.take_away(entity, "update", f"identity/entity/id/{entity}/sessions/revoke", all=True):
         step.world.ledger.end("sessions", entity, spare=step.caller)
 
 
 def revoke_own_sessions(step):
     caller = step.member()
     # The policy for a user's own account reaches only the sessions of one auth mount.
-    if step.post("identity/self/sessions/revoke", all=True) and "member" in caller.policies:
+    if step.give_up("identity/self/sessions/revoke", all=True) and "member" in caller.policies:
         step.world.ledger.end("sessions", caller.entity, spare=caller)

@@ -50,7 +50,7 @@ class Prober:
 
 
 def _verdict(world, names, mount, path):
-    return policies.verdict([rule for name in names for rule in world.rules.get(name, ())], mount.api_path(path))
+    return policies.verdict(world.rules_of(names), mount.api_path(path))
 
 
 def check_access(step, access):
@@ -69,12 +69,12 @@ def check_access(step, access):
 
 
 def check_relocation(step, before, old_access, access):
-    """Check that a move, remount, upgrade or conversion has exposed nothing, and has warned of lost access."""
+    """Check that an operation that gives no access has exposed nothing, and that a move has warned of changes."""
     world = step.world
     for (token, secret), real in access.items():
         origin, holders = step.relocated.get(secret, secret), world.directory.holders_of(token.entity)
         old = old_access.get((token, origin), real)
-        if step.operation == "convert":
+        if step.operation in ("convert", "export_and_apply", "write_back"):
             permitted = set()
         else:
             # A secret may arrive where a policy, or a grant that was there already, gives more access.
@@ -88,3 +88,6 @@ def check_relocation(step, before, old_access, access):
         )
         if step.operation == "move" and lost & (old - real) and not step.warnings:
             step.violate(1, "a move takes granted access away without a warning", detail)
+        gained = (real - old) & policies.granted(before.grants, holders, *origin)
+        if step.operation == "move" and gained - _verdict(world, token.policies, *secret).allowed and not step.warnings:
+            step.violate(2, "a move frees a grant from a restriction without a warning", detail)

@@ -17,7 +17,7 @@ def check_credentials(step):
             continue
         if credential.use():
             verb = "is revived by " + step.operation if credential.rejected else "survives " + cause
-            step.violate(4, f"{credential.kind} {verb}", f"{credential.name}, which ended with {cause}")
+            step.violate(4, f"{credential.label} {verb}", f"{credential.name}, which ended with {cause}")
             credential.use, credential.ended_by = lambda: False, cause  # Report it only once.
         credential.rejected = True
     for account in world.accounts.values():

@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from pathlib import Path
-
 import pytest
 from caveau.cli.client import response_data
-from caveau.tests.peers import VAULT, caveau_server, vault_server
+from caveau.tests.peers import caveau_server, vault_server
 
 from .test_round_trip import make_client
 
 pytestmark = [
     pytest.mark.peer,
     pytest.mark.slow,
-    pytest.mark.skipif(not Path(VAULT).exists(), reason="vault is not installed"),
 ]
 
 READ = 'path "secret/%s" {\n capabilities = ["read"]\n %s\n}'

@@ -13,7 +13,8 @@ from typing import Any
 import pytest
 from caveau.cli.client import APIError, Client, Settings, response_data
 from caveau.cli.transport import parse_address
-from caveau.tests.peers import CAVEAU, REFUSING_ADDRESS, VAULT, bao_server, server_at, vault_server
+from caveau.tests.peers import CAVEAU, REFUSING_ADDRESS, bao_server, server_at, vault_server
+from caveau.tests.tools import find
 from caveau.tests.waiting import until
 
 from ..conftest import Runner
@@ -21,7 +22,6 @@ from ..conftest import Runner
 pytestmark = [
     pytest.mark.peer,
     pytest.mark.slow,
-    pytest.mark.skipif(not Path(VAULT).exists(), reason="vault is not installed"),
 ]
 
 LISTENER = """
@@ -124,7 +124,7 @@ def test_vault_to_caveau_to_vault_and_openbao_and_back(
     home.mkdir()
     new_home.mkdir()
     with ExitStack() as stack:
-        first = stack.enter_context(server_at(home, [VAULT], OLD))
+        first = stack.enter_context(server_at(home, [find("vault")], OLD))
         init = make_client(first.address, "").request_data(
             "PUT", "sys/init", body={"secret_shares": 1, "secret_threshold": 1}
         )

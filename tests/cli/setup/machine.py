@@ -6,30 +6,24 @@ from __future__ import annotations
 
 import contextlib
 import os
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Self
 
+from caveau.tests.tools import require, require_namespaces
 from caveau.tests.waiting import until
 
 BOOT = Path(__file__).with_name("boot.sh")
-TOOLS = ("unshare", "nsenter", "ip", "systemctl", "useradd")
 _REMOVED_AT_BOOT = ("/etc/systemd/system", "/etc/caveau", "/var/lib/caveau")
 TIMEOUT_SECONDS = 580  # slightly below the test timeout, so that the error names the hanging command
-
-
-def unavailable_reason() -> str:
-    """Return the reason why a test machine cannot run here, or an empty string if it can."""
-    if os.geteuid():
-        return "needs root, to boot systemd in namespaces"
-    return ", ".join(f"{tool} is not installed" for tool in TOOLS if not shutil.which(tool))
 
 
 class Machine:
     """A test machine, used as a context manager. Its disk is kept in ``directory``, so that it can boot again."""
 
     def __init__(self, directory: Path) -> None:
+        require_namespaces()
+        require("systemctl", "useradd")
         self._directory = directory
         directory.mkdir()
         mounts = [line.split() for line in Path("/proc/self/mounts").read_text().splitlines()]

@@ -4,27 +4,28 @@ import os
 import re
 import sqlite3
 import subprocess
-import sys
 from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import free_port
+from caveau.tests.peers import CAVEAU, free_port
 from caveau.tests.waiting import until
 
 
 class Home:
     """A home directory in which the setup has run, without a service manager."""
 
-    def __init__(self, path):
-        self.path, self.port = path, free_port()
+    def __init__(self, path, program=CAVEAU):
+        self.path, self.port, self.program = path, free_port(), program
         self.environment = {"HOME": str(path), "PATH": os.environ["PATH"]}
         exports = self.setup().stdout
         self.environment |= dict(re.findall(r"(VAULT_ADDR|VAULT_CACERT)=(\S+)", exports))
 
     def caveau(self, *arguments, **environment):
-        command = [sys.executable, "-m", "caveau", *arguments]
-        return subprocess.run(command, env=self.environment | environment, input="", capture_output=True, text=True)
+        command = [*self.program, *arguments]
+        return subprocess.run(
+            command, cwd=self.path, env=self.environment | environment, input="", capture_output=True, text=True
+        )
 
     def setup(self, *arguments):
         result = self.caveau("setup", "-yes", f"-port={self.port}", *arguments)
@@ -36,8 +37,8 @@ class Home:
 
     @contextmanager
     def serving(self):
-        command = [sys.executable, "-m", "caveau", "server", f"-config={self.path}/.config/caveau/caveau.hcl"]
-        with subprocess.Popen(command, env=self.environment, stdout=subprocess.DEVNULL) as server:
+        command = [*self.program, "server", f"-config={self.path}/.config/caveau/caveau.hcl"]
+        with subprocess.Popen(command, cwd=self.path, env=self.environment, stdout=subprocess.DEVNULL) as server:
             try:
                 until(lambda: self.caveau("status").returncode == 0)
                 yield

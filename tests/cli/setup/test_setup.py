@@ -16,7 +16,7 @@ from caveau.cli.errors import CommandError
 from caveau.cli.setup import plan
 from caveau.cli.setup.site import Site
 from caveau.framework.totp import Totp
-from caveau.tests.cli.setup.machine import Machine, unavailable_reason
+from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.peers import free_port
 
 CAVEAU = Path(sys.executable).with_name("caveau")
@@ -37,8 +37,6 @@ PROCESS = "systemctl", "show", "--property=MainPID", "--value", "caveau"
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
     """A machine on which a user has run the setup, logged in, and written a secret."""
-    if problem := unavailable_reason():
-        pytest.skip(problem)
     with Machine(tmp_path_factory.mktemp("machines") / "home") as booted:
         # as on hardened machines
         booted.kept = parse_credentials(booted.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes"))

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.tests.cli.setup.machine import Machine, unavailable_reason
+from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.cli.setup.test_setup import CAVEAU, READ, parse_credentials
 
 PROCESS = "systemctl --user show --property=MainPID --value caveau"
@@ -36,8 +36,6 @@ class Home(Machine):
 @pytest.fixture(scope="module")
 def machine(tmp_path_factory):
     """A machine on which ann has run the setup, logged in, and written a secret."""
-    if problem := unavailable_reason():
-        pytest.skip(problem)
     with Home(tmp_path_factory.mktemp("machines") / "home") as booted:
         booted.run("useradd", "--create-home", "--shell", "/bin/sh", "ann")
         booted.run("chmod", "a+x", *CAVEAU.parents, *Path(sys.executable).resolve().parents)  # if this is root's home

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import shutil
 from collections.abc import AsyncIterator, Callable, Iterator
 from functools import cache
 from typing import Any
@@ -57,8 +56,6 @@ def real_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callable[[
 
         @cache
         def start(service: str) -> AclServer:
-            if not shutil.which(service.lower()):
-                pytest.skip(f"needs {service.lower()}, from conda-forge")
             return stack.enter_context(run_real_server(service, tmp_path_factory.mktemp(service)))
 
         yield start

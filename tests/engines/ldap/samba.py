@@ -8,14 +8,15 @@ from __future__ import annotations
 import contextlib
 import os
 import random
-import shutil
 import subprocess
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
 
+import pytest
 from caveau.tests.auth.directory import certificates
 from caveau.tests.peers import wait_for_ports
+from caveau.tests.tools import find
 
 REALM, BASE = "house.example", "DC=house,DC=example"
 ADMINISTRATOR, PASSWORD = f"CN=Administrator,CN=Users,{BASE}", "Adm1n-passw0rd"
@@ -59,14 +60,10 @@ class Domain:
 
 @contextlib.contextmanager
 def domain(home: Path) -> Iterator[Domain]:
-    """Provision and run a domain controller in ``home``.
-
-    Raises FileNotFoundError if Samba is not installed or the process is not running as root.
-    """
+    """Provision and run a domain controller in ``home``."""
     if os.geteuid():
-        raise FileNotFoundError("needs root, to listen on Samba's ports")
-    if not (samba := shutil.which("samba")):
-        raise FileNotFoundError("samba is not installed")
+        pytest.skip("needs root, to listen on Samba's ports")
+    samba = find("samba")
     address = f"127.{random.randrange(32, 250)}.{random.randrange(250)}.{random.randrange(1, 250)}"
     for name, text in certificates(address).items():
         (home / name).write_text(text)

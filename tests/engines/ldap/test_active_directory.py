@@ -7,7 +7,6 @@ Run them with ``scripts/test -m long tests/engines/ldap``, because installing Sa
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import time
 
 import pytest
@@ -45,11 +44,7 @@ DELETION = f"dn: CN={{{{.Username}}}},{USERS}\nchangetype: delete"
 
 @pytest.fixture(scope="module")
 def samba(tmp_path_factory):
-    with contextlib.ExitStack() as stack:
-        try:
-            controller = stack.enter_context(domain(tmp_path_factory.mktemp("samba")))
-        except FileNotFoundError as error:
-            pytest.skip(str(error))
+    with domain(tmp_path_factory.mktemp("samba")) as controller:
         add_user(controller, "manager", PASSWORD)
         with administrator(controller) as admin:
             assert admin.extend.microsoft.add_members_to_groups([MANAGER], [f"CN=Domain Admins,{USERS}"])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.tests.adopting import adopt_mount
+from caveau.tests.engines.pki.external_ca import ExternalCa, pem
 from caveau.tests.engines.pki.vault_storage import ISSUER, VaultCa, certificate_entry, revocation_entry, serial
 from cryptography import x509
 
@@ -67,6 +68,17 @@ async def test_certificates_can_be_revoked_and_stay_revoked(server, old):
     assert lease == ("certificate", {"serial_number": serial(second, ":")})
     await server.call("update", "pki/revoke", {"serial_number": serial(second, ":")})
     assert {entry.serial_number for entry in await crl(server)} == {first.serial_number, second.serial_number}
+
+
+async def test_a_revoked_issuer_is_in_the_crl_of_a_parent_that_is_imported_later(server, old):
+    parent, child = ExternalCa("Parent"), ExternalCa("Child")
+    old.root = {"certificate": pem(parent.sign(7, b"a", ca=child, ca_key_id=b"b")), "private_key": child.key_pem}
+    assert not (await adopt_mount(server, "pki", old.entries(revoked=True, revocation_time=1749905211))).warnings
+    await server.call("delete", "pki/root")
+    await server.call("update", "pki/issuers/import/bundle", {"pem_bundle": parent.bundle(b"a")})
+    assert [(each.serial_number, each.revocation_date_utc.timestamp()) for each in await crl(server)] == [
+        (7, 1749905211)
+    ]
 
 
 async def test_settings(server, old):

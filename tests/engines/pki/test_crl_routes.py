@@ -6,7 +6,7 @@ import asyncio
 from datetime import UTC, datetime
 
 import pytest
-from caveau.engines.pki import issuance
+from caveau.engines.pki import revocation_store
 from caveau.framework.errors import InvalidRequest, Unavailable
 from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography import x509
@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import dsa, ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from .conftest import certificate
-from .reissued_ca import ca_bundles
+from .external_ca import ExternalCa, pem
 
 HOUR = 3600
 
@@ -205,9 +205,10 @@ async def test_certificates_without_authority_key_id_are_in_the_crl(pki, clock, 
     assert serials(await crl(pki)) == {8}
 
     with monkeypatch.context() as earlier:  # store the revocation as older versions did
-        earlier.setattr(issuance, "resolve_authority_id", lambda authorities, certificate, named: named)
+        earlier.setattr(revocation_store, "index_folders", lambda _, leaf: [revocation_store.claimed_authority(leaf)])
         revoked_at = (await pki.post("revoke", certificate=other))["revocation_time"]
-    assert serials(await crl(pki)) == {8}
+    await pki.get("crl/rotate")
+    assert serials(await crl(pki)) == {8, 9}
     clock.advance(5)
     assert (await pki.post("revoke", certificate=other))["revocation_time"] == revoked_at
     assert serials(await crl(pki)) == {8, 9}
@@ -234,8 +235,8 @@ async def replace_issuers(pki, bundle):
     return (await pki.post("issuers/import/bundle", pem_bundle=bundle))["imported_issuers"][0]
 
 
-async def test_an_intermediate_stays_revoked_after_its_revocation_has_moved(pki):
-    bundles = ca_bundles(b"a", b"b")
+async def test_an_intermediate_stays_revoked_after_its_parent_was_renewed(pki):
+    bundles = [*map(ExternalCa().bundle, (b"a", b"b", b"c"))]
     await replace_issuers(pki, bundles[0])
     request = await pki.post("intermediate/generate/internal", common_name="Sub", key_type="ec")
     data = await pki.post("root/sign-intermediate", csr=request["csr"], ttl="5h")
@@ -246,16 +247,39 @@ async def test_an_intermediate_stays_revoked_after_its_revocation_has_moved(pki)
     assert (await pki.get(f"issuer/{await replace_issuers(pki, data['certificate'])}"))["revoked"]
 
 
+async def test_two_cas_revoke_the_same_serial_number_independently(ca):
+    data, other = await ca.issue(), ExternalCa()
+    serial = certificate(data).serial_number
+    (issuer,) = (await ca.post("issuers/import/bundle", pem_bundle=other.bundle(b"a")))["imported_issuers"]
+    await ca.post("revoke", certificate=pem(other.sign(serial, b"a")))
+    assert (serials(await crl(ca)), serials(await crl(ca, f"issuer/{issuer}/crl/der"))) == (set(), {serial})
+    await ca("delete", f"issuer/{issuer}")
+    assert not (await ca.get(f"cert/{data['serial_number']}"))["revocation_time"]
+    await ca.post("revoke", serial_number=data["serial_number"])
+    assert serials(await crl(ca)) == {serial}
+
+
+async def test_the_crl_numbers_of_a_renewed_ca_continue(pki):
+    external = ExternalCa()
+    await pki.post("issuers/import/bundle", pem_bundle=external.bundle(b"a"))
+    former = await crl(pki)
+    (issuer,) = (await pki.post("issuers/import/bundle", pem_bundle=external.bundle(b"b")))["imported_issuers"]
+    assert number(await crl(pki, f"issuer/{issuer}/crl/der")) > number(former)
+
+
 @pytest.mark.parametrize("is_deleted", [False, True])
-async def test_another_ca_cannot_take_over_a_revocation(ca, legacy_ca, is_deleted):
-    data = await ca.issue()
-    stored = certificate(data)
-    (issuer,) = (await ca.post("issuers/import/cert", pem_bundle=legacy_ca(7)))["imported_issuers"]
-    await ca.post("revoke", certificate=legacy_ca(stored.serial_number, stored.public_key()))
-    if is_deleted:
-        await ca("delete", f"issuer/{issuer}")
-    with pytest.raises(InvalidRequest, match="same serial number"):
-        await ca.post("revoke", serial_number=data["serial_number"])
+async def test_a_crl_is_built_without_reading_each_revocation(pki, monkeypatch, is_deleted):
+    """This also holds for the revocations of an earlier CA with the same name."""
+    for external, key_id in ((ExternalCa(), b"former"), (ExternalCa(), b"current")):
+        if is_deleted:
+            await pki("delete", "root")
+        await pki.post("issuers/import/bundle", pem_bundle=external.bundle(key_id))
+        for serial in range(1, 41):
+            await pki.post("revoke", certificate=pem(external.sign(serial + 100 * (key_id == b"current"), key_id)))
+    keys, get = set(), type(pki.store).get
+    monkeypatch.setattr(type(pki.store), "get", lambda store, key: keys.add(key) or get(store, key))
+    await pki.get("crl/rotate")
+    assert 0 < sum("/revoked/" in key for key in keys) <= (16 if is_deleted else 32)
 
 
 async def test_disabled_crl_is_empty(ca):

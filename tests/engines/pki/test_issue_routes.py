@@ -57,7 +57,7 @@ async def test_a_certificate_is_signed_by_the_root_and_has_its_key(ca):
 async def test_certificates_are_stored_in_the_order_of_their_issue(ca, monkeypatch):
     serials = []
     for seconds in (1_000_000_000, 1_700_000_000, 1_700_000_000.01, 4_000_000_000):
-        monkeypatch.setattr("caveau.engines.pki.certificate_builder.time", lambda seconds=seconds: seconds)
+        monkeypatch.setattr("caveau.engines.pki.certificate_builder.system_time", lambda seconds=seconds: seconds)
         serials.append(certificate(await ca.issue()).serial_number)
     assert serials == sorted(serials)
     assert {serial.bit_length() for serial in serials} == {159}

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import shutil
 import subprocess
 import time
 from functools import partial
 
 import pytest
+from caveau.tests.tools import require
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
@@ -65,8 +65,7 @@ def lint(tmp_path, capsys):
 @pytest.fixture
 def openssl(tmp_path):
     """Return a function that writes the given files, runs ``openssl`` and returns its output."""
-    if shutil.which("openssl") is None:
-        pytest.skip("needs openssl")
+    require("openssl")
 
     def run(*arguments: str, **files: bytes | str) -> str:
         for name, content in files.items():

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import OCSPNonce, ocsp
 
 from .conftest import certificate
-from .reissued_ca import ca_bundles
+from .external_ca import ExternalCa
 
 SUCCESSFUL, MALFORMED, UNAUTHORIZED = (
     ocsp.OCSPResponseStatus.SUCCESSFUL, ocsp.OCSPResponseStatus.MALFORMED_REQUEST, ocsp.OCSPResponseStatus.UNAUTHORIZED,
@@ -70,7 +70,8 @@ async def test_certificates_of_others_are_unknown(ca):
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 async def test_a_revocation_applies_to_all_issuers_with_the_same_name_and_key(pki, is_deleted):
-    (namesake,), (reissued, original) = ca_bundles(b"a"), ca_bundles(b"b", b"c")
+    ca = ExternalCa()
+    namesake, reissued, original = ExternalCa().bundle(b"a"), ca.bundle(b"b"), ca.bundle(b"c")
     for bundle in (namesake, reissued, original):
         (issuer,) = (await pki.post("issuers/import/bundle", pem_bundle=bundle))["imported_issuers"]
     await pki.post("roles/any", allow_any_name=True, key_type="ec", issuer_ref=issuer)

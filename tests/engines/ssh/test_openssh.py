@@ -5,17 +5,14 @@ from __future__ import annotations
 import asyncio
 import getpass
 import os
-import shutil
 import subprocess
 import time
 from pathlib import Path
 
 import pytest
+from caveau.tests.tools import find
 
-SSHD = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin")
 USER = getpass.getuser()
-
-pytestmark = pytest.mark.skipif(not (SSHD and shutil.which("ssh")), reason="sshd is not installed")
 
 
 def run(*command) -> tuple[int, str]:
@@ -55,7 +52,7 @@ def folder(ssh, tmp_path):
 def login(folder, host="web.example.com") -> tuple[int, str]:
     """Log in to a private sshd, which is started for this connection and listens on no port."""
     options = {
-        "ProxyCommand": f"{SSHD} -i -f {folder}/sshd_config", "UserKnownHostsFile": folder / "known_hosts",
+        "ProxyCommand": f"{find('sshd')} -i -f {folder}/sshd_config", "UserKnownHostsFile": folder / "known_hosts",
         "GlobalKnownHostsFile": "none", "StrictHostKeyChecking": "yes", "IdentitiesOnly": "yes",
         "IdentityAgent": "none", "BatchMode": "yes",
     }  # fmt: skip

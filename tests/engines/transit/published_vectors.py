@@ -5,12 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-import pytest
+import cryptography_vectors
 
 
 def read_lines(path: str) -> list[str]:
-    vectors = pytest.importorskip("cryptography_vectors")
-    with vectors.open_vector_file(path, "r") as file:
+    with cryptography_vectors.open_vector_file(path, "r") as file:
         return [line.strip() for line in file]
 
 

@@ -66,6 +66,7 @@ CASES = [
     ("postgres://ann:pw@127.0.0.3:{port}/shop?sslmode=verify-full", "PGSSLROOTCERT={ca}", FAILS),
     ("postgres://ann:pw@127.0.0.3:{port}/shop?sslmode=verify-ca", "PGSSLROOTCERT={ca}", OK),
     (URL + "?sslmode=disable", "PGCHANNELBINDING=require", FAILS),
+    (URL + "?sslmode=require&channel_binding=require", "", OK),
     (URL, "PGGSSENCMODE=require", FAILS),
 ]
 
@@ -88,7 +89,7 @@ def places(tmp_path_factory):
             shutil.chown(target, server.directory.owner())
             os.chmod(target, 0o600)
         server.psql("CREATE ROLE ann LOGIN PASSWORD 'pw'; CREATE ROLE bob LOGIN PASSWORD 'a#b?c/@'")
-        server.psql("CREATE DATABASE shop")
+        server.psql("CREATE DATABASE shop OWNER ann")
         server.psql("ALTER SYSTEM SET ssl = on")
         server.stop()
         server.start("127.0.0.1,127.0.0.3")  # the certificate lacks the second address

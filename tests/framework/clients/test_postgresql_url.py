@@ -59,7 +59,6 @@ async def test_all_parameters_together(postgresql: Cluster, caplog: pytest.LogCa
     ("parameters", "message"),
     [
         ("channel_binding=always", "channel_binding is not supported, only disable and prefer"),
-        ("channel_binding=require", "channel_binding=require is not supported: use sslmode=verify-full"),
         ("port=99999", "port must be 0-65535"),
         ("service=unknown", "the service 'unknown' is not defined"),
         ("gssencmode=require", "gssencmode is not supported"),
@@ -78,7 +77,16 @@ def test_invalid_parameters_are_rejected_without_showing_the_password(parameters
     assert "hunter2" not in str(caught.value)
 
 
-@pytest.mark.parametrize("parameter", ["sslrootcert=system", "sslmode=verify-full"])
+@pytest.mark.parametrize("variable", ["PGSERVICE", "PGHOSTADDR"])
+def test_an_unusable_variable_is_ignored_with_a_warning(variable, monkeypatch, caplog) -> None:
+    monkeypatch.setenv(variable, "unknown")
+    assert Url("postgres://db/x").host == "db"
+    assert variable in caplog.text
+
+
+@pytest.mark.parametrize(
+    "parameter", ["sslrootcert=system", "sslmode=verify-full", "sslmode=require&channel_binding=require"]
+)
 def test_the_system_trust_store(parameter: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "ca.pem").touch()
     monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))

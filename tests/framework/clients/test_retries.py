@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from email.utils import formatdate
 
 import pytest
@@ -40,8 +39,8 @@ def test_retry_after_is_honoured(response, pauses):
 
 
 def test_retry_after_as_a_date(monkeypatch):
-    monkeypatch.setattr(time, "time", lambda: 1_800_000_000.0)
-    assert FakeClockRetries(8).all(429, formatdate(time.time() + 6, usegmt=True)) == [6]
+    monkeypatch.setattr("caveau.framework.clients.retries.system_time", lambda: 1_800_000_000.0)
+    assert FakeClockRetries(8).all(429, formatdate(1_800_000_006, usegmt=True)) == [6]
 
 
 @pytest.mark.parametrize("retry_after", ["", "soon", "-1", "²"])

@@ -54,8 +54,8 @@ def test_the_scheme_and_host_of_a_loopback_uri_ignore_letter_case():
 
 
 def test_the_auth_method_ignores_letter_case_only_in_the_scheme_and_host():
-    registered = ("com.example.app:/cb", "https://app.example?next=a")
-    for uri in ("COM.example.app:/cb", "HTTPS://App.example?next=a"):
+    registered = ("com.example.app:/cb", "https://app.example?next=a", "https://bücher.example/")
+    for uri in ("COM.example.app:/cb", "https://Bücher.example/", "HTTPS://App.example?next=a"):
         assert _is_allowed_redirect(uri, registered)
     for uri in ("com.example.app:/CB", "com.example.app:/cb://", "https://app.example?next=A"):
         assert not _is_allowed_redirect(uri, registered)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import shutil
 from pathlib import Path
 from typing import Any
 from unittest.mock import patch
@@ -19,6 +18,7 @@ from caveau.lab.programs.program import SERVICES, RequestFailed
 from caveau.lab.programs.servers import Servers
 from caveau.lab.shape import Link
 from caveau.lab.simulation.loop import simulate
+from caveau.tests.tools import require
 
 
 class FakeProcess:
@@ -150,8 +150,7 @@ def test_a_server_that_cannot_start(monkeypatch, tmp_path):
 
 @pytest.mark.slow
 def test_servers_are_run_alternately_and_compared(capsys, tmp_path):
-    if shutil.which("etcd") is None:
-        pytest.skip("etcd is not installed")
+    require("etcd")
     file, table = tmp_path / "short.txt", tmp_path / "runs.csv"
     file.write_text("at 100ms: end\nexpect elections > 5\n")
     assert main(["lab", "-program=caveau, etcd", "-runs=2", f"-disk={tmp_path}", f"-csv={table}", str(file)]) == 1
@@ -166,8 +165,8 @@ def test_servers_are_run_alternately_and_compared(capsys, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("program", ["caveau", "etcd"])
 def test_a_real_cluster(capsys, tmp_path, program):
-    if program == "etcd" and shutil.which("etcd") is None:
-        pytest.skip("etcd is not installed")
+    if program == "etcd":
+        require("etcd")
     file = tmp_path / "cut.txt"
     for seconds in (1, 4, 16):  # a busy machine may need longer for a single write and a single read
         file.write_text(

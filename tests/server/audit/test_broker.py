@@ -12,7 +12,7 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework import Response
-from caveau.framework.errors import InvalidRequest, Sealed
+from caveau.framework.errors import InvalidRequest, NotFound, Sealed
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import ActiveDevice, Entry
@@ -372,8 +372,9 @@ async def test_each_device_is_timed(only):
     assert timings["audit.log_response"] == 2  # One of them is the response to enabling the first device.
 
 
-async def test_a_write_completes_after_its_client_disconnects(only):
+async def test_a_write_whose_client_has_gone_is_dropped_and_audited(only):
     server, device = only
+    written = len(device.written)
     device.gate.clear()
     async with serving(server) as http:
         request = asyncio.create_task(http.request("POST", "/v1/kv-v1/a", {"k": "v"}))
@@ -384,7 +385,11 @@ async def test_a_write_completes_after_its_client_disconnects(only):
             await asyncio.sleep(0)
         request.cancel()
         device.gate.set()
-    assert orjson.dumps((await server.call("read", "kv-v1/a")).data) == b'{"k":"v"}'
+    request_entry, response_entry = map(json.loads, device.written[written:])
+    assert (request_entry["type"], response_entry["type"]) == ("request", "response")
+    assert response_entry["error"]
+    with pytest.raises(NotFound):
+        await server.call("read", "kv-v1/a")
 
 
 @pytest.mark.advisory("GHSA-q74w-hv5x-6hxf")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import threading
 
@@ -113,7 +112,7 @@ def test_a_pipe_is_not_written_inline(path, monkeypatch):
 
 def test_rotation_by_age(path, monkeypatch):
     now = 1000.0
-    monkeypatch.setattr("caveau.server.audit.file.time.time", lambda: now)
+    monkeypatch.setattr("caveau.server.audit.file.time.monotonic", lambda: now)
     device = FileDevice(path, rotate_seconds=60)
     device.write([b"a\n"])
     now += 59
@@ -168,7 +167,6 @@ def test_a_file_that_cannot_be_rotated_keeps_growing(path, monkeypatch):
     assert path.read_bytes() == b"0\n1\n2\n"
 
 
-@pytest.mark.skipif(not shutil.which("fincore"), reason="needs fincore, of util-linux")
 def test_only_the_end_of_a_long_log_stays_in_the_system_s_cache(path, monkeypatch):
     if subprocess.check_output(["stat", "-f", "-c", "%T", path.parent], text=True).strip() in ("tmpfs", "zfs"):
         pytest.skip("this file system does not take advice about its cache")

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from caveau.lab.links import network
 from caveau.lab.shape import Link
-from caveau.tests.postgresql import Cluster, cluster, find_bin_directory
+from caveau.tests.postgresql import Cluster, cluster
 from caveau.tests.postgresql_relay import Relay
 from caveau.tests.server.cluster.rounds import NODES, Round, Rounds, format_summary
 from caveau.tests.server.cluster.servers import PostgresqlCluster
@@ -110,8 +110,6 @@ class FailoverRounds(Rounds):
 
 @pytest.fixture
 def replicated_database() -> Iterator[ReplicatedDatabase]:
-    if find_bin_directory() is None:
-        pytest.skip("postgres is not installed")
     with cluster() as primary, cluster() as replica:
         yield ReplicatedDatabase(primary, replica)
 

@@ -8,6 +8,7 @@ import signal
 import aiohttp
 import pytest
 from caveau.tests.server.cluster.rounds import NODES, three_servers
+from caveau.tests.waiting import eventually
 
 SECRET = "lab/secret"
 _PATIENT = aiohttp.ClientTimeout(total=60)
@@ -30,6 +31,47 @@ async def test_no_server_serves_stale_data_or_accepts_a_spent_token(tmp_path, da
             if fault != "partition" or cuts or cluster.relays:
                 await _fail_leader(cluster, cuts, fault)
         await _cut_off_standby(cluster)
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("database", ["raft", "postgresql"], indirect=True)
+async def test_a_write_is_never_executed_late(tmp_path, database):
+    async with three_servers(tmp_path, database) as (cluster, _):
+        await _step_down_under_load(cluster)
+        leader = await cluster.wait_for_leader()
+        standby = (leader + 1) % len(NODES)
+        await cluster.request_with_retries(standby, "POST", SECRET, {"value": "first"})
+        cluster.servers[leader].signal(signal.SIGSTOP)
+        forwarded = asyncio.create_task(cluster.request(standby, "POST", SECRET, {"value": "forwarded"}, _PATIENT))
+        with pytest.raises(TimeoutError):
+            await cluster.request(leader, "POST", SECRET, {"value": "direct"}, _IMPATIENT)
+        await forwarded
+        await cluster.request_with_retries(standby, "POST", SECRET, {"value": "acknowledged"})
+        cluster.servers[leader].signal(signal.SIGCONT)
+        for _ in range(10):  # these follow the old requests through the woken node
+            await cluster.request_with_retries(leader, "POST", "lab/probe", {"a": "b"})
+        assert (await cluster.request_with_retries(standby, "GET", SECRET))["data"] == {"value": "acknowledged"}
+
+
+async def _step_down_under_load(cluster):
+    """Every write must succeed, and be stored exactly once."""
+    await cluster.request_with_retries(0, "POST", "sys/mounts/versions", {"type": "kv-v2"})
+    responses, is_done = [], False
+
+    async def write(node):
+        while not is_done:
+            responses.append(await cluster.request(node, "POST", "versions/data/a", {"data": {}}, _PATIENT))
+
+    writers = asyncio.gather(*map(write, [*NODES, *NODES]))
+    for _ in range(3):
+        await cluster.request_with_retries(await cluster.wait_for_leader(), "PUT", "sys/step-down")
+        enough = len(responses) + 30
+        await eventually(lambda enough=enough: len(responses) > enough)
+    is_done = True
+    await writers
+    assert [response for response in responses if response[0] != 200] == []
+    assert sorted(body["data"]["version"] for _, body in responses) == list(range(1, len(responses) + 1))
 
 
 async def _cut_off_standby(cluster):

@@ -258,10 +258,9 @@ def test_a_standby_takes_over_behind_a_full_pgbouncer(servers, postgresql):
 WITHOUT_LEASES = list(released.RELEASES)[:2]
 
 
-@pytest.mark.parametrize("release", [name for name in released.RELEASES if name not in WITHOUT_LEASES])
+@pytest.mark.parametrize("release", [released.parameter(name) for name in [*released.RELEASES][2:]])
 def test_servers_of_two_releases_form_one_cluster(servers, tmp_path, release):
-    (tmp_path / "release").mkdir()
-    as_released = tuple(released.unpack(tmp_path / "release", release)[:2])
+    as_released = tuple(released.command(release)[:2])
     pair = servers.add(wrapper=as_released), servers.add()
     for number, leader in enumerate(pair):
         while active_first(servers, *pair)[0] is not leader:
@@ -275,8 +274,7 @@ def test_servers_of_two_releases_form_one_cluster(servers, tmp_path, release):
 @pytest.mark.long
 @pytest.mark.parametrize("release", WITHOUT_LEASES)
 def test_a_cluster_is_upgraded_server_by_server(servers, tmp_path, postgresql, database, release):
-    (tmp_path / "release").mkdir()
-    as_released = tuple(released.unpack(tmp_path / "release", release)[:2])  # env with the release's PYTHONPATH
+    as_released = tuple(released.command(release)[:2])  # env with the release's PYTHONPATH
     old = servers.add(wrapper=as_released)
     servers.call(old, "POST", "kv/a", {"by": "old"})
 

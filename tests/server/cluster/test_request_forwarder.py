@@ -132,7 +132,7 @@ async def test_a_standby_rejects_forwarded_requests(two):
     ports["a"] = ports["b"]  # The address of the active node now leads back to the standby.
     response = await standby.ask("POST", "kv-v2/data/a", {"data": {}})
     assert response.status == 503
-    assert "no longer the cluster leader" in response.errors[0]
+    assert "no active node" in response.errors[0]
 
 
 async def test_a_broken_idle_connection_is_replaced(two):

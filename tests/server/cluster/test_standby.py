@@ -128,13 +128,14 @@ async def test_a_write_does_not_wait_for_a_silent_leader_once_there_is_another(m
             frozen.set_exception(NotLeader(None))
 
 
-async def test_a_former_leader_forwards_late_requests(monkeypatch):
-    monkeypatch.setattr("caveau.server.cluster.leadership._TRANSFER_GRACE_SECONDS", 3600.0)
+async def test_a_former_leader_forwards_the_requests_of_an_older_standby(monkeypatch):
+    """A standby of 0.3.0 names no term, and would pass a rejection on to its client."""
     async with cluster(3) as three:
         a, b, c = three.nodes
         assert (await a.ask("PUT", "sys/step-down")).status == 204
         assert three.log.leader is b.engine
         c.link._ports = {**c.link._ports, "b": c.link._ports["a"]}  # Node c still takes a for the leader.
+        monkeypatch.setattr(c.core.role, "_term", None)
         assert (await c.ask("POST", "kv-v2/data/a", {"data": {}})).status == 200
 
 
@@ -398,6 +399,9 @@ async def test_without_an_active_node(two, monkeypatch):
         assert (await node.ask("POST", "sys/unseal", {"key": "00" * 32})).status != 503  # it needs no token
     monkeypatch.setattr(leadership, "_WAIT_TIMEOUT_SECONDS", 0.0)
     assert (await standby.ask("GET", "sys/health?perfstandbyok=true")).status == 474
+    liveness_probe = "sys/health?perfstandbyok=true&sealedcode=204"
+    assert (await standby.ask("GET", liveness_probe)).status == 200
+    assert (await standby.ask("GET", f"{liveness_probe}&haunhealthycode=500")).status == 500
     two.set_leader(0)
     assert (await standby.ask("GET", "sys/health?perfstandbyok=true")).status == 200
 

@@ -406,12 +406,8 @@ async def test_reload_takes_other_files(authority, tls):
 
 @pytest.mark.parametrize(("years", "problem"), [(100, "it expired at"), (-100, "Check the clock"), (0, "")])
 def test_a_certificate_outside_its_validity_period_is_logged(tls, monkeypatch, caplog, years, problem):
-    class Clock(datetime.datetime):
-        @classmethod
-        def now(cls, tz=None):
-            return datetime.datetime.now(tz) + datetime.timedelta(days=365 * years)
-
-    monkeypatch.setattr(tls_module, "datetime", Clock)
+    now = datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=365 * years)
+    monkeypatch.setattr(tls_module, "system_datetime", lambda: now)
     listener = Listener(tls())
     listener.load_certificates()
     assert problem in caplog.text

@@ -25,6 +25,7 @@ from caveau.tests.server.identity.passkeys.conftest import PasskeyServer
 
 TOTP_KEY = Totp("JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP")
 ENTITY = "identity/entity/id/"
+EVENTS = 'path "none/*" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }'
 
 
 class User:
@@ -262,7 +263,7 @@ async def server(monkeypatch):
     monkeypatch.setattr(userpass, "_BCRYPT_COST", 4)
     monkeypatch.setattr(credentials, "_BATCH_SIZE", 1)
     server = await PasskeyServer(keep_deleted_for=3600).prepare()
-    await server.policy("all", allow("*"))
+    await server.policy("all", allow("*") + EVENTS)
     client = {"key": "fast", "redirect_uris": CALLBACK, "assignments": "allow_all"}
     for path, data in {
         "sys/namespaces/team": {},
@@ -324,6 +325,10 @@ async def test_other_causes_of_an_event_revoke_the_same(server, event, cause):
     users, uses = await obtain_all(server)
     for user in users:
         await cause(user)
+    if cause is recreate_account:  # a webhook survives a new password, but not its user
+        assert not await works(uses["Webhook"][0])
+        await server.call("delete", "sys/events/webhooks/a")
+        uses["Webhook"] = await (await User(server, "new").add()).webhook()
     await check(server, uses, event, undone=True)
 
 
@@ -400,14 +405,14 @@ async def test_offboarding_deletes_the_account_of_a_disabled_auth_method(server,
     assert [await works(partial(log_in, server, name)) for name in ("bob", "eve")] == [False, True]
 
 
-async def test_offboarding_is_denied_if_the_account_of_a_disabled_auth_method_would_remain(server):
+async def test_offboarding_reports_an_account_of_a_disabled_auth_method_that_the_caller_may_not_delete(server):
     user = await User(server, "bob").add()
     await server.policy("desk", allow("identity/*", "auth/token/*", "auth/userpass/users/eve"))
     await server.call("delete", "sys/auth/userpass")
-    with pytest.raises(PermissionDenied, match="delete for auth/userpass/users/bob"):
-        await server.post(f"{ENTITY}{user.id}/offboard", await server.token(["desk"]))
+    report = await server.post(f"{ENTITY}{user.id}/offboard", await server.token(["desk"]))
+    assert "bob at auth/userpass/" in [item["name"] for item in report["not_revoked"] if item["kind"] == "login"]
     await restore_mount(server, None)
-    assert (await user.accepts(await log_in(server, "bob"))()).data["entity_id"] == user.id
+    assert await works(partial(log_in, server, "bob"))
 
 
 @pytest.mark.parametrize("is_purged", [True, False])
@@ -425,7 +430,7 @@ async def test_a_login_of_a_disabled_auth_method_loses_its_requirement_only_with
 
 @pytest.mark.parametrize("event", [Event.PASSWORD_RESET, Event.SESSIONS_REVOKED, Event.DISABLED])
 @pytest.mark.parametrize("merged", [False, True])
-async def test_the_code_of_a_batch_login_is_revoked_although_its_token_is_not(server, event, merged):
+async def test_the_code_of_a_batch_login_is_revoked(server, event, merged):
     user = await User(server, "bob").add()
     user.session = await user.log_in_for_batch_token()
     (use,) = await user.code()
@@ -434,6 +439,8 @@ async def test_the_code_of_a_batch_login_is_revoked_although_its_token_is_not(se
     if merged:
         await merge(user)
     assert not await works(use)
+    await user.admin("auth/userpass/users/bob", password=PASSWORD)
+    user.session = await log_in(server, "bob")
     assert await works(*await user.code())
 
 
@@ -457,4 +464,4 @@ async def test_credentials_that_are_obtained_after_a_revocation_work(server):
     assert all([await works(use) for use in uses])
     await user.admin(ENTITY + user.id, disabled=True)
     await server.call("delete", ENTITY + user.id)
-    assert not await server.keys_stored("namespaces/root/identity/generation/")
+    assert not [key for key in await server.keys_stored() if "/generation/" in key and user.id in key]

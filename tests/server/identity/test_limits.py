@@ -90,7 +90,7 @@ async def test_offboarding_reports_the_leases_that_it_does_not_wait_for(db, monk
     for _ in range(3):
         await issue_lease(db, token=session)
     [item] = (await db.call("update", f"identity/entity/id/{ann}/offboard")).data["not_revoked"]
-    assert item["reason"] == "there are more than 1; they are revoked in the background"
+    assert item["reason"] == "the rest are revoked in the background"
     await db.reap()
     assert db.users.present == set()
 

@@ -96,7 +96,9 @@ async def test_steps_that_the_caller_lacks_permission_for_are_reported(server):
     ann = await add_user(server, "ann", ANN, token_type="batch")
     await server.call("update", "sys/events/webhooks/a", WEBHOOK, await log_in(server, "ann"))
     response = await offboard(server, ann, MINIMAL + allow("kv-v2/*"))
-    assert kinds(response) == ["login", "batch_tokens", "webhook"]
+    assert kinds(response) == ["login", "batch_tokens"]
+    assert response.data["disabled_webhooks"] == []  # the caller may not know its name
+    assert not (await server.call("read", "sys/events/webhooks/a")).data["enabled"]
     assert response.data["readable_secrets"] == []
     assert "sys/internal/acl/who-can" in response.warnings[0]
 
@@ -138,7 +140,7 @@ async def test_a_user_cannot_offboard_themselves(server):
         await server.call("update", f"identity/entity/id/{ann}/offboard", token=await log_in(server, "ann"))
 
 
-async def test_webhooks_that_cannot_be_reached_do_not_prevent_offboarding_in_a_namespace(server, monkeypatch):
+async def test_offboarding_disables_webhooks_in_a_locked_namespace(server):
     for path in ("sys/namespaces/team", "team/sys/namespaces/locked"):
         await server.call("update", path)
     await server.call("update", "team/sys/auth/userpass", {"type": "userpass"})
@@ -149,10 +151,6 @@ async def test_webhooks_that_cannot_be_reached_do_not_prevent_offboarding_in_a_n
     for namespace in ("team/", "team/locked/"):
         await server.call("update", f"{namespace}sys/events/webhooks/a", WEBHOOK, session)
     await server.call("update", "team/sys/namespaces/api-lock/lock/locked")
-    owned_by = server.core.webhooks.owned_by  # a namespace can be deleted during the request
-    monkeypatch.setattr(
-        server.core.webhooks, "owned_by", lambda *owner: [*owned_by(*owner), "team/deleted/sys/events/webhooks/a"]
-    )
     response = await server.call("update", f"team/identity/entity/id/{ann}/offboard")
-    assert response.data["disabled_webhooks"] == ["sys/events/webhooks/a"]
-    assert kinds(response) == ["webhook", "webhook"]
+    assert response.data["disabled_webhooks"] == ["sys/events/webhooks/a", "locked/sys/events/webhooks/a"]
+    assert kinds(response) == []

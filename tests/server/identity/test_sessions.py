@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.tokens.entry import TokenEntry
-from caveau.server.identity import sessions
+from caveau.server.identity import session_revocations
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 
@@ -90,7 +90,7 @@ async def test_tokens_of_earlier_releases_and_of_merged_entities_are_found(serve
 
 
 async def test_more_sessions_than_fit_into_one_transaction(server, monkeypatch):
-    monkeypatch.setattr(sessions, "_BATCH_SIZE", 2)
+    monkeypatch.setattr(session_revocations, "_BATCH_SIZE", 2)
     ann = await add_user(server, "ann")
     tokens = [await log_in(server, "ann") for _ in range(5)]
     await server.call("update", f"identity/entity/id/{ann}/sessions/revoke", {"all": True})

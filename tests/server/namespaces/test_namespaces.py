@@ -246,7 +246,8 @@ async def test_a_disabled_entity_cannot_use_tokens_that_it_has_made_below(nested
     token = (await nested.call("update", "auth/token/create", data, below["client_token"], namespace="a/b/")).auth
     assert await read_owner(nested, "kv/who", token["client_token"], namespace="a/b/") == "a/b/"
     hook = "sys/events/webhooks/chat", {"url": "https://127.0.0.1/", "event_types": "kv*", "enabled": False}
-    assert not (await nested.call("update", *hook, token["client_token"], namespace="a/b/")).warnings
+    saved = await nested.call("update", *hook, token["client_token"], namespace="a/b/")
+    assert "take_over=true" not in str(saved.warnings)
     entity = f"identity/entity/id/{ada['entity_id']}"
     await nested.call("update", entity, {"disabled": True}, namespace="a/")
     for auth in (ada, below, token):

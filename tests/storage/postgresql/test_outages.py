@@ -110,9 +110,9 @@ async def test_sessions_that_outlive_their_connections_are_terminated(member, re
 
 
 async def test_shorter_timeouts_of_the_operator_are_kept(member, url):
-    store = await member(url + "?statement_timeout=50s&lock_timeout=1h")
+    store = await member(url + "?statement_timeout=20s&lock_timeout=1h")
     rows = await store._read("SELECT current_setting('statement_timeout'), current_setting('lock_timeout')")
-    assert tuple(rows[0]) == ("50s", "10s")
+    assert tuple(rows[0]) == ("20s", "50s")
 
 
 @pytest.mark.slow

@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
-from caveau.tests.containers import unsupported_reason
 from caveau.tests.postgresql import Cluster
+from caveau.tests.tools import require_namespaces
 
 NEAR, FAR = "192.0.2.1", "192.0.2.2"  # RFC 5737
 _SERVER = """
@@ -41,8 +41,7 @@ asyncio.run(main())
 @pytest.fixture
 def computers() -> Iterator[tuple[str, str]]:
     """Two network namespaces, connected by a veth pair named ``eth0`` on both sides."""
-    if reason := unsupported_reason():
-        pytest.skip(reason)
+    require_namespaces()
     near, far = (f"caveau-{name}-{os.getpid()}" for name in ("near", "far"))
     commands = (
         f"netns add {near}",

@@ -1,4 +1,4 @@
-import { Archive, FileCheck, HardDrive, ScrollText, Server } from "lucide-preact";
+import { Archive, Clock, FileCheck, HardDrive, ScrollText, Server } from "lucide-preact";
 import type { JSX } from "preact";
 import { get, listKeys, nullOnClientError } from "../api";
 import { Badge } from "../components/badge";
@@ -50,6 +50,16 @@ async function checkStorage(): Promise<HealthCheck | null> {
   const details = await get<{ problems: StorageProblem[] }>("sys/storage/verify").catch(() => null);
   const subtitle = describeStorageProblems(status, details?.problems ?? []);
   return { icon: HardDrive, name: "Storage", subtitle, state: "problem", kind: "bad" };
+}
+
+/** Report that the server's clock has jumped. Null if it has not. */
+async function checkClock(): Promise<HealthCheck | null> {
+  const status = await get<SealStatus>("sys/seal-status");
+  if (!status.time_in_doubt) return null;
+  const subtitle =
+    "The server's clock has jumped, so purges and rotations are paused for up to an hour. " +
+    "If its time is right, run: caveau write -f sys/clock/confirm";
+  return { icon: Clock, name: "Clock", subtitle, state: "in doubt", kind: "soon" };
 }
 
 /** Report on automated snapshots. Null if the token may not list them or the storage backend has none. */
@@ -147,16 +157,12 @@ async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
   }));
 }
 
-/**
- * Shows the status of the cluster, storage, snapshots, audit log and declarative configuration, as far as the token can
- * read it.
- */
+const CHECKS = [checkServer, checkStorage, checkClock, checkSnapshots, checkAudit, checkDeclarativeConfig];
+
+/** Shows the result of each check, as far as the token can read it. */
 export function HealthCard(): JSX.Element {
   const query = useQuery(
-    async () =>
-      (await Promise.all([checkServer(), checkStorage(), checkSnapshots(), checkAudit(), checkDeclarativeConfig()]))
-        .flat()
-        .filter((check) => check !== null),
+    async () => (await Promise.all(CHECKS.map((check) => check()))).flat().filter((check) => check !== null),
     [],
   );
   return (

@@ -15,4 +15,6 @@ export interface SealStatus {
   storage_writes_failing?: boolean;
   storage_writes_lost?: boolean;
   backup_failing?: boolean;
+  /** Present only after the clock has jumped. */
+  time_in_doubt?: boolean;
 }

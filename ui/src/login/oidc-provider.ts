@@ -26,7 +26,7 @@ export interface ProviderRequest {
   namespace: string;
   path: string;
   parameters: Record<string, string>;
-  /** The parameters for the server. One with conflicting values is a list, which the server rejects if it knows it. */
+  /** The parameters for the server. One with conflicting values is a list, which the server may reject. */
   body: Record<string, string | string[]>;
 }
 
@@ -84,7 +84,9 @@ const send = (path: string, body: object, options: { namespace: string; token?: 
 function redirect({ parameters }: ProviderRequest, response: AuthorizationResponse): NextStep {
   const { error = "", error_description: description = error } = response;
   const url = parseRedirectUrl(parameters.redirect_uri);
-  const deliver = RESPONSE_MODES.get(parameters.response_mode ?? "query");
+  // The server rejects a mode that asks for something that we cannot do. Any other unknown one means the default.
+  const mode = parameters.response_mode ?? "query";
+  const deliver = RESPONSE_MODES.get(RESPONSE_MODES.has(mode) || error === "invalid_request" ? mode : "query");
   if (NON_REDIRECTABLE_ERRORS.includes(error) || !url || !deliver) {
     throw new Error(`The application sent an invalid authorization request: ${description || "no redirect URI"}.`);
   }

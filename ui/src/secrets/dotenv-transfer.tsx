@@ -61,6 +61,7 @@ export function ExportDotenvButton({ name, data }: { name: string; data: Data })
     const converted = keys.filter((key) => typeof data[key] !== "string");
     const text = renderDotenv(
       keys.map((key) => [key, converted.includes(key) ? JSON.stringify(data[key]) : String(data[key])]),
+      showToast,
     );
     saveFile(new File([text], `${name}.env`, { type: "application/octet-stream" }));
     if (converted.length)

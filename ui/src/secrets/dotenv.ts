@@ -153,22 +153,47 @@ const ARITHMETIC_NAME = new RegExp(
 const EXPANDED_NAME = /^((BASH_)?ENV|MAILPATH|R?(PROMPT|PS)\d?)$/;
 const COMMAND_NAME = /^(PROMPT_COMMAND|BASH_(ALIASES|CMDS)|(chpwd|periodic|precmd|preexec|zsh\w+)_functions)$/;
 
-/** Return whether assigning this variable could make a shell run a command. */
-function shellCouldRun(name: string, value: string): boolean {
+const BALANCED_BRACKETS = /^[^[\]]*(\[[^[\]]*\][^[\]]*)*$/;
+const SUBSTITUTION = /\$(?![\w ]|\{\w+\}|$)|`|\\[0-7]/;
+
+type Variable = [name: string, value: string];
+
+/** Return whether this variable could make a shell run a command, whatever the other variables contain. */
+function runsCommand([name, value]: Variable): boolean {
   const [shellName = ""] = name.split("[", 1);
-  if (EVALUATED_INDEX.test(name) || COMMAND_NAME.test(shellName)) return true;
-  if (ARITHMETIC_NAME.test(shellName)) return !/^\d*$/.test(value);
-  return EXPANDED_NAME.test(shellName) && /[$`]|\\[0-7]/.test(value);
+  if (COMMAND_NAME.test(shellName) || (EVALUATED_INDEX.test(name) && !BALANCED_BRACKETS.test(name))) return true;
+  return EXPANDED_NAME.test(shellName) && SUBSTITUTION.test(value);
 }
 
-/** Return a .env file with one line for each variable. Throws for an invalid or unsafe name. */
-export function renderDotenv(variables: [name: string, value: string][]): string {
+/** Return whether this variable could make a shell evaluate other variables as arithmetic. */
+function isEvaluated([name, value]: Variable): boolean {
+  const [shellName = ""] = name.split("[", 1);
+  if (EVALUATED_INDEX.test(name)) return true;
+  if (ARITHMETIC_NAME.test(shellName)) return !/^\d*$/.test(value);
+  return EXPANDED_NAME.test(shellName) && value.includes("$") && value.includes("[");
+}
+
+function expandsInIndex(variable: Variable): boolean {
+  const line = variable.join("=");
+  const [start, end] = [line.indexOf("["), line.lastIndexOf("]")];
+  return start >= 0 && end > start && /[$`]/.test(line.slice(start, end));
+}
+
+/**
+ * Return a .env file with one line for each variable. Throws for an invalid or unsafe name.
+ * `warn` is called once if a shell would evaluate some variables, but they could run only a command from elsewhere.
+ */
+export function renderDotenv(variables: Variable[], warn?: (warning: string) => void): string {
   const validName = new RegExp(`^${NAME}$`, "u");
   const invalid = variables.flatMap(([name]) => (validName.test(name) ? [] : [`“${name}”`]));
   if (invalid.length)
     throw new Error(`Variable names can contain only letters, digits and _ . - [ ], so rename ${invalid.join(", ")}.`);
-  const unsafe = variables.flatMap(([name, value]) => (shellCouldRun(name, value) ? [`“${name}”`] : []));
-  if (unsafe.length)
-    throw new Error(`A shell that loads the file could run a command, so rename ${unsafe.join(", ")}.`);
+  const names = (matching: Variable[]): string => matching.map(([name]) => `“${name}”`).join(", ");
+  const evaluated = variables.filter(isEvaluated);
+  let unsafe = variables.filter(runsCommand);
+  if (!unsafe.length && variables.some(expandsInIndex)) unsafe = evaluated;
+  if (unsafe.length) throw new Error(`A shell that loads the file could run a command, so rename ${names(unsafe)}.`);
+  if (evaluated.length)
+    warn?.(`Shells evaluate ${names(evaluated)}, so do not load this file into one together with untrusted files.`);
   return variables.map(([name, value]) => `${name}=${quote(value)}\n`).join("");
 }

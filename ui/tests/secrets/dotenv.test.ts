@@ -3,11 +3,12 @@ import { parseDotenv, renderDotenv } from "../../src/secrets/dotenv";
 import vectors from "./dotenv-vectors.json?raw";
 
 // The CLI's tests use the same vectors, and compare them with Compose's parser.
-const { valid, ambiguous, rendered, unsafe, safe, fragments } = JSON.parse(vectors) as {
+const { valid, ambiguous, rendered, unsafe, evaluated, safe, fragments } = JSON.parse(vectors) as {
   valid: { name: string; text: string; variables: Record<string, string>; warned?: string }[];
   ambiguous: { name: string; text: string; lines: number[]; reason: string }[];
   rendered: { value: string; text: string }[];
   unsafe: [string, string][];
+  evaluated: [string, string][];
   safe: [string, string][];
   fragments: string[];
 };
@@ -33,6 +34,13 @@ test.each(["", "a b", "A=1\nB", "A\n"])("does not write the name %j", (name) => 
 
 test.each(unsafe)("does not write %s=%s, which a shell evaluates", (name, value) => {
   expect(() => renderDotenv([[name, value]])).toThrow("could run a command");
+});
+
+test.each(evaluated)("writes %s=%s with a warning, unless the file has a command for it", (...variable) => {
+  const warnings: string[] = [];
+  expect([...parseDotenv(renderDotenv([variable], (warning) => warnings.push(warning)))]).toEqual([variable]);
+  expect(warnings).toHaveLength(1);
+  expect(() => renderDotenv([["A", "a[$(id)]"], variable])).toThrow("could run a command");
 });
 
 test("writes similar variables that are harmless", () => {

@@ -34,6 +34,7 @@ spec:
         - |
           for _ in 1 2 3 4 5 6 7 8 9 10; do
             caveau status && exit 0
+            [ $? -ne 2 ] || { echo "The server responds, and is sealed."; exit 0; }
             caveau status -address="$FIRST_POD_ADDR" >/dev/null
             [ $? -ne 2 ] || { echo "The first pod is sealed, so the Service was not checked."; exit 0; }
             sleep 3

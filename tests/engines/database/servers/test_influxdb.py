@@ -20,11 +20,8 @@ from caveau.tests.server.harness import Server
 
 @pytest.fixture(scope="module")
 def database():
-    try:
-        with influxdb() as server:
-            yield server
-    except FileNotFoundError as error:
-        pytest.skip(str(error))
+    with influxdb() as server:
+        yield server
 
 
 @pytest.fixture

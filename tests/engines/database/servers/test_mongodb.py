@@ -119,11 +119,8 @@ def create():
 def database():
     """A real server. The driver's timeouts are extended, because a busy machine can exceed them."""
     timeouts = dict.fromkeys(("serverSelectionTimeoutMS", "connectTimeoutMS", "socketTimeoutMS"), 120_000)
-    try:
-        with mongodb_server() as server, patch.dict(mongodb._CLIENT_OPTIONS, timeouts):
-            yield server
-    except FileNotFoundError as error:
-        pytest.skip(str(error))
+    with mongodb_server() as server, patch.dict(mongodb._CLIENT_OPTIONS, timeouts):
+        yield server
 
 
 class TestMongoDb(Conformance):

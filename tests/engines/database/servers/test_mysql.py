@@ -28,11 +28,8 @@ CREATE = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT 
 
 @pytest.fixture(scope="module")
 def database():
-    try:
-        with mariadb() as server:
-            yield server
-    except FileNotFoundError as error:
-        pytest.skip(str(error))
+    with mariadb() as server:
+        yield server
 
 
 @pytest.fixture

@@ -15,11 +15,8 @@ from caveau.tests.engines.database.conftest import CREATE
 
 @pytest.fixture(scope="module")
 def pooler(postgresql):
-    try:
-        with pgbouncer(postgresql) as port:
-            yield port
-    except FileNotFoundError as error:
-        pytest.skip(str(error))
+    with pgbouncer(postgresql) as port:
+        yield port
 
 
 @pytest.fixture
@@ -78,11 +75,8 @@ async def test_interrupted_root_rotation_is_recovered(databases, pooler, monkeyp
 def static_auth_pooler(postgresql):
     """The port of a PgBouncer that reads passwords only from a static file."""
     postgresql.psql("CREATE ROLE listed LOGIN CREATEROLE PASSWORD 'first'")
-    try:
-        with pgbouncer(postgresql, {"listed": "first"}) as port:
-            yield port
-    except FileNotFoundError as error:
-        pytest.skip(str(error))
+    with pgbouncer(postgresql, {"listed": "first"}) as port:
+        yield port
 
 
 async def test_root_rotation_is_rejected_without_auth_query(static_auth_pooler, databases):

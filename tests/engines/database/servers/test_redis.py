@@ -26,11 +26,8 @@ RULES = '["~shop:*", "+@read"]'
 @pytest.fixture(scope="module")
 def database():
     """A real server. The connection timeout is extended, because a busy machine can exceed it."""
-    try:
-        with redis_server() as server, patch("caveau.engines.database.servers.redis._CONNECT_TIMEOUT_SECONDS", 120):
-            yield server
-    except FileNotFoundError as error:
-        pytest.skip(str(error))
+    with redis_server() as server, patch("caveau.engines.database.servers.redis._CONNECT_TIMEOUT_SECONDS", 120):
+        yield server
 
 
 @pytest.fixture

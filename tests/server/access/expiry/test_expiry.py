@@ -6,6 +6,7 @@ import asyncio
 import logging
 
 import pytest
+from caveau.framework.clock import FakeClock
 from caveau.framework.errors import PermissionDenied, StorageDamaged, StoreError
 from caveau.server.access.expiry.expiry import Expiry
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
@@ -32,7 +33,7 @@ def expiry():
         raise StoreError("the disk is gone")
 
     handlers = {"thing": end, "broken": fail, "unreachable": unreachable}
-    index = Expiry(store, "namespaces/root/", ExpiryIndex())
+    index = Expiry(store, "namespaces/root/", ExpiryIndex(FakeClock(0.0)))
     for kind, handler in handlers.items():
         index.register(kind, end=handler)
     index.ended = ended

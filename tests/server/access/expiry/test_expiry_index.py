@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from caveau.framework.clock import FakeClock
 from caveau.framework.errors import StoreError
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
 from caveau.storage.store import Store
@@ -17,7 +18,7 @@ EXPIRE_PREFIX = "sys/expire/"
 
 @pytest.fixture
 def expiry_index():
-    expiry_index = ExpiryIndex()
+    expiry_index = ExpiryIndex(FakeClock(0.0))
     expiry_index.physical = SlowStore()
     expiry_index.store = Store(expiry_index.physical, PlainCipher())
     return expiry_index

@@ -67,8 +67,8 @@ async def delete(db, key):
     await db.tenant.store.remove(key)
 
 
-def inject_conflict(db, monkeypatch, method):
-    """Make the first call of an engine method conflict with another commit, and return the list that records its
+def inject_conflict(db, monkeypatch, method, times=1):
+    """Make the first calls of an engine method conflict with another commit, and return the list that records its
     requests.
     """
     requests, original = [], getattr(db.users, method)
@@ -77,11 +77,11 @@ def inject_conflict(db, monkeypatch, method):
         requests.append(request)
         await request.storage.get("contested")
         request.storage.put("contested", b"mine")
-        if len(requests) == 1:
+        if len(requests) <= times:
             key = db.tenant.router.match_lease("db/x")[0].prefix + "contested"
 
             async def write(txn):
-                txn.put(key, b"other")
+                txn.put(key, b"other %d" % len(requests))
 
             await db.tenant.store.run(write)
         return await original(request, *arguments)
@@ -246,18 +246,25 @@ async def test_a_secret_whose_request_failed_is_due_immediately_unless_its_lease
         ("renew", "inner", None),
         ("revoke", "inner", None),
         ("renew", "user", Unavailable),
-        ("revoke", "user", RevocationFailed),
+        ("revoke", "user", None),
     ],
 )
-async def test_only_storage_only_calls_are_retried_after_a_conflict(db, monkeypatch, method, kind, error):
+async def test_only_an_external_renewal_is_not_retried_after_a_conflict(db, monkeypatch, method, kind, error):
     entry, requests = await add(db, kind=kind), inject_conflict(db, monkeypatch, method)
     call = db.tenant.leases.renew(entry.id, 0) if method == "renew" else db.tenant.revocations.revoke(entry.id)
     if error:
-        with pytest.raises(error, match="failed to revoke entry: ." if method == "revoke" else None):
+        with pytest.raises(error):
             await call
     else:
         await call
     assert [request.op for request in requests] == [method] * (1 if error else 2)
+
+
+async def test_a_revocation_that_an_engine_makes_conflict_again_fails(db, monkeypatch):
+    entry, requests = await add(db, kind="user"), inject_conflict(db, monkeypatch, "revoke", times=2)
+    with pytest.raises(RevocationFailed, match=r"failed to revoke entry: ."):
+        await db.tenant.revocations.revoke(entry.id)
+    assert len(requests) == 2
 
 
 # Revoking

@@ -21,7 +21,7 @@ class Role(Params):
 
 
 def route(**flags):
-    return SimpleNamespace(**{"params": Role, "sudo": False, "any_token": False} | flags)
+    return SimpleNamespace(**{"params": Role, "sudo": False, "any_token": False, "own_account": False} | flags)
 
 
 def rule(path, capabilities, settings=""):
@@ -74,6 +74,15 @@ def test_a_route_can_require_sudo_or_be_open_to_tokens_without_a_rule():
     for decide in deciders(ROOT, sudo=True):
         assert decide("read", "d").root
     assert compiled.decide("read", "a", None).allowed
+
+
+@pytest.mark.parametrize(
+    ("policy", "allowed"),
+    [(rule("mfa/*", "read"), True), (rule("mfa/*", "deny"), False), (rule("mfa/self/*", "read"), False)],
+)
+def test_only_a_deny_or_a_rule_for_self_service_restricts_the_own_account(policy, allowed):
+    for decide in deciders(acl(policy), any_token=True, own_account=True):
+        assert decide("update", "mfa/self/enable").allowed is allowed
 
 
 @pytest.mark.parametrize(

@@ -153,6 +153,18 @@ def test_a_blocked_rule_with_wildcards_denies_only_what_it_would_have_matched(en
     assert acl.allow("update", "a/x/a/c").allowed
 
 
+@pytest.mark.parametrize(
+    ("policy", "other", "is_denied"),
+    [("read", "b/*", False), ("read", "a/x/*", False), ("read", "a", False), ("read", "+/x/*", True),
+     ("deny", "a", True)],
+)  # fmt: skip
+def test_a_blocked_rule_with_wildcards_denies_only_if_it_restricts(policy: str, other: str, is_denied: bool) -> None:
+    text = f'path "a/+/{{{{identity.entity.metadata.folder}}}}" {{ policy = "{policy}" }}'
+    text += f'\npath "{other}" {{ policy = "write" }}'
+    acl = ACL([parse_policy("p", text, template_slashes=False)], Entity(), now=0)
+    assert bool(acl.deny_rules().find("a/x/a/b")) == is_denied
+
+
 def test_a_deny_with_a_forbidden_value_overrides_another_rule_for_the_same_path() -> None:
     denial = parse_policy(
         "p", 'path "a/{{identity.entity.metadata.folder}}" { policy = "deny" }', template_slashes=False

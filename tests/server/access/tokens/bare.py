@@ -24,7 +24,7 @@ class BareTokens:
         self.barrier, self.clock, self.metrics = Barrier(InmemStore()), FakeClock(), Metrics()
         self.leases = LeaseIndexes(self.store)
         self.tokens = TokenStore(
-            SALT, self.barrier, self.clock, {TEAM.id: TEAM}, self.leases, ExpiryIndex(), self.metrics
+            SALT, self.barrier, self.clock, {TEAM.id: TEAM}, self.leases, ExpiryIndex(self.clock), self.metrics
         )
 
     def entry(self, **fields):

@@ -29,7 +29,7 @@ async def test_concurrent_searches_find_the_unindexed_tokens_that_still_exist(ba
         if "/entity/" in key:  # Earlier releases had no index.
             await bare.store.remove(key)
     index, store = EntityIndex(), ChangingView(bare.store, f"{PREFIX}sys/token/id/{deleted}")
-    assert await asyncio.gather(*(index.keys(store, bare.store, PREFIX, ["ann"]) for _ in range(2))) == [[kept]] * 2
+    assert await asyncio.gather(*(index.keys(store, PREFIX, ["ann"]) for _ in range(2))) == [[kept]] * 2
 
 
 async def test_a_disabled_mount_whose_cleanup_finishes_during_a_load_revokes_no_more_tokens(bare):

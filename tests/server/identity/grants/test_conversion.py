@@ -1,8 +1,9 @@
 """Converting the policies that the UI of earlier releases generated to grants."""
 
+import json
+
 import pytest
-from caveau.framework.concurrency.cooperative_yield import CooperativeYield
-from caveau.server.identity.grants import conversion
+from caveau.server.identity.grants import audience, comparison
 from caveau.tests.server.identity.accounts import add_user, log_in
 from caveau.tests.server.identity.grants.harness import rules
 
@@ -59,8 +60,25 @@ async def test_a_policy_that_overrides_a_broader_deny_is_not_converted(server, a
         await server.call("update", f"identity/{holder}", {"policies": names})
     response = await server.call("update", "sys/grants/convert/entity/name/ann")
     assert response.data == {"converted": [], "grants": {}}
-    assert "deny would override" in response.warnings[0]
+    assert "the policy nothing, so a grant would allow less" in response.warnings[0]
     assert await server.allows(ann, "read", "v2/data/family/wifi")
+
+
+async def test_a_user_cannot_delay_a_conversion_by_renewing_a_token(server, ann, monkeypatch):
+    await server.policy("v2-family-reader", generated_reader("family"))
+    await server.policy("nothing", rules(**{"v2/*": "deny"}))
+    await server.call("update", "identity/entity/name/ann", {"policies": ["v2-family-reader"]})
+    renewals = []
+
+    async def renew_meanwhile(*arguments, tokens_of=audience.tokens_of):
+        tokens = await tokens_of(*arguments)
+        server.clock.advance(1)
+        renewals.append(await server.call("update", "auth/token/renew-self", token=ann))
+        return tokens
+
+    monkeypatch.setattr(audience, "tokens_of", renew_meanwhile)
+    response = await server.call("update", "sys/grants/convert/entity/name/ann")
+    assert (response.data["converted"], len(renewals)) == (["v2-family-reader"], 1)
 
 
 def generated_writer(folder):
@@ -80,15 +98,19 @@ async def convert(server, holder="entity/name/ann"):
 
 @pytest.mark.parametrize(
     ("path", "converts"),
-    [("v2/data/family/kids/*", False), ("v2/+/family/wifi", False), ("v2/data/{{identity.entity.name}}/x", False),
-     ("v2/data/family/*", True), ("v2/*", True), ("v2/metadata/taxes/*", True)],
+    [("v2/data/family/kids/*", False), ("v2/+/family/wifi", False),
+     ("v2/data/{{identity.entity.name}}/*", True), ("v2/data/{{identity.entity.metadata.folder}}/x", False),
+     ("v2/data/{{identity.entity.metadata.none}}/x", True), ("v2/data/family/*", True), ("v2/metadata/taxes/*", True)],
 )  # fmt: skip
-async def test_a_narrower_rule_in_any_policy_prevents_a_conversion(server, ann, path, converts):
+@pytest.mark.parametrize("is_attached", [True, False])
+async def test_a_narrower_rule_prevents_a_conversion_for_those_who_have_it(server, ann, path, converts, is_attached):
     await server.policy("of-a-role", rules(**{"other": "read", "v2/data/family/*": "read", path: "create"}))
+    await server.call("update", "auth/userpass/users/ann", {"token_policies": ["of-a-role"] * is_attached})
+    await server.call("update", "identity/entity/name/ann", {"metadata": {"folder": "family"}})
     await attach(server, "entity/name/ann", shared=generated_reader("family"))
     converted, warnings = await convert(server)
-    assert converted == ["shared"] * converts
-    assert (f'the policy of-a-role has a narrower rule, "{path}"' in warnings) != converts
+    assert converted == ["shared"] * (converts or not is_attached)
+    assert ("it overlaps the policy of-a-role, so a grant would allow more" in warnings) != bool(converted)
 
 
 @pytest.mark.parametrize(("capabilities", "converts"), [("read update", False), ("", False), ("read", True)])
@@ -99,10 +121,10 @@ async def test_a_policy_that_restricts_a_wider_one_is_not_converted(server, ann,
     await server.user("stranger", rules(**{"v2/*": "delete"}))
     await server.group("family", "ann")
     await attach(server, holders[0], shared=generated_reader("family"))
-    await attach(server, holders[1], wide=rules(**{"v2/data/*": capabilities, "v2/data/family/*": "delete"}))
+    await attach(server, holders[1], wide=rules(**{"v2/data/*": capabilities}))
     converted, warnings = await convert(server, holders[0])
     assert converted == ["shared"] * converts
-    assert ('the policy wide has a wider rule, "v2/data/*"' in warnings) != converts
+    assert ("it overlaps the policy wide" in warnings) != converts
 
 
 @pytest.mark.parametrize(
@@ -116,15 +138,15 @@ async def test_a_conversion_reveals_no_names_in_a_parent_folder(server, ann, pat
     before = (await server.call("list", "v2/metadata/", None, ann)).data["keys"]
     converted, warnings = await convert(server)
     assert converted == ["shared"] * converts
-    assert ("would then list more" in warnings) != converts
+    assert ("the policy wide, so a grant would allow more" in warnings) != converts
     assert (await server.call("list", "v2/metadata/", None, ann)).data["keys"] == before
 
 
 @pytest.mark.parametrize("obstacle", ["", "narrower", "level", "group"])
-async def test_nested_policies_are_converted_together_or_not_at_all(server, ann, obstacle):
+async def test_nested_policies_keep_their_priority(server, ann, obstacle):
     await attach(server, "entity/name/ann", wide=generated_reader("family"), inbox=generated_writer("family/kids"))
     if obstacle == "narrower":
-        await server.policy("other", rules(**{"v2/data/family/wifi": "list"}))
+        await server.policy("default", rules(**{"v2/data/family/wifi": "list"}))
     elif obstacle == "level":
         await server.grant("ann", {"v2/family/kids/": "editor"})
     elif obstacle == "group":
@@ -132,7 +154,7 @@ async def test_nested_policies_are_converted_together_or_not_at_all(server, ann,
         await attach(server, "group/name/family", wide=generated_reader("family"))
     converted, warnings = await convert(server)
     assert ("inbox was not converted: v2/family/kids/ already has another level." in warnings) == (obstacle == "level")
-    assert sorted(converted) == ([] if obstacle else ["inbox", "wide"])
+    assert sorted(converted) == {"": ["inbox", "wide"], "level": ["wide"]}.get(obstacle, [])
     assert await server.allows(ann, "read", "v2/data/family/kids/school") == (obstacle == "level")
 
 
@@ -172,7 +194,7 @@ async def test_a_wider_policy_that_a_login_can_add_prevents_a_conversion(server,
         await add_role_alias(server, "entity", (await server.call("read", "identity/entity/name/ann")).data["id"])
     converted, warnings = await convert(server, holder)
     assert converted == ["shared"] * (not source)
-    assert (f'the policy {name} has a wider rule, "v2/data/*"' in warnings) == bool(source)
+    assert (f"it overlaps the policy {name}" in warnings) == bool(source)
     assert not await server.allows(ann, "update", "v2/data/family/wifi", {"data": {}})
 
 
@@ -203,7 +225,7 @@ async def test_a_user_without_an_account_or_a_token_still_has_the_default_policy
     await server.call("update" if name else "delete", f"identity/entity-alias/id/{alias['id']}", {"name": name})
     await server.policy("default", rules(**{"v2/data/*": "read update"}))
     await attach(server, "entity/name/ann", shared=generated_reader("family"))
-    assert "the policy default has a wider rule" in (await convert(server))[1]
+    assert "it overlaps the policy default" in (await convert(server))[1]
 
 
 @pytest.mark.parametrize("change", ["deleted account", "batch mount"])
@@ -214,7 +236,7 @@ async def test_a_batch_token_keeps_the_policies_that_its_account_has_lost(server
         await server.call("update", "sys/auth/userpass/tune", {"token_type": "batch"})
     else:
         await server.call("delete", "auth/userpass/users/ann")
-    assert "the policy wide has a wider rule" in (await convert(server))[1]
+    assert "it overlaps the policy wide" in (await convert(server))[1]
 
 
 @pytest.mark.parametrize(
@@ -231,20 +253,41 @@ async def test_a_restriction_of_the_same_path_prevents_a_conversion(server, ann,
     )
     converted, warnings = await convert(server)
     assert converted == ["shared"] * converts
-    assert ('the policy other restricts "v2/data/family/*"' in warnings) != converts
+    assert ("it overlaps the policy other" in warnings) != converts
     assert await server.allows(ann, "read", "v2/subkeys/family/wifi") == converts
 
 
-async def test_other_requests_can_run_between_the_comparisons_of_rules(server, ann, monkeypatch):
-    steps, compare = [], conversion._conflict
-
-    class RecordingYield(CooperativeYield):
-        async def maybe_yield(self):
-            steps.append("yield")
-
-    monkeypatch.setattr(conversion, "CooperativeYield", RecordingYield)
-    monkeypatch.setattr(conversion, "_conflict", lambda *args, **kw: steps.append("compare") or compare(*args, **kw))
-    await attach(server, "entity/name/ann", shared=generated_reader("family"), other=rules(a="list", b="list"))
+async def test_a_policy_is_not_converted_if_a_grant_inside_it_would_take_access_away(server, ann):
+    await attach(server, "entity/name/ann", shared=generated_writer("family"))
+    await server.grant("ann", {"v2/family/kids/": "reader"})
+    converted, warnings = await convert(server)
+    assert converted == []
+    assert "it overlaps the grant for v2/family/kids/, so a grant would allow less" in warnings
+    await server.grant("ann", {"v2/family/kids/": "editor"})
     assert (await convert(server))[0] == ["shared"]
-    assert "compare" in steps
-    assert "compare compare" not in " ".join(steps)
+
+
+async def test_a_conversion_that_needs_too_many_steps_is_skipped(server, ann, monkeypatch):
+    monkeypatch.setattr(comparison, "_MAX_STEPS", 50)
+    await attach(server, "entity/name/ann", shared=generated_reader("family"))
+    converted, warnings = await convert(server)
+    assert converted == []
+    assert "too many policies, grants and users" in warnings
+
+
+async def test_a_generated_editor_policy_is_converted_although_it_limits_metadata(server, ann):
+    only_custom = '  allowed_parameters = {\n    "custom_metadata" = []\n  }\n'
+    editor = "".join(
+        f'path "v2/{endpoint}/family/*" {{\n  capabilities = {json.dumps(capabilities.split())}\n{more}}}\n'
+        for endpoint, capabilities, more in [
+            ("data", "create read update patch delete list", ""),
+            ("metadata", "read list update", only_custom),
+            ("detailed-metadata", "read list", ""),
+            ("delete", "update", ""),
+            ("undelete", "update", ""),
+        ]
+    )
+    parent = "".join(generated_reader("family").partition('path "v2/metadata/" ')[1:])
+    await attach(server, "entity/name/ann", **{"v2-family-editor": editor + parent})
+    await convert(server)
+    assert await server.grants("ann") == {"v2/family/": "editor"}

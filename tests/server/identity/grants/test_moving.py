@@ -100,6 +100,14 @@ async def test_a_wide_grant_does_not_follow_without_the_narrow_one_that_restrict
     assert await server.grants("bob") == {"v2/home/": "editor", "v2/home/kids/": "writer"}
 
 
+async def test_a_restricting_grant_is_copied_if_the_others_cannot_follow(server, ann):
+    grants = {"v2/": "editor", "v2/family/": "reader", "v2/family/wifi": "writer", "v2/home/wifi": "reader"}
+    await server.grant("ann", grants)
+    await server.move("v2/family", "v2/home")
+    assert await server.grants("ann") == grants | {"v2/home/": "reader"}
+    assert not await server.allows(ann, "update", "v2/data/home/kids/school", {"data": {}})
+
+
 async def test_the_caller_is_told_if_a_restricting_grant_no_longer_applies(server, ann):
     for name, grants in (
         ("bob", {"v2/": "editor", "v2/taxes/": "reader"}),
@@ -135,6 +143,15 @@ async def test_a_dry_run_tells_a_reader_nothing(server, ann):
     await server.grant("ann", {"v2/": "reader"})
     with pytest.raises(PermissionDenied):
         await server.move("v2/family", "v2/home", ann, dry_run=True)
+
+
+@pytest.mark.parametrize("target", ["v1/taxes/", "v2/taxes/"])
+async def test_a_dry_run_needs_the_permission_to_write_the_destination(server, ann, target):
+    await server.grant("ann", {"v2/family/": "editor", target: "reader"})
+    with pytest.raises(PermissionDenied, match="create"):
+        await server.move("v2/family/wifi", target, ann, dry_run=True)
+    await server.grant("ann", {target: "writer"})
+    assert (await server.move("v2/family/wifi", target, ann, dry_run=True)).data == {"secrets": 1}
 
 
 @pytest.mark.parametrize("name", ["", "wifi"])

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+from contextlib import nullcontext
 from pathlib import Path
 
 import caveau
@@ -151,3 +152,25 @@ async def test_a_code_does_not_count_if_its_key_is_replaced_during_the_login(ser
     monkeypatch.setattr(CredentialVerifier, "verify", verify_and_replace)
     with pytest.raises(PermissionDenied, match="code already used"):
         await server.validate(await server.begin(), code)
+
+
+@pytest.mark.parametrize(("denied", "blocks"), [("identity/mfa/self/*", True), ("identity/*", False)])
+async def test_a_deny_for_self_service_covers_generate(server, token, denied, blocks):
+    await server.policy("p", allow(GENERATE) + f'path "{denied}" {{ capabilities = ["deny"] }}')
+    with pytest.raises(PermissionDenied, match="blocks identity/mfa/self") if blocks else nullcontext():
+        await generate(server, token, server.method)
+
+
+@pytest.mark.parametrize(("rules", "blocks"), [
+    ({"identity/*": "read"}, False),
+    ({"*": "list"}, False),
+    ({"identity/*": "deny"}, True),
+    ({"identity/*": "deny", "identity/mfa/*": "read"}, True),
+    ({"identity/mfa/self/*": "read"}, True),
+])  # fmt: skip
+async def test_only_a_deny_or_a_rule_for_self_service_blocks_it(server, token, rules, blocks):
+    await server.policy("p", "".join(f'path "{path}" {{ capabilities = ["{op}"] }}\n' for path, op in rules.items()))
+    with pytest.raises(PermissionDenied) if blocks else nullcontext():
+        await server.call("update", "identity/mfa/self/generate", token=token)
+    with pytest.raises(PermissionDenied):  # this route needs a rule that grants it
+        await server.call("update", "identity/self/sessions/revoke", {"all": True}, token)

@@ -56,3 +56,14 @@ async def test_with_key_only_enforces_mfa_only_for_enrolled_users(server):
     ids = {"method_id": server.method, "entity_id": server.ann}
     await server.call("update", "identity/mfa/method/totp/admin-destroy", ids)
     assert (await server.log_in()).auth["client_token"]
+
+
+async def test_deleted_targets_can_be_written_back(server):
+    group = (await server.call("update", "identity/group", {"name": "team"})).data["id"]
+    targets = {"identity_entity_ids": [server.ann], "identity_group_ids": [group]}
+    await server.enforce(**targets)
+    await server.call("delete", f"identity/group/id/{group}")
+    await server.call("delete", f"identity/entity/id/{server.ann}")
+    await server.enforce(**targets)
+    with pytest.raises(InvalidRequest, match="doesn't exist"):
+        await server.enforce("new", **targets)

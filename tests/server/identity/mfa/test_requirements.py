@@ -48,22 +48,171 @@ async def help_desk(server, *paths):
     return await server.token(["desk"])
 
 
+async def duo(server, template):
+    settings = {"secret_key": "s", "integration_key": "i", "api_hostname": "localhost", "username_format": template}
+    return await server.create("duo", "duo", **settings)
+
+
+async def other_mount(server):
+    await server.call("update", "sys/auth/other", {"type": "userpass"})
+    return (await server.call("read", "sys/auth/other")).data["accessor"]
+
+
+def alias_name(accessor):
+    return f"{{{{identity.entity.aliases.{accessor}.name}}}}"
+
+
 @pytest.mark.parametrize("protection", ["key", "enforcement"])
 @pytest.mark.parametrize("operation", OPERATIONS)
 async def test_changing_the_logins_of_a_user_with_mfa_needs_the_permission(server, operation, protection):
-    await (server.app() if protection == "key" else server.enforce(identity_entity_ids=[server.ann]))
+    if protection == "key":
+        await server.app()
+        await server.enforce(auth_method_types="userpass")
+    else:
+        await server.enforce(identity_entity_ids=[server.ann])
     request = await request_for(server, operation)
-    needed = {*OPERATIONS[operation], *[ADD] * ((operation, protection) == ("merge away", "key"))}
+    needed = {
+        ("merge away", "key"): {REMOVE, ADD},
+        ("rename alias", "enforcement"): {REMOVE},  # the enforcement covers the entity's new login
+    }.get((operation, protection), OPERATIONS[operation])
     for missing in needed:
         with pytest.raises(PermissionDenied, match=missing):
             await server.call(*request, await help_desk(server, *{ADD, REMOVE} - {missing}))
     await server.call(*request, await help_desk(server, *needed))
 
 
+@pytest.mark.parametrize("optional", [True, False])
 @pytest.mark.parametrize("operation", OPERATIONS)
-async def test_a_user_who_has_not_opted_in_needs_no_such_permission(server, operation):
-    await server.enforce(auth_method_types="userpass", with_key_only=True)
+async def test_a_user_without_a_factor_has_nothing_to_lose_on_an_enforced_mount(server, operation, optional):
+    await server.enforce(auth_method_types="userpass", with_key_only=optional)
     await server.call(*await request_for(server, operation), await help_desk(server))
+
+
+async def test_a_user_with_2fa_can_get_another_login_that_requires_it(server):
+    await server.enforce(auth_method_types="userpass", with_key_only=True)
+    await server.app()
+    alias = {"name": "ann", "mount_accessor": await other_mount(server), "canonical_id": server.ann}
+    await server.call("update", "identity/entity-alias", alias, await help_desk(server))
+
+
+@pytest.mark.parametrize("has_username", [True, False])
+@pytest.mark.parametrize("operation", OPERATIONS)
+async def test_changing_the_logins_of_a_duo_user_always_needs_the_permission(server, operation, has_username):
+    template = alias_name(server.accessor) if has_username else "{{identity.entity.metadata.missing}}"
+    await server.enforce(mfa_method_ids=[await duo(server, template)], auth_method_types="userpass")
+    request = await request_for(server, operation)
+    for missing in OPERATIONS[operation]:
+        with pytest.raises(PermissionDenied, match=missing):
+            await server.call(*request, await help_desk(server, *{ADD, REMOVE} - {missing}))
+    await server.call(*request, await help_desk(server, ADD, REMOVE))
+
+
+async def test_the_source_of_a_duo_username_cannot_be_removed(server):
+    entity, method = f"identity/entity/id/{server.ann}", await duo(server, "{{identity.entity.metadata.duo}}")
+    await server.call("update", entity, {"metadata": {"duo": "ann"}})
+    await server.enforce(mfa_method_ids=[method], auth_method_types="userpass")
+    with pytest.raises(PermissionDenied, match=ADD):
+        await server.call("update", entity, {"metadata": {"team": "ops"}}, await help_desk(server))
+
+
+async def test_a_new_user_gets_a_first_login_on_a_mount_that_requires_duo(server):
+    await server.enforce(mfa_method_ids=[await duo(server, alias_name(server.accessor))], auth_method_types="userpass")
+    desk = await help_desk(server)
+    bob = (await server.call("update", "identity/entity", {"name": "bob"}, desk)).data["id"]
+    alias = {"name": "bob", "mount_accessor": server.accessor, "canonical_id": bob}
+    await server.call("update", "identity/entity-alias", alias, desk)
+
+
+async def test_a_duo_user_is_deleted_together_with_their_account(server):
+    await server.enforce(mfa_method_ids=[await duo(server, "")], auth_method_types="userpass")
+    await server.call("delete", "auth/userpass/users/ann")
+    await server.call("delete", f"identity/entity/id/{server.ann}", token=await help_desk(server))
+
+
+async def test_a_user_without_a_login_cannot_leave_a_group_that_requires_duo(server):
+    bob = (await server.call("update", "identity/entity", {"name": "bob"})).data["id"]
+    group = (await server.call("update", "identity/group", {"member_entity_ids": [bob]})).data["id"]
+    await server.enforce(mfa_method_ids=[await duo(server, "")], identity_group_ids=[group])
+    with pytest.raises(PermissionDenied, match=REMOVE):
+        await server.call("delete", f"identity/group/id/{group}", token=await help_desk(server))
+
+
+async def test_a_new_login_cannot_accept_duo_instead_of_the_users_key(server):
+    await server.app()
+    other = await other_mount(server)
+    await server.enforce(auth_method_accessors=[server.accessor])
+    methods = [server.method, await duo(server, alias_name(other))]
+    await server.enforce("other", mfa_method_ids=methods, auth_method_accessors=[other], self_enrollment=True)
+    alias = {"name": "eve", "mount_accessor": other, "canonical_id": server.ann}
+    with pytest.raises(PermissionDenied, match=ADD):
+        await server.call("update", "identity/entity-alias", alias, await help_desk(server))
+
+
+@pytest.mark.parametrize(("is_target", "needed"), [(True, ADD), (False, REMOVE)])
+async def test_a_merge_cannot_give_a_login_a_duo_user(server, is_target, needed):
+    other = await other_mount(server)
+    await server.enforce(mfa_method_ids=[await duo(server, alias_name(other))], auth_method_accessors=[server.accessor])
+    eve = (await server.call("update", "identity/entity-alias", {"name": "eve", "mount_accessor": other})).data
+    source, target = (eve["canonical_id"], server.ann) if is_target else (server.ann, eve["canonical_id"])
+    request = "update", "identity/entity/merge", {"from_entity_ids": [source], "to_entity_id": target}
+    with pytest.raises(PermissionDenied, match=needed):
+        await server.call(*request, await help_desk(server))
+    await server.call(*request, await help_desk(server, needed))
+
+
+async def test_an_account_cannot_be_linked_to_another_users_key(server):
+    await server.enforce()
+    eve = (await server.call("update", "identity/entity", {"name": "eve"})).data["id"]
+    await server.app(entity=eve)
+    merge = {"from_entity_ids": [server.ann], "to_entity_id": eve}
+    for path, data in ((await alias_path(server), {"canonical_id": eve}), ("identity/entity/merge", merge)):
+        with pytest.raises(PermissionDenied, match=ADD):
+            await server.call("update", path, data, await help_desk(server))
+
+
+async def test_a_merge_cannot_drop_an_alias_that_an_enforcement_covers(server):
+    await server.enforce(identity_entity_ids=[server.ann])
+    bob = await server.entity("bob")
+    (kept,) = (await server.call("read", f"identity/entity/id/{bob}")).data["aliases"]
+    merge = {"from_entity_ids": [server.ann], "to_entity_id": bob, "conflicting_alias_ids_to_keep": [kept["id"]]}
+    with pytest.raises(PermissionDenied, match=REMOVE):
+        await server.call("update", "identity/entity/merge", merge, await help_desk(server))
+
+
+async def test_only_a_user_who_is_deleted_completely_loses_their_factors_without_the_permission(server):
+    await server.app()
+    desk = await help_desk(server)
+    await server.call("delete", "auth/userpass/users/ann")
+    with pytest.raises(PermissionDenied, match=REMOVE):
+        await server.call("delete", await alias_path(server), token=desk)
+    await server.call("delete", f"identity/entity/id/{server.ann}", token=desk)
+    assert not await server.keys_stored("namespaces/root/identity/mfa/totp/")
+
+
+async def test_offboarding_disables_a_user_whose_remaining_login_would_lose_its_factor(server):
+    session, app = (await server.log_in()).auth["client_token"], await server.app()
+    await server.enforce(auth_method_types="userpass", with_key_only=True)
+    desk, entity = await help_desk(server, "auth/token/revoke-accessor"), f"identity/entity/id/{server.ann}"
+    report = (await server.call("update", f"{entity}/offboard", token=desk)).data
+    assert REMOVE in report["not_revoked"][-1]["reason"]
+    with pytest.raises(PermissionDenied):
+        await server.log_in()
+    await server.call("update", entity, {"disabled": False}, desk)
+    assert not await server.alive(session)
+    assert (await server.validate(await server.begin(), server.code(app))).auth["client_token"]
+
+
+async def test_a_member_who_stays_covered_can_leave_a_group_that_an_enforcement_names(server):
+    teams = [
+        (await server.call("update", "identity/group", {"member_entity_ids": [server.ann]})).data["id"]
+        for _ in range(3)
+    ]
+    await server.enforce(identity_group_ids=teams)
+    desk = await help_desk(server)
+    await server.call("update", f"identity/group/id/{teams[0]}", {"member_entity_ids": []}, desk)
+    await server.call("delete", f"identity/group/id/{teams[1]}", token=desk)
+    with pytest.raises(PermissionDenied, match=REMOVE):
+        await server.call("delete", f"identity/group/id/{teams[2]}", token=desk)
 
 
 async def test_other_changes_keep_the_requirement_and_need_no_such_permission(server):
@@ -135,8 +284,7 @@ async def test_a_login_cannot_be_sent_to_another_duo_user(server, field):
             {"custom_metadata": {"duo": "eve"}},
         ),
     }[field]
-    settings = {"secret_key": "s", "integration_key": "i", "api_hostname": "localhost", "username_format": template}
-    await server.enforce(mfa_method_ids=[await server.create("duo", "duo", **settings)], auth_method_types="userpass")
+    await server.enforce(mfa_method_ids=[await duo(server, template)], auth_method_types="userpass")
     desk = await help_desk(server)
     await server.call("update", entity, {"metadata": {"team": "ops"}}, desk)
     with pytest.raises(PermissionDenied, match=ADD):
@@ -148,8 +296,7 @@ async def test_a_group_cannot_send_a_login_to_another_duo_user(server, by):
     team = {"name": "team", "metadata": {"duo": "ann"}, "member_entity_ids": [server.ann]}
     group_id = (await server.call("update", "identity/group", team)).data["id"]
     template = f"{{{{identity.groups.{by}.{group_id if by == 'ids' else 'team'}.metadata.duo}}}}"
-    settings = {"secret_key": "s", "integration_key": "i", "api_hostname": "localhost", "username_format": template}
-    await server.enforce(mfa_method_ids=[await server.create("duo", "duo", **settings)], auth_method_types="userpass")
+    await server.enforce(mfa_method_ids=[await duo(server, template)], auth_method_types="userpass")
     await server.policy("groups", allow("identity/group*"))
     desk, path, change = await server.token(["groups"]), f"identity/group/id/{group_id}", {"metadata": {"duo": "eve"}}
     await server.call("update", path, {"policies": ["app"]}, desk)
@@ -166,9 +313,9 @@ async def test_a_group_cannot_send_a_login_to_another_duo_user(server, by):
 async def test_a_disabled_auth_mount_keeps_its_requirement_until_it_is_restored():
     server = await MfaServer(keep_deleted_for=3600).prepare()
     await server.call("update", "identity/mfa/require", {"mount_accessor": server.accessor})
+    await server.app()
     await server.call("delete", "sys/auth/userpass")
-    await server.call("update", "sys/auth/other", {"type": "userpass"})
-    other = (await server.call("read", "sys/auth/other")).data["accessor"]
+    other = await other_mount(server)
     for required in (True, False):
         await server.call("update", "identity/mfa/require", {"mount_accessor": other, "required": required})
     with pytest.raises(InvalidRequest, match="mount_accessor"):

@@ -278,10 +278,9 @@ async def test_a_stolen_token_has_ten_guesses_an_hour(server):
     await server.call("update", SELF + "disable", {"current_code": codes[0]}, token)
 
 
-async def test_the_batch_token_of_a_lost_phone_cannot_enroll(server):
+async def test_a_batch_token_cannot_enroll(server):
     await server.call("update", "auth/userpass/users/ann", {"token_type": "batch"})
     phone = await session(server)
-    await server.call("update", f"identity/entity/id/{server.ann}/lost-phone")
     with pytest.raises(InvalidRequest, match="batch token"):
         await enable(server, phone)
 

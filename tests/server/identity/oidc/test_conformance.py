@@ -38,11 +38,12 @@ async def http(provider):
 # Discovery, section 3: the document describes what the provider does
 
 
-async def test_the_listed_response_modes_are_accepted_and_no_others(provider):
+async def test_the_listed_response_modes_are_accepted_and_unsupported_ones_are_rejected(provider):
     modes = (await discovery(provider))["response_modes_supported"]
     assert list(modes) == ["query", "fragment", "form_post"]
     assert [await error_of(provider, response_mode=mode) for mode in modes] == [None] * 3
-    assert await error_of(provider, response_mode="web_message") == "invalid_request"
+    for mode in ("web_message", "jwt", "query.jwt"):
+        assert await error_of(provider, response_mode=mode) == "invalid_request"
 
 
 async def test_the_listed_claims_are_those_of_an_id_token_with_every_scope(provider):
@@ -86,9 +87,13 @@ async def test_only_pages_that_return_to_an_application_may_submit_a_form(http):
 async def test_preferences_and_unknown_parameters_cause_no_error(provider):
     preferences = {"display": "popup", "ui_locales": "fr", "claims_locales": "fr", "acr_values": "2", "login_hint": "a"}
     assert "id_token" in await provider.tokens(**preferences, unknown=["a", "b"])
+    assert "id_token" in await provider.tokens(**{name: ["a", "b"] for name in preferences}, scope=["email", "openid"])
+    for value in ("undefined", "{}"):
+        assert "id_token" in await provider.tokens(id_token_hint=value, response_mode=value, registration=value)
+    assert await error_of(provider, id_token_hint="undefined", prompt="none") == "login_required"
 
 
-@pytest.mark.parametrize("name", ["request", "request_uri", "registration"])
+@pytest.mark.parametrize("name", ["request", "request_uri"])
 async def test_unsupported_parameters_are_rejected(provider, name):
     assert await error_of(provider, **{name: "x"}) == f"{name}_not_supported"
 
@@ -129,9 +134,9 @@ async def test_only_the_user_in_the_hint_can_log_in(provider):
         ({"id_token": {"acr": {"essential": True, "values": ["gold"]}}}, "unmet_authentication_requirements"),
         ({"id_token": {"sub": {"value": "someone else"}}}, "login_required"),
         ({"id_token": {"sub": {"values": ["someone", "else"]}}}, "login_required"),
-        ({"id_token": {"sub": "someone else"}}, "invalid_request"),
+        ({"id_token": {"sub": "someone else"}}, "login_required"),
         ({"id_token": {"x" * 9000: None}}, "invalid_request"),
-        ("{", "invalid_request"),
+        ("{", None),
     ],
 )
 async def test_a_requirement_that_cannot_be_met_fails_the_login(provider, claims, error):
@@ -150,14 +155,15 @@ async def test_the_subject_and_the_login_time_can_be_requested(provider):
     assert "auth_time" in unverified_claims((await provider.tokens(claims=json.dumps(claims)))["id_token"])
 
 
-# RFC 6749, section 2.3: one method of client authentication
+# RFC 6749, section 2.3: the client authenticates with one method
 
 
 @pytest.mark.parametrize("name", ["client_id", "client_secret"])
-async def test_contradictory_credentials_are_rejected(provider, name):
-    code, basic = await provider.code(), f"{provider.client['client_id']}:{provider.client['client_secret']}"
-    assert (await provider.exchange(code, basic=basic, **{name: "other"})).data["error"] == "invalid_request"
-    assert "id_token" in (await provider.exchange(code, basic=basic)).data
+async def test_only_the_credentials_in_the_header_count(provider, name):
+    code, client_id = await provider.code(), provider.client["client_id"]
+    assert (await provider.exchange(code, basic=f"{client_id}:wrong")).data["error"] == "invalid_client"
+    basic = f"{client_id}:{provider.client['client_secret']}"
+    assert "id_token" in (await provider.exchange(code, basic=basic, **{name: "other"})).data
 
 
 # RFC 6749, section 4.1.2: a reused code revokes its tokens

@@ -102,6 +102,14 @@ async def test_malformed_basic_credentials_authenticate_no_client(provider):
     assert (await provider.server.call("update", path, body, "", headers=headers)).data["error"] == "invalid_request"
 
 
+async def test_a_wrapping_token_with_the_path_of_an_access_token_is_rejected(provider):
+    server, path = provider.server, "oidc/provider/default/token"
+    await server.call("update", "sys/mounts/oidc", {"type": "kv"})
+    await server.call("update", path, {"key": "value"})
+    wrapped = await server.call("read", path, wrap_ttl=60)
+    assert (await provider.userinfo(wrapped.wrap_info.token)).status == 401
+
+
 async def test_the_size_of_a_logout_request_is_limited(provider):
     with pytest.raises(InvalidRequest, match="must not exceed 4096 characters"):
         await provider.server.call("update", "identity/oidc/provider/default/logout", {"state": "s" * 4096}, "")

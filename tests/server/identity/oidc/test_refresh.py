@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import jwt
 import pytest
+from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest
 from caveau.server.identity import credentials, refresh_grants
 from caveau.server.identity.oidc.records import Code
@@ -129,6 +130,16 @@ async def test_the_lifetime_counts_from_the_login_and_follows_the_setting(app):
     assert await is_revoked(app, other)
     app.server.clock.advance(1)
     assert await is_revoked(app, tokens)
+
+
+async def test_a_token_that_expired_by_a_time_in_doubt_works_after_the_correction(app, monkeypatch):
+    tokens = await app.tokens()
+    with monkeypatch.context() as patch:
+        patch.setattr(FakeClock, "is_in_doubt", True)
+        app.server.clock.step(31 * DAY)
+        assert await is_revoked(app, tokens)
+    app.server.clock.step(-31 * DAY)
+    assert not await is_revoked(app, tokens)
 
 
 async def test_a_token_is_bound_to_its_client_and_provider(app):
@@ -447,11 +458,19 @@ async def test_other_extensions_do_not_turn_on_refresh_tokens(app):
     assert (await app.tokens()).keys() == {"access_token", "expires_in", "id_token", "scope", "token_type"}
 
 
-async def test_a_code_of_an_earlier_release_is_rejected_because_it_cannot_be_revoked(provider):
-    code, store = await provider.code(), provider.server.tenant.store
-    (key,) = [key for key in await provider.server.keys_stored() if "/oidc/code/" in key]
+@pytest.mark.parametrize("event", ["nothing", "logout", "revoke all"])
+async def test_a_code_of_an_earlier_release_is_valid_until_it_is_revoked(app, event):
+    if event == "revoke all":  # the code of such a client names no session
+        await app.register("plain", key="fast")
+        await app.server.write("oidc/provider/default", allowed_client_ids="*")
+    code, store = await app.code(), app.server.tenant.store
+    (key,) = [key for key in await app.server.keys_stored() if "/oidc/code/" in key]
     await store.change({key: replace(Code.load(await store.get(key)), source="").dump()})
-    assert (await provider.exchange(code)).data["error"] == "invalid_grant"
+    if event == "logout":
+        await app.server.call("update", "auth/token/revoke-self", token=app.ada)
+    elif event == "revoke all":
+        await app.server.write(f"entity/id/{app.id}/sessions/revoke", all=True)
+    assert (await app.exchange(code)).data.get("error") == (None if event == "nothing" else "invalid_grant")
 
 
 async def test_userinfo_names_the_cause_of_a_rejection(app):

@@ -67,29 +67,30 @@ def test_invalid_templates_are_rejected(text):
         template.check(text)
 
 
-@pytest.mark.parametrize("claim", ["sid", "azp", "nonce"])
+@pytest.mark.parametrize("claim", ["sub", "nonce"])
 def test_a_directive_cannot_name_a_reserved_claim(claim):
     entity = Profile.of(Entity("id", claim, 0, 0), {}, ())
     assert template.render('{ {{identity.entity.name}}: "x", "y": 1}', entity, 0) == {"y": 1}
 
 
-@pytest.mark.parametrize("kind", ["scope", "role"])
-async def test_a_stored_template_with_session_claims_stays_writable_but_does_not_set_them(provider, monkeypatch, kind):
-    server, text = provider.server, '{"sid": "forged", "azp": "forged", "team": "a"}'
-    settings = {"template": text} | ({"key": "fast"} if kind == "role" else {})
-    with monkeypatch.context() as earlier_release:
-        earlier_release.setattr(template, "check", lambda *_: None)
-        await server.write(f"oidc/{kind}/old", **settings)
-    await server.write(f"oidc/{kind}/old", **settings)
-    if kind == "scope":
-        await server.write("oidc/provider/default", scopes_supported="old")
-        token = (await provider.tokens(scope="openid old"))["id_token"]
-    else:
-        token = (await server.call("read", "identity/oidc/token/old", token=provider.ada)).data["token"]
-    assert unverified_claims(token).keys() & {"sid", "azp", "team"} == {"team"}
+async def test_a_scope_cannot_forge_the_session_or_the_client(provider):
+    for name, azp in (("forged", "forged"), ("true", provider.client["client_id"])):
+        text = f'{{"sid": "forged", "azp": "{azp}", "{name}": 1}}'
+        response = await provider.server.call("update", f"identity/oidc/scope/{name}", {"template": text})
+        assert "never receive" in response.warnings[0]
+    await provider.server.write("oidc/provider/default", scopes_supported="forged,true")
+    for scopes, expected in (("forged", {"forged"}), ("forged true", {"forged", "true", "azp"})):
+        claims = unverified_claims((await provider.tokens(scope=f"openid {scopes}"))["id_token"])
+        assert claims.keys() & {"sid", "azp", "forged", "true"} == expected
 
 
-@pytest.mark.parametrize("claim", [*template.RESERVED_CLAIMS, "sid", "azp"])
+async def test_an_identity_token_can_have_any_session_and_authorized_party(provider):
+    await provider.server.write("oidc/role/r", key="fast", template='{"sid": "1", "azp": "billing"}')
+    token = (await provider.server.call("read", "identity/oidc/token/r", token=provider.ada)).data["token"]
+    assert unverified_claims(token).items() >= {("sid", "1"), ("azp", "billing")}
+
+
+@pytest.mark.parametrize("claim", template.RESERVED_CLAIMS)
 def test_reserved_claims_cannot_be_set(claim):
     with pytest.raises(InvalidRequest, match=f'top level key "{claim}" not allowed'):
         template.check(f'{{"{claim}": 1}}')

@@ -207,3 +207,11 @@ async def test_an_invited_user_may_choose_both_a_passkey_and_a_password(server):
     credential = Authenticator().create(await server.post("identity/invitation/passkey-options", token=token))
     await server.post("identity/invitation/accept", token=token, credential=credential, password=PASSWORD)
     assert not (await server.call("read", OWN, token=await log_in(server, "bob"))).data["passkey_only"]
+
+
+async def test_a_user_who_has_only_a_passkey_proves_it_to_add_an_app(server):
+    phone = await server.accept(await server.post("identity/user", server.root, name="bob"))
+    server.session = (await server.passkey_login(phone))["client_token"]
+    with pytest.raises(InvalidRequest, match="current_passkey is required"):
+        await server.enable_app()
+    assert await server.enable_app(**await server.proof(phone))

@@ -38,9 +38,7 @@ async def test_a_reset_also_unbinds_the_passkeys_of_the_users_other_accounts(ser
         await server.passkey_login(device)
 
 
-@pytest.mark.parametrize(
-    ("action", "data"), [("reset-password", {"remove_passkeys": True}), ("lost-phone", {}), ("offboard", {})]
-)
+@pytest.mark.parametrize(("action", "data"), [("reset-password", {"remove_passkeys": True}), ("lost-phone", {})])
 async def test_removing_passkeys_needs_the_permission(server, desk, action, data):
     device = await server.add_passkey()
     with pytest.raises(PermissionDenied, match="admin-destroy"):

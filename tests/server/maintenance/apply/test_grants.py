@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from caveau.server.maintenance.apply.exporter import Exporter
 from caveau.server.maintenance.apply.permissions import check_files
 
@@ -50,3 +51,21 @@ async def test_a_holder_without_grants_needs_no_change(home):
 async def test_permission_tests_include_grants(home):
     home.file("all.yaml", BASE + GRANTS + TESTS)
     assert await check_files(await home.load()) == 4
+
+
+@pytest.mark.parametrize(
+    ("failing", "is_held"),
+    [
+        ('sys/policies/acl/hidden: {policy: \'path "a" { capabilities = ["denny"] }\'}', True),
+        ("identity/group/name/staff: {member_entity_ids: [missing], type: external}", True),
+        ("sys/mounts/other: {type: missing}", False),
+    ],
+)
+async def test_grants_add_no_access_while_a_policy_or_its_assignment_fails(home, failing, is_held):
+    home.file("base.yaml", BASE).file("grants.yaml", GRANTS)
+    await home.apply()
+    wider = "sys/grants/entity/name/entity_0123abcd: {grants: {shop/: editor}}\n"
+    home.file("grants.yaml", wider + "sys/grants/group/name/web: {grants: {}}").file("failing.yaml", failing)
+    assert len(await home.rejections()) == 1 + is_held
+    assert ("shop/taxes/" in (await home.read("sys/grants/entity/name/entity_0123abcd"))["grants"]) == is_held
+    assert await home.list("sys/grants/group/name") == []

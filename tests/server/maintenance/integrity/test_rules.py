@@ -4,8 +4,8 @@ import orjson
 import pytest
 from caveau.engines.kv.records import Config, Secret, make_version
 from caveau.engines.kv.repair import RULES as KV
-from caveau.engines.pki.crl_builder import Revocation
 from caveau.engines.pki.repair import RULES as PKI
+from caveau.engines.pki.revocation_records import Revocation
 from caveau.framework.clock import rfc3339
 from caveau.framework.repair import Fate, LostEntry
 from caveau.storage.inmem import InmemStore
@@ -102,7 +102,7 @@ async def test_a_discarded_version_is_marked_as_destroyed(number, states):
 
 
 REVOCATION = Revocation(1000, "ca", 4)
-RECORD, LINE = "revoked/0b", REVOCATION.index_key("0b")
+RECORD, LINE, ENCODED = "revoked/0b", REVOCATION.index_key("0b"), b'[1000,"ca",4]'
 NEIGHBORS = {Revocation(1, authority).index_key(serial): b"-" for authority in ("b", "ca") for serial in ("0a", "0c")}
 
 
@@ -110,19 +110,19 @@ async def test_a_revocation_is_rebuilt_from_its_line_in_the_crl():
     mount = Mount(NEIGHBORS)
     assert await mount.rebuild(PKI, RECORD) is None
     mount.put(LINE, b"-")
-    assert await mount.rebuild(PKI, RECORD) is Fate.REBUILT  # no issuer confirms the authority
-    assert await mount.get(RECORD) == REVOCATION.encode()
+    assert await mount.rebuild(PKI, RECORD) is Fate.REPAIRED
+    assert await mount.get(RECORD) == ENCODED
 
 
 async def test_a_certificate_is_not_rebuilt_from_its_revocation():
-    assert await Mount({RECORD: REVOCATION.encode(), LINE: b"-"}).rebuild(PKI, "cert/0b", older="DER") is None
+    assert await Mount({RECORD: ENCODED, LINE: b"-"}).rebuild(PKI, "cert/0b", older="DER") is None
 
 
 async def test_a_line_of_the_crl_is_rebuilt_only_if_the_revocation_confirms_it():
-    mount = Mount({RECORD: REVOCATION.encode()})
+    mount = Mount({RECORD: ENCODED})
     for key in (REVOCATION.index_key("0c"), Revocation(1001, "ca", 4).index_key("0b")):
         assert await mount.rebuild(PKI, key) is None
-    assert await mount.rebuild(PKI, LINE) is Fate.REBUILT
+    assert await mount.rebuild(PKI, LINE) is Fate.REPAIRED
     assert mount.copy().keys() == {RECORD, LINE, "crl/ca/changed"}
     assert await mount.get(LINE) == b"-"
 

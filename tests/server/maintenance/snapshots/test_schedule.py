@@ -132,25 +132,18 @@ async def test_a_store_that_was_migrated_from_postgresql_can_be_saved(server: Se
     assert (await status(server))["last_snapshot_error"] == ""
 
 
-async def test_a_clock_that_is_behind_after_a_start(server: Server, tmp_path: Path) -> None:
-    """A clock that is behind does not cause old snapshots to be replaced, unless it stays behind."""
-    await configure(server, **local(tmp_path / "out", retain=1))
-    await take_due_snapshots(server)
-    first = await files(tmp_path / "out")
-    await server.seal()
-    right = server.clock.time()
-    server.clock.advance(-right)  # The clock is back in 1970.
-    await server.unseal()
-    await take_due_snapshots(server)
-    server.clock.advance(60)
-    await take_due_snapshots(server)
-    assert await files(tmp_path / "out") == first
-    server.clock.advance(right)
-    await take_due_snapshots(server)
-    assert await files(tmp_path / "out") == first
-    server.clock.advance(-right + 540)
-    await take_due_snapshots(server)
-    assert await files(tmp_path / "out") == ["vault-snapshot-19700101T001000Z.snap"]
+@pytest.mark.parametrize(("error", "taken"), [(-1.7e9, 0), (-86400, 0), (400 * 86400, 1)])
+async def test_no_snapshot_is_deleted_while_the_time_is_in_doubt(tmp_path: Path, error: float, taken: int) -> None:
+    async with on_disk("sqlite", tmp_path / "data", notices_jumps=True) as server:
+        await configure(server, **local(tmp_path / "out", retain=1))
+        await take_due_snapshots(server)
+        first = await files(tmp_path / "out")
+        await server.seal()
+        server.clock.step(error)
+        await server.unseal()
+        await take_due_snapshots(server)
+        now = await files(tmp_path / "out")
+        assert (now[:1], len(now)) == (first, 1 + taken)
 
 
 async def test_a_clock_that_was_ahead(server: Server, tmp_path: Path) -> None:

@@ -106,7 +106,7 @@ def test_objects_missing_from_the_new_store_are_reported(tmp_path: Path, monkeyp
     """Simulate a policy that is lost during the migration."""
     policies = {f"sys/policy/{name}": {"Raw": 'path "x" {}'} for name in ("app", "lost")}
     save = PolicyStore.save
-    monkeypatch.setattr(PolicyStore, "save", lambda *args: None if args[2].policy.name == "lost" else save(*args))
+    monkeypatch.setattr(PolicyStore, "save", lambda *args, **_: None if args[2].policy.name == "lost" else save(*args))
     new = config(sqlite(tmp_path))
     with pytest.raises(StoreError, match="missing in the new store: sys/policies/acl/lost"):
         migrate(OldData(OLD | policies), new, tmp_path)

@@ -176,7 +176,7 @@ def record_model(directory, seed=0):
     with (
         patch.object(os, "urandom", random_bytes),
         patch.object(random, "_urandom", random_bytes),
-        patch.object(certificate_builder, "time", FakeClock().time),  # serial numbers start with the time
+        patch.object(certificate_builder, "system_time", FakeClock().time),  # serial numbers start with the time
     ):
         model = asyncio.run(_record(directory))
     write_snapshot(model.history.snapshot, sorted((key.encode(), value) for key, value in model.older.items()))

@@ -32,6 +32,7 @@ from caveau.storage.sqlite_wal import wal_path
 from caveau.tests.peers import CAVEAU
 from caveau.tests.server.maintenance.integrity.test_damaged_entries import verify
 from caveau.tests.storage.repair.stores import contents, overwrite, write_raft, write_sqlite
+from caveau.tests.tools import require_success
 
 from .test_run import both_kinds, zero_page_of
 
@@ -280,8 +281,7 @@ def test_the_owner_of_the_data_can_repeat_a_repair_of_root_that_was_killed(histo
 @both_kinds
 def test_on_a_read_only_file_system_the_commands_advise_a_copy_that_has_all_data(history, files, kind, tmp_path):
     unshare = ["unshare", "--mount", *(["--map-root-user"] if os.geteuid() else [])]
-    if not shutil.which("unshare") or subprocess.run([*unshare, "true"], capture_output=True, check=False).returncode:
-        pytest.skip("needs root, to create a mount namespace")
+    require_success(*unshare, "true")
     location = files(kind, crashed=True)
     (tmp_path / "server.hcl").write_text(
         f'storage "{kind}" {{ path = "{location.directory}" }}\n'

@@ -69,7 +69,7 @@ def test_a_flipped_bit_that_duplicates_a_key_loses_neither_entry(history, encryp
     assert history.stored(location) == entries
 
 
-def test_a_page_from_another_time_raises_the_alarm(history, encrypt, tmp_path):
+def test_entries_that_a_page_from_another_time_hides_come_from_the_snapshot(history, encrypt, tmp_path):
     secrets = {key: encrypt(key)[0] for key in (f"{SECRET}{number:02}" for number in range(30))}
     location = replace(history, batches=[history.entries | secrets]).write("sqlite", tmp_path / "damaged")
     with closing(PageFile(location.database, [])) as file:
@@ -82,8 +82,9 @@ def test_a_page_from_another_time_raises_the_alarm(history, encrypt, tmp_path):
     for key, earlier_key in zip(keys, list(secrets)[start:], strict=False):
         page = page.replace(key.encode() + secrets[key], earlier_key.encode() + secrets[earlier_key])
     overwrite(location.database, (number - 1) * PAGE_BYTES, page)
-    assert history.repair(location).needs_alarm
-    assert history.stored(location) == history.entries | {key: secrets[key] for key in secrets.keys() - keys[-2:]}
+    outcome = history.repair(location, snapshot=snapshot_of(tmp_path, secrets))
+    assert (outcome.needs_alarm, outcome.fates) == (True, dict.fromkeys(keys[-2:], Fate.FROM_SNAPSHOT))
+    assert history.stored(location) == history.entries | secrets
 
 
 @pytest.mark.parametrize("kind", ["raft", "sqlite"])

@@ -6,10 +6,14 @@ from dataclasses import replace
 
 import pytest
 from caveau.server.offline.repair.outcome import Fate
+from caveau.storage.raft.log.segment import RECORD_HEADER_BYTES
 from caveau.storage.repair.alarm import Alarm
+from caveau.storage.repair.location import Location
 from caveau.storage.repair.pages import INDEX_LEAF, PageFile
 from caveau.storage.sqlite_wal import PAGE_BYTES
-from caveau.tests.storage.repair.stores import overwrite
+from caveau.tests.storage.repair.stores import overwrite, write_raft
+
+from .test_outdated_pages import write_node_whose_log_ends_early
 
 
 @pytest.fixture
@@ -38,6 +42,35 @@ def test_a_token_whose_lease_was_deleted_does_not_survive(history, files, revoca
     assert history.run(location, lambda server: server.alive(history.revoked))
     assert history.repair(location).fates == {key: Fate.WITHHELD}
     assert_revoked(history, location)
+
+
+@pytest.mark.parametrize("has_keys", [True, False])
+@pytest.mark.parametrize("lost", ["the end", "a later entry"])
+def test_a_token_that_a_damaged_log_revokes_does_not_survive(history, revocation, tmp_path, lost, has_keys):
+    key, entries = revocation
+    if lost == "the end":
+        location = write_node_whose_log_ends_early(history, tmp_path, [entries], [dict.fromkeys(entries)])
+    else:
+        writes = [history.entries, dict.fromkeys(entries), {"lost" * 9: None}, {}, {}]
+        location = Location.find(write_raft(tmp_path / "node", writes, trailing=4))
+        put_back(location, entries)
+        (segment,) = location.directory.glob("*.wal")
+        overwrite(segment, b"lost" * 9, bytes(RECORD_HEADER_BYTES))
+    assert history.repair(location, keys=None if has_keys else []).fates[key] is Fate.WITHHELD
+    assert_revoked(history, location)
+
+
+@pytest.mark.parametrize("name", ["refresh-grant/ann/grant", "invitation/ann"])
+def test_other_credentials_that_a_damaged_log_revokes_do_not_survive(history, files, tmp_path, name):
+    key = f"namespaces/root/identity/{name}"
+
+    async def encrypt(server):
+        return {key: server.core.seal.barrier.encrypt(key, b"{}")}
+
+    entries = history.run(files("sqlite"), encrypt)
+    location = write_node_whose_log_ends_early(history, tmp_path, [entries], [dict.fromkeys(entries)])
+    assert history.repair(location).fates[key] is Fate.WITHHELD
+    assert key not in history.stored(location)
 
 
 def test_the_log_corrects_an_outdated_value(history, files):
@@ -119,3 +152,12 @@ def test_a_valid_token_whose_lease_is_damaged_gets_a_new_lease(many_tokens, tmp_
 
     assert history.run(location, count_before_and_after_revocation) == (len(tokens), 0)
     assert fates == dict.fromkeys(leases, Fate.REPAIRED)
+
+
+def test_a_revoked_token_whose_lease_would_be_in_a_gap_does_not_survive(many_tokens, tmp_path):
+    """The revocations have reached the expiry index, but not the pages with the tokens."""
+    history, _ = many_tokens
+    revoked = {key: value for key, value in history.entries.items() if "/sys/expire/" not in key}
+    location = replace(history, batches=[revoked]).write("sqlite", tmp_path / "damaged")
+    token_key = zero_page_of_leases(location)[0][-32:]
+    assert history.repair(location).fates[history.key(f"/token/id/{token_key}")] is Fate.WITHHELD

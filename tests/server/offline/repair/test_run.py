@@ -209,6 +209,23 @@ def test_commits_after_damage_in_sqlites_wal_are_kept(history, files):
     assert history.stored(location) == history.entries
 
 
+def test_a_flipped_bit_in_the_type_of_a_page_loses_nothing(history, files):
+    location = files("sqlite")
+    flip(location.database, 4096)
+    assert not history.repair(location).has_loss
+    assert history.stored(location) == history.entries
+
+
+def test_a_flipped_bit_in_a_page_number_of_sqlites_wal_loses_nothing(history, files):
+    location = files("sqlite", crashed=True)
+    wal, value = Path(f"{location.path}-wal"), history.entries[history.key("/late-11")]
+    position = wal.read_bytes().rindex(value)
+    frame = next(frame for frame in read_wal(location.path).frames if frame.offset <= position < frame.offset + 4096)
+    overwrite(wal, frame.offset - 24, b"\x01")  # the first byte of the frame's header
+    history.repair(location)
+    assert history.stored(location) == history.entries
+
+
 @pytest.mark.parametrize("is_snapshot_newer", [True, False])
 def test_a_snapshot_fills_in_for_lost_commits_only_if_it_has_some_of_them(history, tmp_path, is_snapshot_newer):
     directory, snapshot, copy = tmp_path / "data", tmp_path / "daily.snap", tmp_path / "copy"

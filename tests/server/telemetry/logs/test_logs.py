@@ -121,8 +121,8 @@ def test_rotation_by_size(tmp_path, keep, left):
 
 
 def test_rotation_by_age(tmp_path, monkeypatch):
-    now = time.time()
-    monkeypatch.setattr(logs.time, "time", lambda: now)
+    now = time.monotonic()
+    monkeypatch.setattr(logs.time, "monotonic", lambda: now)
     logs.configure(file=str(tmp_path / "a.log"), rotate_seconds=60)
     LOG.info("old")
     now += 61

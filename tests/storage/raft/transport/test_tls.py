@@ -164,6 +164,19 @@ async def test_a_rejected_certificate_is_logged_once(
     await other.transport.close()
 
 
+async def test_a_node_whose_certificate_is_rejected_backs_off(ca: CertificateAuthority, node: Node) -> None:
+    def reject(certificate: object) -> str:
+        raise ValueError("expired")
+
+    node.transport.identify = reject
+    stranger = await start(ca, "b")
+    began = asyncio.get_running_loop().time()
+    stranger.transport.set_peers([Server("a", node.address)])
+    await eventually(lambda: stranger.receiver.changes.count(True) == 3)
+    assert asyncio.get_running_loop().time() - began >= 0.29
+    await stranger.transport.close()
+
+
 async def test_a_fragmented_frame_is_reassembled(ca: CertificateAuthority, node: Node) -> None:
     client, _ = await asyncio.to_thread(ca.contexts, "b")
     client.set_alpn_protocols([ALPN])

@@ -1,0 +1,37 @@
+"""Tells a recreated userpass user or AppRole from the deleted one of the same name.
+
+An account has a random uid, which its tokens record. Releases before 0.3.0 record none, even after a downgrade, so the
+uid ends in the account's creation time: such a token belongs to the account if it is the younger of the two. The time
+is not a field of the account, because the first release cannot read an account that has additional fields.
+"""
+
+from __future__ import annotations
+
+import uuid
+from collections.abc import Mapping
+from typing import Any, Final
+
+NEW_UID_PREFIX: Final = "r"  # The uid of a migrated or older AppRole has only hexadecimal digits.
+_TIME_SEPARATOR: Final = "~"
+_MICROSECONDS_PER_SECOND: Final = 1_000_000
+
+
+def new_uid(now: float) -> str:
+    return NEW_UID_PREFIX + uuid.uuid4().hex + _time_suffix(now)
+
+
+def token_uid(internal: Mapping[str, Any], issue_time: float) -> str:
+    """Return the uid that a token has recorded, or else one that consists only of the token's creation time."""
+    return str(internal.get("uid", _time_suffix(issue_time)))
+
+
+def is_same_account(uid: str, of_token: str) -> bool:
+    """Return whether a token, given as the result of ``token_uid``, belongs to the account with this uid."""
+    if not of_token.startswith(_TIME_SEPARATOR):
+        return of_token == uid
+    creation_time = uid.partition(_TIME_SEPARATOR)[2]  # unknown for an account from before 0.4.0
+    return not creation_time or int(creation_time) < int(of_token.removeprefix(_TIME_SEPARATOR))
+
+
+def _time_suffix(seconds: float) -> str:
+    return f"{_TIME_SEPARATOR}{int(seconds * _MICROSECONDS_PER_SECOND)}"

@@ -1,0 +1,71 @@
+"""The stored form of a revocation, which earlier releases read and write too. See ``store.py`` for the keys."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any
+
+import orjson
+
+from ...framework.records import dataclass
+from ...framework.stored_record import from_stored, later_field, to_stored
+from .store import REVOKED_BY
+
+COPY = b"copy"
+"""The value of an index entry that repeats a revocation for another key identifier of its CA."""
+
+_NO_CERTIFICATE = b"-"
+_SHARED = "shared_serial_number"
+"""The field of a record that lists several revocations, or one with its own certificate. Earlier releases would apply
+such a record to the wrong certificate, so they must reject it, as they do with any unknown field."""
+
+
+@dataclass(frozen=True, slots=True)
+class Revocation:
+    """The revocation of one certificate. ``time`` is in seconds since the epoch, and ``reason`` is a reason code.
+
+    ``authority`` is the folder of its index entry. ``certificate`` is the revoked certificate as DER in base64 if
+    another one is stored under its serial number, and empty otherwise.
+    """
+
+    time: float
+    authority: str
+    reason: int = 0
+    certificate: str = later_field("")
+
+    @classmethod
+    def decode_record(cls, raw: bytes | None) -> list[Revocation]:
+        """Return the revocations in the record of a serial number, or none if ``raw`` is None."""
+        if raw is None:
+            return []
+        stored: list[Any] = orjson.loads(raw)
+        shared = stored[-1].get(_SHARED) if isinstance(stored[-1], dict) else None
+        return [from_stored(cls, fields) for fields in shared or [stored]]
+
+    @staticmethod
+    def encode_record(revocations: Sequence[Revocation]) -> bytes:
+        first = revocations[0]
+        shared = [{_SHARED: revocations}] if len(revocations) > 1 or first.certificate else []
+        return to_stored([first.time, first.authority, first.reason, *shared])
+
+    @classmethod
+    def from_index(cls, key: str, value: bytes = _NO_CERTIFICATE) -> Revocation:
+        """Parse an index entry that is not a copy. It has the time in whole seconds."""
+        _, authority, name = key.split("/")
+        _, time, *reason = name.split(".")
+        certificate = "" if value == _NO_CERTIFICATE else value.decode()
+        return cls(int(time), authority, int(reason[0]) if reason else 0, certificate)
+
+    def index_key(self, serial: str, authority: str = "") -> str:
+        """Return the key that lists ``serial`` in the CRL of ``authority``, by default the revocation's own."""
+        reason = f".{self.reason}" if self.reason else ""
+        return f"{REVOKED_BY}{authority or self.authority}/{serial}.{int(self.time)}{reason}"
+
+    @property
+    def index_value(self) -> bytes:
+        return self.certificate.encode() or _NO_CERTIFICATE
+
+
+def serial_of(key: str) -> str:
+    """Return the serial number in the key of a record or an index entry, or in the last segment of such a key."""
+    return key.rpartition("/")[2].partition(".")[0]

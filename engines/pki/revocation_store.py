@@ -1,0 +1,264 @@
+"""Records revocations, and decides which of them apply to a CA.
+
+A CA is a name and a public key (``Issuer.ca``). A revocation belongs to the CA that signed the revoked certificate,
+whichever of its issuers the mount had at the time. Records therefore never change when issuers come and go, and OCSP
+and CRLs both get their contents from ``revocation_by``.
+
+A CRL is too large to read each record, so it is built from the names in an index. Clients choose a CRL by the CA's key
+identifier, so the index has a folder for each name and key identifier (``Issuer.authority``), and ``complete_index``
+adds whatever a folder lacks. Earlier releases build their CRLs from the same folders.
+
+An imported CA certificate can copy the name and key identifier of another CA, and so share its folder. The revocation
+of a CA certificate is therefore also listed in ``_CA_CERTIFICATES``, and counts only if its signature matches.
+"""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Sequence
+from contextlib import suppress
+from functools import partial
+
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.errors import CaveauError
+from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import IntactView, get_intact
+from .authorities import Authorities, Issuer, authority_id, claimed_authority, format_serial
+from .pem import is_authority
+from .revocation_records import COPY, Revocation, serial_of
+from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_BY, Store, storage_name
+
+_SAMPLE_SIZE = 16  # Certificates that are checked to learn which CA has filled a folder of the index.
+_BATCH_SIZE = 200  # Index entries that are copied in one transaction.
+_CA_CERTIFICATES = "0" * 32  # A folder of the index that belongs to no CA.
+
+
+class RevocationStore(Store):
+    """Base class that stores and looks up revocations. Serial numbers have the form of ``storage_name``."""
+
+    async def setup(self, storage: View) -> None:
+        if self.context.active:
+            # The mount stays in service if its issuers are damaged, so that they can be replaced.
+            with suppress(CaveauError):
+                await self.catch_up(storage)
+
+    async def catch_up(self, storage: View) -> None:
+        """Complete the revocations that Vault or an earlier release has written."""
+        authorities = await self.authorities(IntactView(storage))
+        for issuer in authorities.issuers.values():
+            # They do not record the revocation of an issuer whose parent is not in the mount.
+            needs_record = issuer.revoked and not issuer.self_signed and issuer.expires_at > self.clock.earliest()
+            if needs_record and await self.revocation_of(storage, issuer.certificate) is None:
+                await self._record(storage, authorities, issuer.certificate, issuer.revoked, 0)
+            # An earlier release marks only one of a CA's CRLs as changed.
+            if any(other.authority != issuer.authority for other in authorities.issuers_of_ca(issuer)):
+                mark_changed(storage, issuer.authority, "upgrade")
+
+    async def revoke_certificate(self, storage: View, certificate: x509.Certificate, reason: int = 0) -> float:
+        """Revoke a certificate, and return the time of its first revocation in seconds since the epoch.
+
+        ``reason`` is a code from ``crl_builder.REASONS``. If it is the certificate of one of the mount's issuers, that
+        issuer can no longer issue certificates.
+        """
+        authorities = before = await self.authorities(storage)
+        for issuer in before.issuers.values():
+            if not issuer.revoked and _is_same(issuer.certificate, certificate):
+                authorities = authorities.with_issuer(issuer.as_revoked(self.clock.earliest()))
+        if authorities is not before:
+            self.save_authorities(storage, authorities)
+        return await self._record(storage, authorities, certificate, self.clock.earliest(), reason)
+
+    async def revocation_by(
+        self, storage: ReadView, authorities: Authorities, issuer: Issuer, serial: str
+    ) -> Revocation | None:
+        """Return the revocation of the certificate with this serial number from the CA of ``issuer``, or None."""
+        for revocation in await read_revocations(storage, serial):
+            if await _is_foreign(storage, issuer, serial, revocation):
+                continue
+            filed_under = authorities.issuers_of_authority(revocation.authority)
+            if any(other.ca == issuer.ca for other in filed_under):
+                return revocation
+            certificate = await _revoked_certificate(storage, authorities, serial, revocation)
+            # If neither a certificate nor an issuer shows whose revocation this is, it counts for every CA.
+            if issuer.has_issued(certificate) if certificate else not filed_under:
+                return revocation
+        return None
+
+    async def revocation_of(self, storage: ReadView, certificate: x509.Certificate) -> Revocation | None:
+        """Return the revocation of a certificate, or None. Its CA need not have an issuer in the mount."""
+        serial = _serial(certificate)
+        if not (revocations := await read_revocations(storage, serial)):
+            return None
+        authorities = await self.authorities(storage)
+        if issuers := authorities.issuers_of_certificate(certificate):
+            return await self.revocation_by(storage, authorities, issuers[0], serial)
+        for revocation in revocations:
+            if revocation.authority == claimed_authority(certificate) or _is_same(
+                await _revoked_certificate(storage, authorities, serial, revocation), certificate
+            ):
+                return revocation
+        return None
+
+    async def complete_index(self, storage: ReadView, authorities: Authorities, issuer: Issuer) -> None:
+        """Copy the revocations of the issuer's CA from other folders of the index to that of ``issuer``.
+
+        ``storage`` must not belong to a transaction.
+        """
+        folders = {folder.removesuffix("/") for folder in await storage.list(REVOKED_BY)}
+        folders -= {issuer.authority, _CA_CERTIFICATES}
+        related = [folder for folder in sorted(folders) if await _may_list(storage, authorities, issuer, folder)]
+        if not related:
+            return
+        listed = set(await storage.list(f"{REVOKED_BY}{issuer.authority}/"))
+
+        async def copy(names: Sequence[str], view: View) -> None:
+            yielder = CooperativeYield()
+            for serial in map(serial_of, names):
+                await yielder.maybe_yield()
+                revocation = await self.revocation_by(view, authorities, issuer, serial)
+                key = revocation.index_key(serial, issuer.authority) if revocation else ""
+                if key and await view.get(key) is None:
+                    view.put(key, COPY)
+
+        for folder in related:
+            names = [name for name in await storage.list(f"{REVOKED_BY}{folder}/") if name not in listed]
+            for start in range(0, len(names), _BATCH_SIZE):
+                await self.transact(partial(copy, names[start : start + _BATCH_SIZE]))
+
+    async def _record(
+        self, storage: View, authorities: Authorities, certificate: x509.Certificate, time: float, reason: int
+    ) -> float:
+        """Store a revocation unless it exists, list it in each CRL of its CA, and return its time."""
+        serial, der = _serial(certificate), certificate.public_bytes(Encoding.DER)
+        revocations, folders = await read_revocations(storage, serial), index_folders(authorities, certificate)
+        if (stored_der := await storage.get(CERTIFICATES + serial)) is None:
+            self.store_certificate(storage, serial, der)
+        is_stored = stored_der is None or _is_same(parse_certificate(stored_der), certificate)
+
+        def is_recorded(other: Revocation) -> bool:
+            if other.certificate:
+                return _is_same(parse_certificate(base64.b64decode(other.certificate)), certificate)
+            return is_stored and other.authority in (claimed_authority(certificate), *folders)
+
+        if (revocation := next(filter(is_recorded, revocations), None)) is None:
+            # A CRL has one entry for a serial number, even if its CA has used that number twice.
+            if previous := await self.revocation_of(storage, certificate):
+                time, reason = previous.time, previous.reason
+            # An existing revocation may refer to the stored certificate only because an earlier release assumed so.
+            own_certificate = "" if is_stored and not revocations else base64.b64encode(der).decode()
+            revocation = Revocation(time, folders[0], reason, own_certificate)
+            revocations.append(revocation)
+            storage.put(REVOKED + serial, Revocation.encode_record(revocations))
+            storage.put(revocation.index_key(serial), revocation.index_value)
+            mark_changed(storage, revocation.authority, serial)
+            if is_authority(certificate):
+                storage.put(revocation.index_key(serial, _CA_CERTIFICATES), COPY)
+        for folder in folders:
+            if await storage.get(key := revocation.index_key(serial, folder)) is None:
+                storage.put(key, revocation.index_value if folder == revocation.authority else COPY)
+                mark_changed(storage, folder, serial)
+        return revocation.time
+
+
+async def foreign_entries(storage: ReadView, issuer: Issuer) -> set[str]:
+    """Return the keys that the folder of ``issuer`` may have for CA certificates that another CA has signed."""
+    intact, own, foreign, yielder = IntactView(storage), set[str](), set[str](), CooperativeYield()
+    for serial in map(serial_of, await intact.list(f"{REVOKED_BY}{_CA_CERTIFICATES}/")):
+        for revocation in await read_revocations(intact, serial):
+            keys = foreign if await _is_foreign(intact, issuer, serial, revocation) else own
+            keys.add(revocation.index_key(serial, issuer.authority))
+        await yielder.maybe_yield()
+    return foreign - own  # Revocations of one serial number within a second have the same key.
+
+
+async def _is_foreign(storage: ReadView, issuer: Issuer, serial: str, revocation: Revocation) -> bool:
+    """Return whether a revocation is of a CA certificate that the CA of ``issuer`` has not signed."""
+    if await get_intact(storage, revocation.index_key(serial, _CA_CERTIFICATES)) is None:
+        return False
+    der = base64.b64decode(revocation.certificate) or await get_intact(storage, CERTIFICATES + serial)
+    return (certificate := parse_certificate(der)) is not None and not issuer.has_issued(certificate)
+
+
+async def read_revocations(storage: ReadView, serial: str) -> list[Revocation]:
+    """Return the revocations of all certificates with this serial number."""
+    return Revocation.decode_record(await storage.get(REVOKED + serial))
+
+
+async def delete_revocations(storage: View, serial: str, revocations: Sequence[Revocation]) -> None:
+    """Delete the record of a serial number, which holds ``revocations``, and all its index entries."""
+    storage.delete(REVOKED + serial)
+    for folder in await storage.list(REVOKED_BY):
+        authority = folder.removesuffix("/")
+        for key in {revocation.index_key(serial, authority) for revocation in revocations}:
+            if await storage.get(key) is not None:
+                storage.delete(key)
+                mark_changed(storage, authority, serial)
+
+
+def index_folders(authorities: Authorities, certificate: x509.Certificate) -> list[str]:
+    """Return the folders of the index that list a revoked certificate, starting with that of its revocation."""
+    claimed = claimed_authority(certificate)
+    if folders := {issuer.authority for issuer in authorities.issuers_of_certificate(certificate)}:
+        return sorted(folders, key=lambda folder: (folder != claimed, folder))
+    # A leaf is known only because an issuer has signed it, but an imported CA certificate can claim any issuer. It goes
+    # to the folder without a key identifier, from which ``complete_index`` copies it only for the CA that signed it.
+    return [authority_id(certificate.issuer, b"") if is_authority(certificate) else claimed]
+
+
+def mark_changed(storage: View, authority: str, cause: str) -> None:
+    """Mark the stored CRLs of a folder as out of date. A build removes the mark only if ``cause`` is still the same."""
+    storage.put(f"{CRLS}{authority}/changed", cause.encode())
+
+
+def parse_certificate(der: bytes | None) -> x509.Certificate | None:
+    """Parse a stored certificate, or return None if it is absent or malformed."""
+    try:
+        return x509.load_der_x509_certificate(der or b"")
+    except ValueError:
+        return None
+
+
+async def _revoked_certificate(
+    storage: ReadView, authorities: Authorities, serial: str, revocation: Revocation
+) -> x509.Certificate | None:
+    """Return the certificate that was revoked, or None if it is lost."""
+    if revocation.certificate:
+        return parse_certificate(base64.b64decode(revocation.certificate))
+    certificate = parse_certificate(await get_intact(storage, CERTIFICATES + serial))
+    # Earlier releases did not keep a revoked certificate if another CA's certificate had taken its serial number.
+    filed_under = authorities.issuers_of_authority(revocation.authority)
+    if certificate and filed_under and claimed_authority(certificate) != revocation.authority:
+        return certificate if any(issuer.has_issued(certificate) for issuer in filed_under) else None
+    return certificate
+
+
+async def _may_list(storage: ReadView, authorities: Authorities, issuer: Issuer, folder: str) -> bool:
+    """Return whether a folder of the index may list certificates from the CA of ``issuer``.
+
+    A folder's certificates have the same issuer name and key identifier, so a few of them show which CA it belongs to.
+    The exception is the folder without a key identifier (see ``index_folders``).
+    """
+    owners = authorities.issuers_of_authority(folder)
+    if folder == authority_id(issuer.subject, b"") or any(owner.ca == issuer.ca for owner in owners):
+        return True
+    if any(owner.subject != issuer.subject for owner in owners):
+        return False
+    intact = IntactView(storage)  # Damage in the folder of an unrelated CA must not prevent this CRL.
+    for serial in map(serial_of, await storage.list(f"{REVOKED_BY}{folder}/", limit=_SAMPLE_SIZE)):
+        for revocation in await read_revocations(intact, serial):
+            certificate = await _revoked_certificate(intact, authorities, serial, revocation)
+            if certificate and issuer.has_issued(certificate):
+                return True
+    return False
+
+
+def _serial(certificate: x509.Certificate) -> str:
+    return storage_name(format_serial(certificate.serial_number))
+
+
+def _is_same(one: x509.Certificate | None, other: x509.Certificate) -> bool:
+    """Compare certificates without their signatures, because anyone can turn an ECDSA signature into another."""
+    return one is not None and one.tbs_certificate_bytes == other.tbs_certificate_bytes

@@ -1,0 +1,136 @@
+"""Revokes all sessions of an entity with one write, however many tokens it has.
+
+A *session* is a token of an entity whose parent does not have that entity, usually the result of a login. Each token
+records the generation of its entity in which it was issued. A revocation starts a new generation, and from its commit
+on, the sessions of earlier generations are rejected together with their descendants. A transaction that uses or issues
+a token reads the generation, so it either commits before the revocation or runs again after it.
+
+    sys/token/generation/<entity>    a ``Generation``; absent until the first revocation
+
+``identity/session_revocations.py`` deletes the rejected tokens afterwards.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping
+from dataclasses import replace
+from functools import lru_cache
+from typing import Final, Self
+
+import orjson
+
+from ....framework.memo import Memo
+from ....framework.records import dataclass
+from ....framework.storage import ReadView, View
+from ....framework.stored_record import StoredRecord, from_stored, tuples
+from ...mounts.layout import ROOT, Namespace
+from ..expiry.expiry_index import entry_key
+from .anchors import login_path
+from .entry import GENERATION, MOUNT, TokenEntry
+
+FOLDER: Final = "sys/token/generation/"
+CLEANUP_KIND: Final = "sessions-of"
+"""The kind of the job in the expiry index that deletes the revoked tokens of an entity."""
+CLEANUP_TIME: Final = 1.0
+"""The time of that job, which is due whatever the clock says."""
+ALL_MOUNTS: Final[Mapping[str, str]] = {"": ""}
+"""Stands for all auth mounts where their points are given by accessor."""
+
+
+@dataclass(frozen=True, slots=True)
+class Cutoff:
+    """Revokes the sessions from paths under ``point`` that were issued before the generation ``number``.
+
+    ``spared`` has the hashes of those that stay valid. ``is_pending`` is true until the stored ones are deleted.
+    ``mount`` is the accessor of the auth mount at ``point``. It decides for the tokens that record their mount.
+    """
+
+    point: str
+    number: int
+    spared: tuple[str, ...] = ()
+    is_pending: bool = True
+    mount: str = ""
+
+    def covers(self, session: TokenEntry, hash_: str) -> bool:
+        if session.type == "batch":  # one from an earlier release has only its creation time
+            issued = session.extensions.get(GENERATION, session.creation_time * 1000)
+        elif self.is_pending:  # earlier releases issue no token to the entity during this time
+            issued = session.extensions.get(GENERATION, 0)
+        else:
+            return False
+        mount = self.mount and session.extensions.get(MOUNT)
+        is_from_mount = mount == self.mount if mount else login_path(session).startswith(self.point)
+        return issued < self.number and hash_ not in self.spared and is_from_mount
+
+
+@dataclass(frozen=True, slots=True)
+class Generation(StoredRecord):
+    """The revocations of an entity: at most one for all of its sessions, and one for each path of an auth mount."""
+
+    cutoffs: tuple[Cutoff, ...] = ()
+
+    @classmethod
+    def load(cls, raw: bytes) -> Self:
+        values = orjson.loads(raw)
+        cutoffs = tuple(from_stored(Cutoff, tuples(cutoff)) for cutoff in values["cutoffs"])
+        return from_stored(cls, values | {"cutoffs": cutoffs})
+
+    @property
+    def number(self) -> int:
+        return max((cutoff.number for cutoff in self.cutoffs), default=0)
+
+    @property
+    def is_pending(self) -> bool:
+        return any(cutoff.is_pending for cutoff in self.cutoffs)
+
+    def covers(self, session: TokenEntry, hash_: str) -> bool:
+        return any(cutoff.covers(session, hash_) for cutoff in self.cutoffs)
+
+    def spares(self, hash_: str) -> bool:
+        return any(hash_ in cutoff.spared for cutoff in self.cutoffs)
+
+    def next(self, now: float, points: Mapping[str, str] = ALL_MOUNTS, spared: Collection[str] = ()) -> Generation:
+        """Return the generation after revoking the sessions from the auth mounts at ``points``, by default all.
+
+        The spared sessions must be valid, since the earlier cutoffs for these mounts are dropped. The number follows
+        the clock, in milliseconds, so that it does not repeat a value after this record was lost.
+        """
+        number = max(self.number, int(now * 1000)) + 1
+        kept = () if points == ALL_MOUNTS else (old for old in self.cutoffs if points.get(old.mount) != old.point)
+        new = (Cutoff(point, number, tuple(spared), mount=mount) for mount, point in points.items())
+        return Generation((*kept, *new))
+
+    def cleaned_up(self) -> Generation:
+        """Return this generation for when its stored tokens are deleted. It still rejects batch tokens."""
+        return Generation(tuple(replace(cutoff, is_pending=False) for cutoff in self.cutoffs))
+
+
+FIRST: Final = Generation()
+
+
+class Generations:
+    """The current generations of the entities in all namespaces. ``namespace`` is always a ``Namespace.token_id``."""
+
+    def __init__(self) -> None:
+        self._decoded = Memo(lambda key, raw: Generation.load(raw))
+
+    async def get(self, view: ReadView, namespace: str, entity_id: str) -> Generation:
+        key = _storage_key(namespace, entity_id)
+        raw = await view.get(key)
+        return FIRST if raw is None else self._decoded(key, raw)
+
+    def put(self, view: View, namespace: str, entity_id: str, generation: Generation) -> None:
+        if generation.cutoffs:
+            view.put(_storage_key(namespace, entity_id), generation.dump())
+        else:
+            view.delete(_storage_key(namespace, entity_id))
+
+
+def cleanup_key(prefix: str, entity_id: str) -> str:
+    """Return the key of an entity's cleanup job, in the namespace with the storage ``prefix``."""
+    return entry_key(prefix, CLEANUP_TIME, CLEANUP_KIND, entity_id)
+
+
+@lru_cache(1024)
+def _storage_key(namespace: str, entity_id: str) -> str:
+    return f"{Namespace(namespace or ROOT.id, '').prefix}{FOLDER}{entity_id}"

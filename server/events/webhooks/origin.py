@@ -1,0 +1,143 @@
+"""Records where a webhook's permissions came from, and checks that the owner still has them.
+
+A token's policies are a copy, which is acceptable because the token expires. A webhook does not expire, so it also
+records the login that assigned those policies, and the generations of the entities on whose authority it was created.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
+
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.errors import PermissionDenied
+from ....framework.storage import ReadView
+from ....storage.prefix import PrefixView
+from ...access.policy.policies import normalize_policy_names
+from ...access.tokens.entry import ACCOUNT, CREATOR, TokenEntry
+from ...identity.records import Profile
+from .webhook import Webhook
+
+if TYPE_CHECKING:
+    from ...access.requests.request import CoreRequest
+    from ...identity.scope import IdentityScope
+    from ..subscription import SubscriberScope
+
+    class OwnerScope(SubscriberScope, Protocol):
+        """For also looking up the owner of a webhook, who may belong to another namespace."""
+
+        def contains_token(self, token: TokenEntry) -> bool: ...
+        async def token_tenant(self, token: TokenEntry) -> IdentityScope: ...
+
+
+@runtime_checkable
+class AssignsPolicies(Protocol):
+    """An auth method that can tell, without a login, which policies it assigns to a user or role."""
+
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+        """Identify the user or role of a token by its ``Auth.internal``. The result contains no secret."""
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        """Return the account's current policies, or None if it was deleted.
+
+        A policy that depends on an external system is included only if it is among those ``issued`` earlier.
+        """
+
+
+async def with_caller_as_owner(req: CoreRequest[OwnerScope], webhook: Webhook) -> Webhook:
+    """Return the webhook with the caller as its owner."""
+    caller = req.caller
+    webhook = replace(
+        webhook,
+        home=caller.namespace,
+        policies=caller.policies,
+        entity_id=caller.entity_id,
+        creator=tuple(caller.extensions.get(CREATOR, ())),
+        login=await _caller_login(req),
+    )
+    # The token is looked up in the same transaction. A concurrent revocation therefore either rejects this request,
+    # or comes later and advances these generations.
+    return replace(webhook, generations=await _generations(req.tenant, req.root, webhook))
+
+
+async def _caller_login(req: CoreRequest[OwnerScope]) -> tuple[str, ...]:
+    """Return ``Webhook.login`` for the caller's token. Raises PermissionDenied if its origin is gone."""
+    caller, yielder = req.caller, CooperativeYield()
+    token = caller
+    while token.parent:
+        if (parent := await req.tenant.tokens.by_key(req.root, token.parent)) is None:  # it is being revoked
+            raise PermissionDenied
+        token = parent
+        await yielder.maybe_yield()
+    is_login = token.path.startswith("auth/") and not token.path.startswith("auth/token/")
+    # A child token can have other policies than its login, through sudo or a token role.
+    if not is_login or token.namespace != caller.namespace or not set(caller.policies) <= {"default", *token.policies}:
+        return ()
+    home = await req.tenant.token_tenant(token)
+    if (match := home.router.match(token.path)) is None:  # a batch token outlives its mount
+        raise PermissionDenied(hint="the auth method of this token was disabled or moved: log in again")
+    engine, accessor = match[0].engine, match[0].entry.accessor
+    profile = await home.identity.profile(req.root, token.entity_id) if token.entity_id else None
+    account = token.extensions.get(ACCOUNT, ())
+    if token.internal and isinstance(engine, AssignsPolicies):
+        account = engine.login_account(token.internal)
+    return accessor, token.entity_id, _alias_name(profile, accessor), *account
+
+
+async def with_inferred_login(tenant: OwnerScope, webhook: Webhook) -> Webhook:
+    """Add the login to a webhook of an earlier release, if only one userpass user can have assigned its policies."""
+    if not webhook.has_unknown_origin:
+        return webhook
+    home = await tenant.token_tenant(webhook.owner())
+    profile = await home.identity.profile(home.store, webhook.entity_id)
+    if profile is None or len(profile.aliases) != 1:
+        return webhook
+    (accessor,) = profile.aliases
+    if not any(mount.entry.accessor == accessor and mount.entry.type == "userpass" for mount in home.router):
+        return webhook
+    name = _alias_name(profile, accessor)
+    inferred = replace(webhook, login=(accessor, webhook.entity_id, name, name))
+    policies = await current_policies(tenant, inferred)
+    return inferred if policies is not None and set(webhook.policies) <= set(policies) else webhook
+
+
+async def current_policies(tenant: OwnerScope, webhook: Webhook) -> tuple[str, ...] | None:
+    """Return the token policies that the owner's login would get now, or None if that login no longer exists."""
+    if not webhook.login:
+        return webhook.policies
+    accessor, entity_id, alias_name, *account = webhook.login
+    home = await tenant.token_tenant(webhook.owner())
+    mount = next((each for each in home.router if each.entry.accessor == accessor), None)
+    if mount is None:
+        return None
+    if entity_id:
+        current_name = _alias_name(await home.identity.profile(home.store, entity_id), accessor)
+        if not current_name or current_name != alias_name:
+            return None
+    if not account or not isinstance(mount.engine, AssignsPolicies):
+        return webhook.policies
+    storage = PrefixView(home.store, mount.prefix)
+    policies = await mount.engine.account_policies(storage, tuple(account), webhook.policies)
+    return None if policies is None else normalize_policy_names(policies, default="default" in webhook.policies)
+
+
+async def is_revoked(tenant: OwnerScope, webhook: Webhook) -> bool:
+    """Return whether the webhooks of the owner, or of an entity that created the owner's token, have been revoked."""
+    current = await _generations(tenant, tenant.store, webhook)
+    return current != webhook.generations if webhook.generations else any(current)
+
+
+async def _generations(tenant: OwnerScope, view: ReadView, webhook: Webhook) -> tuple[str, ...]:
+    generations = []
+    for entity_id, namespace in webhook.entities:
+        home = await tenant.token_tenant(TokenEntry(namespace=namespace))
+        generations.append(await home.identity.webhook_generations.current(view, entity_id))
+    return tuple(generations)
+
+
+def _alias_name(profile: Profile | None, accessor: str) -> str:
+    alias = profile.aliases.get(accessor) if profile else None
+    return alias.name.lower() if alias else ""

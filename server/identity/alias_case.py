@@ -1,0 +1,46 @@
+"""Warns about logins whose name, or one of whose groups, differs from an alias only in case."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING
+
+from ...framework import Auth
+from ...framework.storage import ReadView
+from ..mounts.mounts import CASE_SENSITIVE_TYPES, MountEntry
+from .directory import Directory, T, alias_name
+
+if TYPE_CHECKING:
+    from .store import IdentityStore
+
+_log = logging.getLogger(__name__)
+_MAX_LOGGED_LENGTH = 200
+
+
+async def check_case(identity: IdentityStore, view: ReadView, mount: MountEntry, auth: Auth) -> list[str]:
+    """Log each such name of a login, and return the warnings for its response. Call this before the login is stored.
+
+    The server cannot tell a second user from a second spelling. On a mount from before 0.4.0, the login may get another
+    user's permissions. On a case-sensitive one, it may miss an alias that an operator has created for it.
+    """
+    setting = mount.config.case_sensitive_alias
+    if not (setting or (setting is None and mount.type in CASE_SENSITIVE_TYPES)):
+        return []
+    matches = [await _check_name(identity.entities, view, mount, auth.alias_name)]
+    matches += [await _check_name(identity.groups, view, mount, name) for name in auth.group_aliases or ()]
+    if setting or not any(matches):  # A user must not learn about the aliases of others.
+        return []
+    return [f"This login matches an alias only if case is ignored. Tune case_sensitive_alias of {mount.point}."]
+
+
+async def _check_name(directory: Directory[T], view: ReadView, mount: MountEntry, name: str) -> bool:
+    """Log a name that differs from an alias only in case, and return whether the login matches that alias."""
+    record = await directory.by_alias(view, mount.accessor, name)
+    if record is None or (stored := alias_name(record, mount.accessor)) == name:
+        return False
+    matches = mount.canonical_alias(stored) == mount.canonical_alias(name)
+    _log.warning(
+        "the name %a of a login at %s differs only in case from the alias of %s %s, which it %s (case_sensitive_alias)",
+        name[:_MAX_LOGGED_LENGTH], mount.point, directory.kind, record.id, "matches" if matches else "does not match",
+    )  # fmt: skip
+    return matches

@@ -1,0 +1,137 @@
+"""Revokes all sessions of an entity by starting a new generation, and deletes their tokens in the background.
+
+The generation makes this version reject the tokens (see ``access/tokens/generations.py``). Earlier releases do not
+read it. Until the tokens are deleted, the entity therefore has the field ``is_revoking``, which they do not know, so
+they neither accept nor issue any of its tokens. A standby of such a release forwards the request to the active node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+from ...framework.clock import Clock
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.concurrency.tasks import NamedLocks
+from ...framework.errors import CaveauError
+from ...framework.storage import ReadView, View
+from ...storage.store import MAX_ATTEMPTS, Store
+from ...storage.transaction import on_commit
+from ..access.expiry.expiry import Expiry
+from ..access.expiry.expiry_index import DueEntry
+from ..access.tokens.generations import CLEANUP_KIND, CLEANUP_TIME, FIRST, Generation
+from ..access.tokens.tokens import TokenStore
+from ..mounts.layout import Namespace
+from .records import Entity
+from .store import IdentityStore
+
+_BATCH_SIZE: Final = 32  # tokens that one transaction examines
+_MAX_DESCENDANTS: Final = 8  # of each session in that transaction; ``TokenTrees`` deletes the others
+_MAX_WAIT_SECONDS: Final = 10.0
+
+
+class SessionRevocations:
+    """The revocations of the entities in one namespace."""
+
+    def __init__(
+        self,
+        namespace: Namespace,
+        *,
+        store: Store,
+        tokens: TokenStore,
+        identity: IdentityStore,
+        expiry: Expiry,
+        clock: Clock,
+    ) -> None:
+        self._namespace = namespace
+        self._store = store
+        self._tokens = tokens
+        self._identity = identity
+        self._expiry = expiry
+        self._clock = clock
+        self._locks = NamedLocks()  # by entity ID
+        expiry.register(CLEANUP_KIND, job=self._clean_up)
+
+    async def revoke(self, view: View, entity: Entity, points: Mapping[str, str], spared: Collection[str]) -> None:
+        """Revoke the entity's sessions from the auth mounts at ``points`` (by accessor), except ``spared``."""
+        for entity_id in (entity.id, *entity.merged):  # tokens keep the ID that their entity had before a merge
+            old = await self._generation(view, entity_id)
+            self._put(view, entity_id, old.next(self._clock.time(), points, spared))
+            if not old.is_pending:
+                self._expiry.add(view, CLEANUP_TIME, CLEANUP_KIND, entity_id)
+        await self._update_entity(view, entity.id)
+        on_commit(view, self._expiry.wake)
+
+    async def forget(self, view: View, entity: Entity) -> None:
+        """Delete the generations of an entity that is being deleted. A pending cleanup deletes its own."""
+        for entity_id in (entity.id, *entity.merged):
+            if not (await self._generation(view, entity_id)).is_pending:
+                self._put(view, entity_id, FIRST)
+
+    async def delete_tokens_now(self, entity: Entity) -> None:
+        """Delete the revoked tokens of an entity. If that fails or is slow, it is left to the background job."""
+        with suppress(TimeoutError, CaveauError):
+            async with asyncio.timeout(_MAX_WAIT_SECONDS):
+                for entity_id in (entity.id, *entity.merged):
+                    await self._delete_tokens(entity_id)
+
+    async def _clean_up(self, job: DueEntry) -> None:
+        """Delete the revoked tokens of an entity, and then the job. Another revocation meanwhile repeats the pass."""
+        await self._tokens.by_entity.complete(self._store, self._namespace.prefix)
+        while not await self._store.run(self._finish, MAX_ATTEMPTS, job, await self._delete_tokens(job.id)):
+            pass
+
+    async def _delete_tokens(self, entity_id: str) -> Generation:
+        """Delete the sessions that the current generation revokes, and return that generation.
+
+        One pass finds them all, because the tokens that are issued meanwhile belong to that generation.
+        """
+        async with self._locks(entity_id):
+            generation, keys = await self._generation(self._store, entity_id), list[str]()
+            async for key in self._tokens.by_entity.walk(self._store, self._namespace.prefix, entity_id):
+                keys.append(key)
+                if len(keys) == _BATCH_SIZE:
+                    await self._delete_batch(keys, generation)
+                    keys.clear()
+            await self._delete_batch(keys, generation)
+        return generation
+
+    async def _delete_batch(self, keys: Sequence[str], generation: Generation) -> None:
+        tokens = self._tokens
+
+        async def delete_sessions(txn: View) -> None:
+            yielder = CooperativeYield()
+            for key in keys:
+                token = await tokens.for_revocation(txn, key)
+                if token is not None and await tokens.is_revoked_session(txn, token, generation):
+                    await tokens.trees.revoke(txn, key, limit=_MAX_DESCENDANTS)
+                await yielder.maybe_yield()
+
+        await self._store.run(delete_sessions)
+        for key in keys:
+            await tokens.trees.wait_until_revoked(key)
+
+    async def _finish(self, txn: View, job: DueEntry, generation: Generation) -> bool:
+        """Record that the tokens of ``generation`` are deleted. Return False if it is no longer the current one."""
+        if await self._generation(txn, job.id) != generation:
+            return False
+        self._put(txn, job.id, generation.cleaned_up() if await self._identity.profile(txn, job.id) else FIRST)
+        await self._update_entity(txn, job.id)
+        txn.delete(job.key)
+        return True
+
+    async def _update_entity(self, view: View, entity_id: str) -> None:
+        """Set ``is_revoking`` of an entity, or of the one into which it was merged."""
+        if (profile := await self._identity.profile(view, entity_id)) is not None:
+            old = profile.entity
+            is_revoking = any([(await self._generation(view, id_)).is_pending for id_ in (old.id, *old.merged)])
+            await self._identity.entities.save(view, replace(old, is_revoking=is_revoking), old)
+
+    async def _generation(self, view: ReadView, entity_id: str) -> Generation:
+        return await self._tokens.generations.get(view, self._namespace.token_id, entity_id)
+
+    def _put(self, view: View, entity_id: str, generation: Generation) -> None:
+        self._tokens.generations.put(view, self._namespace.token_id, entity_id, generation)

@@ -1,0 +1,229 @@
+"""A webhook loses what its owner loses, and is revoked when the owner's account is recovered."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import replace
+
+import pytest
+from caveau.framework.errors import PermissionDenied
+from caveau.server.events.webhooks.webhooks import stored_webhooks
+from caveau.storage.prefix import PrefixView
+from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
+from caveau.tests.server.identity.accounts import add_user, allow, log_in
+from caveau.tests.server.interleaving import run_after
+from caveau.tests.waiting import eventually
+
+USER, ENTITY = "auth/userpass/users/ann", "identity/entity/id/"
+STORED = "core/webhooks/config/root/chat"
+RECOVERIES = ["reset-password", "lost-phone"]
+
+
+@pytest.fixture
+async def ann(server):
+    """The entity of a user with the token policies ``a`` and ``b``, which allow the events of those secrets."""
+    await server.policy("hooks", allow("sys/events/*") + 'path "auth/token/create*" { capabilities = ["update"] }')
+    for name in "abc":
+        rule = 'capabilities = ["list", "subscribe"] subscribe_event_types = ["*"]'
+        await server.policy(name, f'path "kv-v2/data/{name}" {{ {rule} }}')
+    return await add_user(server, "ann", token_policies="hooks,a,b")
+
+
+async def create(server, receiver, token=None, path=HOOK, **more):
+    settings = {"url": receiver.url, "event_types": "kv*", **more}
+    return await server.call("update", path, settings, token or await log_in(server, "ann"))
+
+
+async def received(server, receiver):
+    """Write the secrets a, b and c, and return the names of those that the webhook reports."""
+    await write(server, *"abc")
+    await wait_for_pending(server, 0)
+    return "".join(path[-1] for path in await receiver.paths(receiver.posted.qsize()))
+
+
+async def restart_as_if_upgraded(server):
+    """Restart with the webhook as release 0.3.0 has stored it."""
+    stored = json.loads(await server.tenant.store.get(STORED))
+    del stored["generations?"]
+    stored.pop("login?", None)
+    await server.tenant.store.change({STORED: json.dumps(stored).encode()})
+    await server.seal()
+    await server.unseal()
+
+
+@pytest.mark.parametrize("kind", ["login", "batch login", "child", "batch child"])
+async def test_a_webhook_follows_the_token_policies_of_its_user(server, receiver, ann, kind):
+    await server.call("update", USER, {"token_type": "batch" if kind == "batch login" else "service"})
+    token = await log_in(server, "ann")
+    if "child" in kind:
+        token = await server.token(by=await server.token(by=token), type="batch" if "batch" in kind else "service")
+    await create(server, receiver, token)
+    assert await received(server, receiver) == "ab"
+    await server.call("update", USER, {"token_policies": "hooks,b,c"})
+    assert await received(server, receiver) == "b"
+    await create(server, receiver, token, take_over=True)  # the token itself keeps its policies
+    assert await received(server, receiver) == "b"
+    await create(server, receiver, take_over=True)
+    assert await received(server, receiver) == "bc"
+
+
+async def test_a_deny_policy_that_the_user_is_given_applies(server, receiver, ann):
+    await create(server, receiver)
+    await server.policy("not-a", 'path "kv-v2/data/a" { capabilities = ["deny"] }')
+    await server.call("update", USER, {"token_policies": "hooks,a,b,not-a"})
+    assert await received(server, receiver) == "b"
+
+
+async def test_policies_from_a_token_role_are_kept_until_the_creator_is_recovered(server, receiver, ann):
+    await server.call("update", "auth/token/roles/job", {"allowed_policies": "hooks,c", "allowed_entity_aliases": "*"})
+    token = await server.token(by=await log_in(server, "ann"), at="auth/token/create/job", entity_alias="job")
+    await create(server, receiver, token)
+    assert await received(server, receiver) == "c"
+    await server.call("update", f"{ENTITY}{ann}/lost-phone")
+    await server.call("update", HOOK, {"enabled": True})
+    assert await received(server, receiver) == ""
+
+
+async def test_a_webhook_follows_its_approle(server, receiver, ann):
+    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    path, role = "auth/approle/role/app", {"role_id": "app", "token_policies": "hooks,a,b"}
+    await server.call("update", path, role)
+    login = {"role_id": "app", "secret_id": (await server.call("update", f"{path}/secret-id")).data["secret_id"]}
+    await create(server, receiver, (await server.call("update", "auth/approle/login", login, "")).auth["client_token"])
+    await server.call("update", path, {"token_policies": "hooks,a"})
+    assert await received(server, receiver) == "a"
+    await server.call("delete", path)
+    await server.call("update", path, role)
+    assert await received(server, receiver) == ""
+
+
+JWT = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann"}
+TEMPLATED = JWT | {"token_policies_template_claims": True, "token_policies": ["team-{{ .team }}", "new"]}
+LDAP = {"url": "ldap://127.0.0.1:1", "token_policies": "all"}
+MAPPED = {"users/Ann": {"policies": "own"}, "groups/x": {"policies": "team-a,other"}}
+
+
+@pytest.mark.parametrize(
+    ("method", "objects", "internal", "expected"),
+    [
+        ("jwt", {"role/r": JWT | {"token_policies": "new"}}, {"role": "r"}, {"new"}),
+        ("jwt", {"role/r": TEMPLATED}, {"role": "r"}, {"new", "team-a"}),
+        ("jwt", {}, {"role": "r"}, None),
+        ("jwt", {}, {"cel_role": "r"}, None),
+        ("cert", {}, {"name": "r"}, None),
+        ("ldap", {"config": LDAP, **MAPPED}, {"username": "ANN"}, {"all", "own", "team-a"}),
+        ("okta", {"config": {"org_name": "x"}, **MAPPED}, {"username": "ann"}, {"own", "team-a"}),
+        (
+            "radius",
+            {"config": {"host": "127.0.0.1", "secret": "x"}, "users/ann": {"policies": "own"}},
+            {"username": "ann"},
+            {"own"},
+        ),
+    ],
+)
+async def test_an_auth_method_knows_the_policies_of_an_earlier_login(server, method, objects, internal, expected):
+    await server.call("update", f"sys/auth/{method}", {"type": method})
+    for path, data in objects.items():
+        await server.call("update", f"auth/{method}/{path}", data)
+    mount = server.tenant.router[f"auth/{method}/"]
+    storage, account = PrefixView(server.tenant.store, mount.prefix), mount.engine.login_account(internal)
+    policies = await mount.engine.account_policies(storage, account, ("team-a", "removed"))
+    assert (policies and set(policies)) == expected
+
+
+@pytest.mark.parametrize("removed", [USER, "sys/auth/userpass", "identity/entity-alias/id/{alias}"])
+async def test_a_webhook_stops_with_the_login_of_its_owner(server, receiver, ann, removed):
+    await server.call("update", ENTITY + ann, {"policies": "hooks,c"})
+    await server.call("update", USER, {"token_type": "batch"})  # it survives all of these
+    token = await log_in(server, "ann")
+    await create(server, receiver, token)
+    alias = (await server.call("read", ENTITY + ann)).data["aliases"][0]["id"]
+    await server.call("delete", removed.format(alias=alias))
+    assert await received(server, receiver) == ""
+    assert "logged in is gone" in (await server.call("read", HOOK)).warnings[0]
+    with pytest.raises(PermissionDenied):
+        await create(server, receiver, token, take_over=True)
+
+
+@pytest.mark.parametrize("recovery", RECOVERIES)
+async def test_only_taking_over_resumes_a_revoked_webhook(server, receiver, ann, recovery):
+    await create(server, receiver)
+    await server.call("update", f"{ENTITY}{ann}/{recovery}")
+    assert not json.loads(await server.tenant.store.get(STORED))["enabled"]  # for earlier releases
+    response = await server.call("update", HOOK, {"enabled": True})
+    assert "was revoked" in response.warnings[-1]
+    assert await received(server, receiver) == ""
+    await server.call("update", USER, {"password": "new"})
+    await create(server, receiver, await log_in(server, "ann", "new"), take_over=True)
+    assert await received(server, receiver) == "ab"
+
+
+@pytest.mark.parametrize("merges_first", [False, True])
+async def test_a_merge_does_not_defeat_a_revocation(server, receiver, ann, merges_first):
+    await create(server, receiver)
+    kim = (await server.call("update", "identity/entity", {"name": "kim"})).data["id"]
+    if not merges_first:
+        await server.call("update", f"{ENTITY}{ann}/lost-phone")
+    await server.call("update", "identity/entity/merge", {"from_entity_ids": ann, "to_entity_id": kim})
+    if merges_first:
+        await server.call("update", f"{ENTITY}{kim}/lost-phone")
+    await server.call("update", HOOK, {"enabled": True})
+    assert await received(server, receiver) == ""
+    await server.call("update", f"{ENTITY}{kim}/offboard")
+    assert not [key for key in await server.keys_stored() if "generation/webhook" in key]
+
+
+@pytest.mark.parametrize("recovery", [*RECOVERIES, "offboard"])
+async def test_rewriting_a_webhook_does_not_delay_a_revocation(server, receiver, ann, monkeypatch, recovery):
+    await create(server, receiver)
+    tenant, attempts = server.tenant, []
+    generations = tenant.identity.webhook_generations
+    advance = generations.advance
+    monkeypatch.setattr(generations, "advance", lambda *arguments: attempts.append(advance(*arguments)))
+
+    async def rewrite(txn):
+        webhooks = stored_webhooks(tenant.namespace)
+        webhooks.put(txn, "chat", replace(await webhooks.get(txn, "chat"), filter='operation != "x"'))
+
+    run_after(monkeypatch, tenant.identity.refresh_grants, "revoke", lambda: tenant.store.run(rewrite))
+    await server.call("update", f"{ENTITY}{ann}/{recovery}")
+    assert len(attempts) == 1
+    assert await received(server, receiver) == ""
+
+
+async def test_a_webhook_that_is_created_during_a_revocation_does_not_survive_it(server, receiver, ann, monkeypatch):
+    token = await log_in(server, "ann")
+    # The token has been accepted at this point, and the generation has not been read.
+    run_after(monkeypatch, server.tenant, "acl", lambda: server.call("update", f"{ENTITY}{ann}/lost-phone"))
+    with pytest.raises(PermissionDenied):
+        await create(server, receiver, token)
+
+
+async def test_an_upgrade_finds_the_user_of_a_webhook(server, receiver, ann):
+    await create(server, receiver)
+    await restart_as_if_upgraded(server)
+
+    async def is_bound():
+        return not (await server.call("read", HOOK)).warnings
+
+    await eventually(is_bound)
+    assert await received(server, receiver) == "ab"
+    await server.call("update", USER, {"token_policies": "hooks,b,c"})
+    assert await received(server, receiver) == "b"
+
+
+async def test_an_older_webhook_of_unknown_origin_works_and_warns_until_it_is_revoked(server, receiver, ann):
+    await server.call("update", "auth/token/roles/job", {"allowed_policies": "hooks,c"})
+    await create(server, receiver, await server.token(by=await log_in(server, "ann"), at="auth/token/create/job"))
+    await restart_as_if_upgraded(server)
+    assert await received(server, receiver) == "c"
+    assert "earlier release" in (await server.call("read", HOOK)).warnings[0]
+    await server.call("update", f"{ENTITY}{ann}/lost-phone")
+    await server.call("update", HOOK, {"enabled": True})
+    assert await received(server, receiver) == ""
+
+
+async def test_an_owner_without_event_types_is_warned(server, receiver, ann):
+    assert len((await create(server, receiver)).warnings) == 1  # about TLS
+    response = await create(server, receiver, await server.token(["hooks"]), take_over=True)
+    assert "subscribe_event_types" in response.warnings[-1]

@@ -1,0 +1,138 @@
+"""Aliases whose names differ only in case."""
+
+from __future__ import annotations
+
+import json
+
+import jwt
+import pytest
+from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.identity.records import name_key
+from caveau.server.mounts.mounts import MountEntry
+from caveau.tests.server.harness import enable
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+KEY = ec.generate_private_key(ec.SECP256R1())
+KELVIN = "\N{KELVIN SIGN}ate"
+
+
+async def add_mount(server, *, is_new=True):
+    """Enable a JWT auth method, or add one as an earlier release has stored it. Returns its accessor."""
+    if is_new:
+        await server.call("update", "sys/auth/jwt", {"type": "jwt"})
+    else:
+        await enable(server.tenant, MountEntry.new("jwt/", "jwt", table="auth"))
+    pem = KEY.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    await server.call("update", "auth/jwt/config", {"jwt_validation_pubkeys": [pem]})
+    role = {"role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": "home"}
+    await server.call("update", "auth/jwt/role/people", role)
+    return server.tenant.router["auth/jwt/"].entry.accessor
+
+
+async def log_in(server, name, *groups):
+    claims = {"sub": name, "groups": groups, "aud": "home", "exp": int(server.clock.time()) + 60}
+    return await server.call(
+        "update", "auth/jwt/login", {"role": "people", "jwt": jwt.encode(claims, KEY, "ES256")}, ""
+    )
+
+
+async def entities(server, *names):
+    return [(await log_in(server, name)).auth["entity_id"] for name in names]
+
+
+async def tune(server, value):
+    await server.call("update", "sys/auth/jwt/tune", {"case_sensitive_alias": value})
+
+
+@pytest.mark.advisory("GHSA-fgmw-h9wp-wc7g")
+async def test_each_spelling_has_its_own_entity_and_group(server, caplog):
+    accessor, names = await add_mount(server), ("kate", "KATE", KELVIN)
+    ids = await entities(server, *names)
+    assert len(set(ids)) == 3
+    assert "which it does not match" in caplog.text
+    assert await entities(server, *names) == ids
+    for name, id_ in zip((*names, "Kate"), (*ids, None), strict=True):
+        assert (await server.write("lookup/entity", alias_name=name, alias_mount_accessor=accessor)).get("id") == id_
+
+    for name, policy in (("admins", "admin"), ("ADMINS", "guest")):
+        group = await server.group(policy, type="external", policies=policy)
+        await server.write("group-alias", name=name, mount_accessor=accessor, canonical_id=group)
+    for name, policies in (("admins", ["admin"]), ("ADMINS", ["guest"]), ("Admins", [])):
+        response = await log_in(server, "kate", name)
+        assert (list(response.auth.get("identity_policies") or ()), list(response.warnings)) == (policies, [])
+
+
+async def test_an_existing_mount_keeps_its_users_and_warns(server, caplog):
+    accessor = await add_mount(server, is_new=False)
+    kate = (await server.write("entity-alias", name="Kate", mount_accessor=accessor))["canonical_id"]
+    await server.write("group-alias", name="Admins", mount_accessor=accessor)
+    for login, warnings in ((["Kate", "Admins"], 0), (["kate"], 1), (["Kate", "admins"], 1)):
+        response = await log_in(server, *login)
+        assert (response.auth["entity_id"], len(response.warnings)) == (kate, warnings)
+    assert f"alias of entity {kate}, which it matches" in caplog.text
+    assert await entities(server, KELVIN) != [kate]
+    await tune(server, False)
+    response = await log_in(server, "KATE")
+    assert (response.auth["entity_id"], list(response.warnings)) == (kate, [])
+
+
+async def test_every_alias_keeps_its_entity_when_the_setting_changes(server):
+    await add_mount(server, is_new=False)
+    (kate,) = await entities(server, "kate")
+    await tune(server, True)
+    first, other = await entities(server, "kate", "KATE")
+    assert first == kate != other
+    await tune(server, False)
+    assert await entities(server, "kate", "KATE", "Kate") == [kate, other, kate]
+
+
+@pytest.mark.parametrize("removed", ["kate", "KATE", "Kate"])
+@pytest.mark.parametrize("how", ["delete", "merge"])
+async def test_removing_one_spelling_keeps_the_others(server, removed, how):
+    accessor, names = await add_mount(server), ["kate", "KATE", "Kate"]
+    ids = dict(zip(names, await entities(server, *names), strict=True))
+    source = ids.pop(removed)
+    if how == "delete":
+        await server.call("delete", f"identity/entity/id/{source}")
+    else:
+        target = [*ids.values()][-1]
+        keep = (await server.read(f"entity/id/{target}"))["aliases"][0]["id"]
+        await server.write(
+            "entity/merge", from_entity_ids=source, to_entity_id=target, conflicting_alias_ids_to_keep=keep
+        )
+    assert await entities(server, *ids) == [*ids.values()]
+    assert len(await server.keys_stored(f"namespaces/root/identity/alias-name/{accessor}/")) == 2
+    assert (await entities(server, removed))[0] not in (source, *ids.values())
+
+
+async def test_changing_the_case_of_an_alias_replaces_the_login(server):
+    accessor = await add_mount(server)
+    kate, _ = await entities(server, "kate", "KATE")
+    path = "identity/entity-alias/id/" + (await server.read(f"entity/id/{kate}"))["aliases"][0]["id"]
+    with pytest.raises(InvalidRequest, match="already exists"):
+        await server.call("update", path, {"name": "KATE"})
+    method = (await server.write("mfa/method/totp", issuer="home"))["method_id"]
+    await server.write("mfa/method/totp/admin-generate", method_id=method, entity_id=kate)
+    await server.policy("desk", 'path "identity/entity-alias/*" { capabilities = ["update"] }')
+    with pytest.raises(PermissionDenied, match="admin-destroy"):
+        await server.call("update", path, {"name": "Kate"}, await server.token(["desk"]))
+    await server.call("update", path, {"name": "Kate"})
+    assert [id_ == kate for id_ in await entities(server, "Kate", "kate")] == [True, False]
+    shared_entry = f"namespaces/root/identity/alias-name/{accessor}/{name_key('kate')}"
+    assert await server.tenant.store.get(shared_entry) == kate.encode()  # which earlier releases read
+
+
+async def test_the_setting_has_no_effect_on_userpass(server):
+    await server.call("update", "sys/auth/up", {"type": "userpass", "config": {"case_sensitive_alias": True}})
+    server.mounts["up"] = server.tenant.router["auth/up/"].entry
+    alias = await server.write("entity-alias", name="Kate", mount_accessor=server.accessor("up"))
+    assert await server.login("kate", "up") == alias["canonical_id"]
+
+
+@pytest.mark.parametrize("value", [True, False])
+def test_the_setting_is_stored_without_a_new_field(value):
+    entry = MountEntry.new("jwt/", "jwt", table="auth", options={"a": "b"})
+    stored = entry.tuned(case_sensitive_alias=value).dump()
+    assert json.loads(stored)["config"] == json.loads(entry.dump())["config"]
+    assert MountEntry.load(stored) == entry.tuned(case_sensitive_alias=value)

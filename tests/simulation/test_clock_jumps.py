@@ -1,0 +1,47 @@
+"""Once the clocks of a cluster are corrected, nothing is lost, revived or stuck."""
+
+from __future__ import annotations
+
+import random
+import secrets
+
+import pytest
+from caveau.server.cluster import certificates
+
+from . import servers
+from .clock_jumps import DURATION_SECONDS, ClockJumpSearch
+
+pytestmark = pytest.mark.simulated
+
+
+async def search(folder, **options):
+    async with servers.three_servers(folder, seconds_ago=DURATION_SECONDS) as three:
+        jumps = ClockJumpSearch(three, random.Random(secrets.token_hex()))  # which follows from the seed
+        try:
+            return await jumps.run(**options)
+        finally:
+            print(*jumps.history, sep="\n")
+
+
+@pytest.mark.slow
+async def test_a_wrong_clock_leaves_no_damage(tmp_path):
+    assert await search(tmp_path, rounds=1) == []
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("run", range(8))
+async def test_a_wrong_clock_leaves_no_damage_in_a_long_search(tmp_path, run):
+    assert await search(tmp_path) == []
+
+
+@pytest.mark.long
+async def test_the_search_finds_damage_if_servers_trust_their_clocks(tmp_path, monkeypatch):
+    monkeypatch.setattr(servers, "ServerClock", lambda system: system)
+    assert await search(tmp_path)
+
+
+@pytest.mark.long
+async def test_the_search_finds_the_lost_quorum_if_nodes_check_dates(tmp_path, monkeypatch):
+    """The nodes of 0.3.0 did."""
+    monkeypatch.setattr(certificates, "_X509_V_FLAG_NO_CHECK_TIME", 0)
+    assert await search(tmp_path) == ["the cluster has lost its quorum"]

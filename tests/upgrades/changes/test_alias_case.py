@@ -1,0 +1,34 @@
+"""Aliases that differ only in case."""
+
+from __future__ import annotations
+
+from caveau.tests.released import V0_3
+
+from .comparison import compared_with
+
+
+def entity_of(api, role, role_id):
+    api.write(f"auth/approle/role/{role}", {"role_id": role_id})
+    secret_id = api.write(f"auth/approle/role/{role}/secret-id").data["secret_id"]
+    return api.write("auth/approle/login", {"role_id": role_id, "secret_id": secret_id}, "").auth["entity_id"]
+
+
+@compared_with(V0_3)
+def test_another_spelling_gets_another_entity(api, release):
+    api.write("sys/auth/approle", {"type": "approle"})
+    entities = {entity_of(api, role, name) for role, name in enumerate(("kate", "KATE", "\N{KELVIN SIGN}ate"))}
+    with release.fixed():
+        assert len(entities) == 3
+
+
+@compared_with(V0_3)
+def test_a_user_keeps_their_entity(api, release):
+    def add_alias(kind, name, **config):
+        api.write(f"sys/auth/{kind}", {"type": kind, "config": config})
+        alias = {"name": name, "mount_accessor": api.read(f"sys/auth/{kind}")["accessor"]}
+        return api.write("identity/entity-alias", alias).data["canonical_id"]
+
+    assert add_alias("userpass", "Kate") == api.log_in("kate")["entity_id"]
+    assert add_alias("approle", "Kate") == entity_of(api, "a", "Kate")
+    api.require("DELETE", "sys/auth/approle")
+    assert add_alias("approle", "Kate", case_sensitive_alias=False) == entity_of(api, "a", "kate")

@@ -1,0 +1,83 @@
+"""Changes to the Kubernetes auth method and the Helm chart."""
+
+from __future__ import annotations
+
+import subprocess
+
+import pytest
+import yaml
+from caveau.tests.auth.kubernetes_api import REVIEWER, kubernetes_api
+from caveau.tests.auth.test_kubernetes_renewal import GET_ACCOUNTS, WEB
+from caveau.tests.helm.rendered import ROOT, environment
+from caveau.tests.peers import REFUSING_ADDRESS, caveau_server_sealed, clean_environment
+from caveau.tests.released import V0_2
+from caveau.tests.tools import require
+
+from .comparison import compared_with
+
+
+@pytest.fixture
+def cluster():
+    with kubernetes_api() as mock:
+        yield mock
+
+
+def log_in(api, cluster):
+    config = {"kubernetes_host": cluster.address, "kubernetes_ca_cert": cluster.ca}
+    role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop", "token_period": "1h"}
+    api.write("sys/auth/kubernetes", {"type": "kubernetes"})
+    api.write("auth/kubernetes/config", config | {"token_reviewer_jwt": cluster.token("kube-system", "reviewer")})
+    api.write("auth/kubernetes/role/web", role)
+    login = api.write("auth/kubernetes/login", {"role": "web", "jwt": cluster.token("shop", "web")}, "")
+    return login.auth["client_token"]
+
+
+@compared_with(V0_2)
+def test_the_token_of_a_deleted_account_is_not_renewed(release, api, cluster):
+    cluster.objects.allow(REVIEWER, GET_ACCOUNTS)
+    token = log_in(api, cluster)
+    del cluster.accounts[WEB]
+    reply = api.call("POST", "auth/token/renew-self", {}, token)
+    with release.fixed():
+        assert not reply.ok
+
+
+@compared_with(V0_2)
+def test_a_token_is_renewed_if_its_account_cannot_be_checked(release, api, cluster):
+    token = log_in(api, cluster)
+    cluster.review = lambda body: {"user": {}, "error": "service account token has expired"}
+    api.write("auth/token/renew-self", {}, token)
+    cluster.down = True
+    api.write("auth/token/renew-self", {}, token)
+
+
+@pytest.fixture
+def helm_test_passes(release, request, tmp_path):
+    """Make one attempt of the release's ``helm test``, with these addresses for the Service and the first pod."""
+    require("helm")
+    root = ROOT if release.is_current else request.getfixturevalue("releases")[release.name] / "caveau"
+    command = ["helm", "template", "caveau", root / "helm/caveau", "--show-only=templates/tests/server.yaml"]
+    (container,) = yaml.safe_load(subprocess.check_output(command))["spec"]["containers"]
+    script = 'caveau() { "$PYTHON" -m caveau "$@"; }; sleep() { exit 1; }; ' + container["args"][0]
+
+    def passes(service, first_pod):
+        addresses = {name: value for name, value in environment(container).items() if name.endswith("_ADDR")}
+        variables = {name: first_pod if "//caveau-0." in value else service for name, value in addresses.items()}
+        variables |= clean_environment(tmp_path) | {"PYTHON": release.python[-1]}
+        return not subprocess.run([*container["command"], script], env=variables, check=False).returncode
+
+    return passes
+
+
+@compared_with(V0_2)
+def test_helm_test_fails_if_the_service_does_not_respond(release, api, helm_test_passes):
+    passed = helm_test_passes(f"http://{REFUSING_ADDRESS}", api.server.address)
+    with release.fixed():
+        assert not passed
+
+
+@compared_with(V0_2)
+def test_helm_test_passes_if_a_pod_is_sealed(release, api, helm_test_passes):
+    with caveau_server_sealed() as sealed:
+        assert helm_test_passes(sealed.address, api.server.address)
+        assert helm_test_passes(f"http://{REFUSING_ADDRESS}", sealed.address)

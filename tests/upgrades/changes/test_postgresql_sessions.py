@@ -1,0 +1,71 @@
+"""The sessions of the PostgreSQL storage backend: poolers, and the durability of commits."""
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from caveau.tests.databases import pgbouncer
+from caveau.tests.postgresql import cluster
+from caveau.tests.released import V0_3
+from caveau.tests.server.cluster.test_database_failover import configure
+from caveau.tests.waiting import until
+
+from .comparison import compared_with
+from .installation import on_postgresql
+
+pytestmark = pytest.mark.long
+
+SECRET = "cubbyhole/a"
+
+
+@pytest.fixture
+def database():
+    with cluster() as server:
+        yield server
+
+
+def behind_pooler(release, tmp_path, database, port):
+    return on_postgresql(release, tmp_path, database.url("postgres").replace(f":{database.port}/", f":{port}/"))
+
+
+@compared_with(V0_3)
+def test_a_server_does_not_change_the_sessions_of_a_pooler_in_transaction_mode(release, tmp_path, database):
+    with pgbouncer(database, mode="transaction", size=1) as port:
+        _, log = behind_pooler(release, tmp_path, database, port).start_once()
+        url = f"postgres://caveau@127.0.0.1:{port}/postgres"
+        setting = database.run("psql", "-XAtc", "SHOW enable_seqscan", url).strip()
+    with release.fixed():
+        assert (setting, "pool_mode" in log) == ("on", True)
+
+
+@compared_with(V0_3)
+def test_a_pooler_in_session_mode_works(release, tmp_path, database):
+    with (
+        pgbouncer(database, mode="session", size=2) as port,
+        behind_pooler(release, tmp_path, database, port).running() as api,
+    ):
+        api.write(SECRET, {"v": "1"})
+        assert api.read(SECRET) == {"v": "1"}
+
+
+@compared_with(V0_3)
+def test_a_write_waits_for_the_replica_despite_local_commits(release, tmp_path, database):
+    waiting = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+    configure(database, "synchronous_commit", "local")
+    with on_postgresql(release, tmp_path, database.url("postgres")).running() as api, ThreadPoolExecutor() as pool:
+        configure(database, "synchronous_standby_names", "missing")
+        database.stop()  # so that every process has the setting
+        database.start()
+        write = pool.submit(api.write, SECRET, {"v": "1"})
+        until(lambda: write.done() or database.psql(waiting) == "1")
+        was_acknowledged = write.done() and write.result().ok
+        configure(database, "synchronous_standby_names", "")
+    with release.fixed():
+        assert not was_acknowledged
+
+
+@compared_with(V0_3)
+def test_local_commits_work_without_a_synchronous_replica(release, tmp_path, database):
+    configure(database, "synchronous_commit", "local")
+    with on_postgresql(release, tmp_path, database.url("postgres")).running() as api:
+        api.write(SECRET, {"v": "1"})
+        assert api.read(SECRET) == {"v": "1"}

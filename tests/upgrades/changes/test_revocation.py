@@ -1,0 +1,78 @@
+"""Revoking all sessions of a user."""
+
+from __future__ import annotations
+
+import bcrypt
+from caveau.tests.released import V0_3
+
+from .comparison import compared_with
+
+_QUICK_HASH = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()
+
+
+def log_in_again(api):
+    return api.write("auth/userpass/login/ann", {"password": "secret"}, "").auth["client_token"]
+
+
+@compared_with(V0_3)
+def test_a_stolen_batch_token_is_revoked(api, release):
+    ann = api.log_in("ann", token_type="batch")
+    api.write(f"identity/entity/id/{ann['entity_id']}/reset-password")
+    with release.fixed():
+        assert not api.accepts(ann["client_token"])
+
+
+@compared_with(V0_3)
+def test_the_batch_tokens_of_the_caller_and_of_others_stay_valid(api):
+    api.policy("own", {"auth/userpass/users/ann/change-password": ["update"]})
+    ann, bob = (api.log_in(name, token_type="batch", token_policies="own") for name in ("ann", "bob"))
+    change = {"password": "secret", "new_password": "another"}
+    api.write("auth/userpass/users/ann/change-password", change, ann["client_token"])
+    assert api.accepts(ann["client_token"])
+    assert api.accepts(bob["client_token"])
+    assert api.read("auth/token/lookup-self", ann["client_token"])["orphan"]
+
+
+def help_desk(api):
+    """Return a token that may manage users, but may not use auth/token/revoke-accessor."""
+    everything = ["create", "read", "update"]
+    api.policy("desk", dict.fromkeys(("identity/*", "auth/userpass/*", "sys/policies/acl/*"), everything))
+    return api.write("auth/token/create", {"policies": ["desk"]}).auth["client_token"]
+
+
+@compared_with(V0_3)
+def test_a_revocation_that_may_not_revoke_batch_tokens_is_denied(api, release):
+    ann = api.log_in("ann", token_type="batch")
+    reply = api.call("POST", f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True}, help_desk(api))
+    assert api.accepts(ann["client_token"])
+    with release.fixed():
+        assert reply.status == 403
+
+
+@compared_with(V0_3)
+def test_the_same_caller_still_resets_the_password_of_a_user_with_batch_tokens(api):
+    ann = api.log_in("ann", token_type="batch")
+    api.write(f"identity/entity/id/{ann['entity_id']}/reset-password", token=help_desk(api))
+
+
+@compared_with(V0_3)
+def test_many_sessions_do_not_exceed_a_rate_limit(api, release):
+    ann = api.log_in("ann")
+    api.write("auth/userpass/users/ann", {"password_hash": _QUICK_HASH})
+    for _ in range(10):
+        log_in_again(api)
+    api.write("sys/quotas/rate-limit/all", {"rate": 5, "interval": "1h"})
+    api.call("POST", f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True})
+    status = api.call("GET", "auth/token/lookup-self", token=ann["client_token"]).status
+    with release.fixed():
+        assert status == 403
+
+
+@compared_with(V0_3)
+def test_few_sessions_are_counted_exactly(api):
+    api.policy("parent", {"auth/token/create": ["update"]})
+    ann = api.log_in("ann", token_policies="parent")
+    api.write("auth/token/create", token=log_in_again(api))
+    reply = api.write(f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True})
+    assert (reply.data, reply.warnings) == ({"revoked_sessions": 2}, [])
+    assert len(api.require("LIST", "auth/token/accessors").data["keys"]) == 1

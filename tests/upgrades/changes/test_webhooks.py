@@ -1,0 +1,125 @@
+"""A webhook acts with its owner's current access."""
+
+from __future__ import annotations
+
+import socket
+import subprocess
+
+import pytest
+from caveau.tests.peers import clean_environment
+from caveau.tests.released import V0_3
+from caveau.tests.waiting import until
+
+from .comparison import compared_with
+
+HOOK, WITNESS = "sys/events/webhooks/ann", "sys/events/webhooks/witness"
+WATCH = """
+path "sys/events/*" { capabilities = ["create", "read", "update"] }
+path "secret/data/ann/*" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }
+"""
+
+
+@pytest.fixture
+def settings():
+    """The settings of a webhook whose receiver rejects connections, so that its events stay pending."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield {"url": f"http://127.0.0.1:{reserved.getsockname()[1]}/", "event_types": ["kv-v2/data-write"]}
+
+
+@pytest.fixture
+def ann(api, settings):
+    """The login of a user who owns a webhook. Root owns another."""
+    api.write("sys/policies/acl/watch", {"policy": WATCH})
+    auth = api.log_in("ann", token_policies=["watch", "other"])
+    api.write(HOOK, settings, auth["client_token"])
+    api.write(WITNESS, settings)
+    return auth
+
+
+def receives(api, name="ann/wifi"):
+    """Write a secret, and return whether its event is queued for the user's webhook."""
+    api.write(f"secret/data/{name}", {"data": {}})
+    until(lambda: api.read(WITNESS)["pending"])  # an event is queued for all webhooks in one step
+    return api.call("GET", HOOK).body.get("data", {}).get("pending", 0) > 0
+
+
+def run(release, api, home, *arguments, token=""):
+    environment = clean_environment(home) | {"VAULT_ADDR": api.server.address, "VAULT_TOKEN": token or api.server.token}
+    subprocess.run([*release.command, *arguments], env=environment, check=True, capture_output=True)
+
+
+@compared_with(V0_3)
+def test_a_removed_policy_stops_a_webhook(release, api, ann):
+    api.write("auth/userpass/users/ann", {"token_policies": ["other"]})
+    received = receives(api)
+    with release.fixed():
+        assert not received
+
+
+@compared_with(V0_3)
+def test_a_webhook_keeps_what_its_owner_may_still_see(release, api, ann):
+    api.write("auth/userpass/users/ann", {"token_policies": ["watch", "new"]})
+    assert receives(api)
+
+
+@compared_with(V0_3)
+def test_a_recovery_stops_the_webhook_of_a_thief(release, api, ann):
+    api.write(f"identity/entity/id/{ann['entity_id']}/reset-password")
+    api.write(HOOK, {"enabled": True})
+    received = receives(api)
+    with release.fixed():
+        assert not received
+
+
+@compared_with(V0_3)
+def test_a_webhook_outlives_routine_changes(release, api, ann):
+    api.write("auth/userpass/users/ann/change-password", {"password": "secret", "new_password": "another"})
+    api.write(f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True})
+    assert receives(api)
+
+
+def change_and_leave(api, settings, change):
+    """Let two users create tokens for one entity. One creates the webhook, and the other changes it and leaves."""
+    api.write("auth/token/roles/service", {"allowed_entity_aliases": ["service"]})
+    api.policy("service", {"auth/token/create/service": ["update"]})
+    for name, body in (("ann", settings | {"take_over": True}), ("eve", change)):
+        login = api.log_in(name, token_policies=["watch", "service"])
+        token = api.write("auth/token/create/service", {"entity_alias": "service"}, login["client_token"])
+        api.write(HOOK, body, token.auth["client_token"])
+    api.write(f"identity/entity/id/{login['entity_id']}/offboard")
+
+
+@compared_with(V0_3)
+def test_a_webhook_stops_with_the_user_who_redirected_it(release, api, ann, settings):
+    change_and_leave(api, settings, {"url": settings["url"] + "eve"})
+    received = receives(api)
+    with release.fixed():
+        assert not received
+
+
+@compared_with(V0_3)
+def test_a_webhook_outlives_a_user_who_changed_its_other_settings(api, ann, settings):
+    change_and_leave(api, settings, settings | {"event_types": ["kv-v2/*"]})
+    assert receives(api)
+
+
+@compared_with(V0_3)
+def test_an_export_does_not_hand_a_webhook_to_root(release, api, ann, tmp_path):
+    run(release, api, tmp_path, "export", tmp_path / "files")
+    api.require("DELETE", HOOK)
+    run(release, api, tmp_path, "apply", tmp_path / "files")
+    received = receives(api, "private")
+    with release.fixed():
+        assert not received
+
+
+@compared_with(V0_3)
+def test_an_export_has_the_own_webhooks(release, api, ann, tmp_path):
+    api.policy("export", {"*": ["read", "list", "sudo"]})
+    api.write("sys/policies/acl/watch", {"policy": WATCH.replace('"read"', '"read", "list"')})
+    api.write(f"identity/entity/id/{ann['entity_id']}", {"policies": ["export"]})
+    run(release, api, tmp_path, "export", tmp_path / "files", token=ann["client_token"])
+    exported = (tmp_path / "files/server.yaml").read_text()
+    assert HOOK in exported
+    assert WITNESS in exported  # nobody who applies it has more access than root
