@@ -69,7 +69,6 @@ LISTENER: Final = _build_table(
         "purpose enable_quit agent_api proxy_api disable_request_limiter": (
             "only the role setting restricts what a listener serves"
         ),
-        "tls_auto_reload tls_auto_reload_interval": "certificates are reloaded on SIGHUP",
         "tls_acme_test_ca_directory": "certificates are always requested from tls_acme_ca_directory",
         "tls_acme_key_type": "ACME certificates always use EC keys",
     },
@@ -109,7 +108,8 @@ TELEMETRY: Final = _build_table(
 ONCE_IGNORED: Final[dict[str, Value | None]] = {
     **dict.fromkeys((
         "cache_static_secrets", "max_json_token", "max_token_header_size", "plugin_file_permissions", "plugin_file_uid",
-        "static_secret_token_capability_refresh_interval", "tls_key_exchange_preferences",
+        "static_secret_token_capability_refresh_interval", "tls_key_exchange_preferences", "tls_auto_reload",
+        "tls_auto_reload_interval",
     )),
     "disable_caching_dynamic_secrets": True,
     "disable_replication_status_endpoints": True,

@@ -53,6 +53,10 @@ class ListenerConfig:
     """PEM file with the server certificate, followed by its chain."""
     tls_key_file: str = directive(TEXT, "", example='"/etc/caveau/tls.key"', reloads=True)
     """PEM file with the certificate's private key, which must not have a passphrase."""
+    tls_auto_reload: bool = directive(FLAG, True)
+    """If true, the listener loads its certificate files again when they change. If false, only SIGHUP does."""
+    tls_auto_reload_interval: float = directive(SECONDS, 30.0, example='"5s"')
+    """Time between checks for changed certificate files. The minimum is one second."""
     tls_client_ca_file: str = directive(TEXT, "", example='"/etc/caveau/clients.crt"', reloads=True)
     """PEM file with the CA certificates for `tls_require_and_verify_client_cert`. Defaults to the system trust
     store."""

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger("caveau.server.tls")
 
 FileStats = list[tuple[str, int, int, int]]
-"""The path, inode, size and modification time of each file."""
+"""The path, inode, size and change time of each file."""
 _MAX_CHAIN_LENGTH = 8
 _VERSIONS = {"tls12": ssl.TLSVersion.TLSv1_2, "tls13": ssl.TLSVersion.TLSv1_3}
 
@@ -88,12 +88,15 @@ class ServerContext(ssl.SSLContext):
 
 
 def stat_tls_files(listener: ListenerConfig) -> FileStats:
-    """Return the path, inode, size and modification time of a listener's TLS files, for detecting changes."""
+    """Return the path, inode, size and change time of a listener's TLS files, following symbolic links.
+
+    Unlike the modification time, the change time also shows that a deploy hook has made a new key readable.
+    """
     stats = FileStats()
     for path in filter(None, (listener.tls_cert_file, listener.tls_key_file, listener.tls_client_ca_file)):
         with suppress(OSError):  # the file is being replaced
             status = os.stat(path)
-            stats.append((path, status.st_ino, status.st_size, status.st_mtime_ns))
+            stats.append((path, status.st_ino, status.st_size, status.st_ctime_ns))
     return stats
 
 

@@ -61,7 +61,8 @@ class Frontend:
             await listener.serve(self._create_handler(core, listener))
         self._start_certificate_renewal(core)
         self._tasks.spawn(self._reload_on_request(core))
-        self._tasks.spawn(certificate_watcher.watch(self.listeners, self._restart_workers))
+        for listener in self.listeners:
+            self._tasks.spawn(certificate_watcher.watch(listener, self._restart_workers))
 
     def _create_handler(self, core: Core, listener: Listener) -> Handler:
         """Build the request handler for a listener, wrapped by the middleware."""

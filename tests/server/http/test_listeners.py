@@ -310,10 +310,10 @@ async def test_reload_changes_new_connections_and_keeps_old_ones(authority, tls)
 async def test_an_externally_renewed_certificate_is_used_without_a_signal(
     authority, server_pair, tls, monkeypatch, caplog
 ):
-    monkeypatch.setattr(certificate_watcher, "_POLL_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr(certificate_watcher, "_MIN_INTERVAL_SECONDS", 0.01)
     renewed = asyncio.Event()
-    async with serving(tls()) as listener:
-        watching = asyncio.create_task(certificate_watcher.watch([listener], renewed.set))
+    async with serving(tls(tls_auto_reload_interval=0)) as listener:
+        watching = asyncio.create_task(certificate_watcher.watch(listener, renewed.set))
         await asyncio.to_thread(server_pair.cert.write_text, "rubbish")
         await eventually(lambda: "failed to reload its certificate" in caplog.text)
         assert (await send_get(listener, client_context(authority))).startswith(b"HTTP/1.1 200")
@@ -322,6 +322,37 @@ async def test_an_externally_renewed_certificate_is_used_without_a_signal(
         _, connection = await dial(listener, client_context(authority))
         assert peer_serial(connection) == newer
         connection.close()
+        watching.cancel()
+
+
+async def test_symbolic_links_that_are_switched_one_by_one_are_followed(authority, tls, tmp_path, monkeypatch, caplog):
+    def link(name, target):
+        (tmp_path / name).unlink(missing_ok=True)
+        (tmp_path / name).symlink_to(target)
+        return str(tmp_path / name)
+
+    async def served_serial():
+        _, connection = await dial(listener, client_context(authority))
+        serial = peer_serial(connection)
+        connection.close()
+        return serial
+
+    monkeypatch.setattr(certificate_watcher, "_MIN_INTERVAL_SECONDS", 0.01)
+    old, new = [await asyncio.to_thread(authority.issue, name) for name in ("old", "new")]
+    config = tls(
+        tls_cert_file=await asyncio.to_thread(link, "fullchain.pem", old.cert),
+        tls_key_file=await asyncio.to_thread(link, "privkey.pem", old.key),
+        tls_auto_reload_interval=0,
+    )
+    renewed = asyncio.Event()
+    async with serving(config) as listener:
+        watching = asyncio.create_task(certificate_watcher.watch(listener, renewed.set))
+        await asyncio.to_thread(link, "fullchain.pem", new.cert)
+        await eventually(lambda: "does not match the certificate" in caplog.text)
+        assert await served_serial() == old.serial
+        await asyncio.to_thread(link, "privkey.pem", new.key)
+        await renewed.wait()
+        assert await served_serial() == new.serial
         watching.cancel()
 
 
