@@ -49,6 +49,8 @@ from .http.cors import Cors
 from .installation import BUILD_DATE, CLUSTER_KEY, NO_CLUSTER, load_cluster, upgrade_installation
 from .maintenance.integrity.lost_writes import LostWrites
 from .maintenance.integrity.monitor import StorageMonitor
+from .maintenance.problems.reports import ProblemReports
+from .maintenance.problems.sources import derive_problems
 from .maintenance.snapshots.schedule import Schedules
 from .maintenance.snapshots.server_snapshots import ServerSnapshots
 from .mounts.layout import restricts_access
@@ -146,7 +148,8 @@ class Core:
         self.clock = self.seal.clock
         self.timekeeper = Timekeeper(self.clock)
         self.storage_health = self.seal.barrier.health
-        self.storage_health.now = self.clock.time
+        self.problems = self.storage_health.problems
+        self.problems.now = self.clock.time
         self.lost_writes = LostWrites(location_of(physical), self.storage_health)
         self.metrics = Metrics()
         self.tenant: Tenant | None = None  # of the root namespace
@@ -208,6 +211,8 @@ class Core:
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, LockedStore) else "")
         self._intent_holder = IntentHolder(holder_id, set())
         gauges.register(self.metrics, self, self.seal, self.audit)
+        self.problem_reports = ProblemReports(self, self.problems, self.metrics)
+        derive_problems(self.problems, self)
 
     @property
     def sealed(self) -> bool:

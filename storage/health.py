@@ -1,22 +1,19 @@
 """The storage health of one node: what is damaged or failing, as far as this node has noticed.
 
-Findings are kept only in memory, because the disk is what cannot be trusted. The component that notices a problem
-reports it, and the one that fixes it clears the finding. Use a ``StorageHealth`` only on the thread of the event loop.
+Findings are the storage's entries in the node's list of problems. The component that notices a problem reports it, and
+the one that fixes it clears the finding. Use a ``StorageHealth`` only on the thread of the event loop.
 """
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, Literal
 
-from ..framework.clock import system_time
+from ..framework.problems import MAX_PROBLEMS_PER_KIND, Problem, Problems
 from ..framework.records import dataclass
 
-_log = logging.getLogger(__name__)
-
 Kind = Literal["entry", "file", "writes", "backup", "lost_writes"]
-"""The kinds of findings, each with its own kind of subject.
+"""The kinds of findings, each with its own kind of subject. Each needs a row in ``framework/problem_kinds.py``.
 
 - ``entry``: an entry does not decrypt. The subject is its storage key.
 - ``file``: a file of the store is damaged. The subject is its path.
@@ -25,7 +22,9 @@ Kind = Literal["entry", "file", "writes", "backup", "lost_writes"]
 - ``lost_writes``: acknowledged writes may have been lost. The subject is empty.
 """
 KINDS: Final[tuple[Kind, ...]] = ("entry", "file", "writes", "backup", "lost_writes")
-MAX_FINDINGS_PER_KIND = 10_000
+MAX_FINDINGS_PER_KIND = MAX_PROBLEMS_PER_KIND
+_PROBLEM_KINDS: Final = {kind: f"storage_{kind}" for kind in KINDS}
+_FINDING_KINDS: Final = {name: kind for kind, name in _PROBLEM_KINDS.items()}
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,44 +50,40 @@ class StorageHealth:
     """The current findings of one node."""
 
     def __init__(self) -> None:
-        self.now: Callable[[], float] = system_time  # the server replaces this with its clock
+        self.problems = Problems()
+        """All problems of the node. The list starts here, because the storage is opened before the server exists."""
         self.can_fail_over: Callable[[], bool] = lambda: False
         """Whether this node leads a cluster in which a node with intact data can take over."""
-        self._findings: dict[Kind, dict[str, Finding]] = {kind: {} for kind in KINDS}
-        self._subscribers: list[Subscriber] = []
 
     @property
     def damaged(self) -> bool:
         """Whether this node's copy of the data has a damaged entry or file."""
-        return bool(self._findings["entry"] or self._findings["file"])
+        return bool(self.count("entry") or self.count("file"))
 
     def findings(self, *kinds: Kind) -> list[Finding]:
         """Return the findings of the given kinds, or of all kinds."""
-        return [finding for kind in kinds or KINDS for finding in self._findings[kind].values()]
+        return [_finding(problem) for kind in kinds or KINDS for problem in self._of_kind(kind).values()]
+
+    def _of_kind(self, kind: Kind) -> Mapping[str, Problem]:
+        return self.problems.of_kind(_PROBLEM_KINDS[kind])
 
     def count(self, kind: Kind) -> int:
-        return len(self._findings[kind])
+        return len(self._of_kind(kind))
 
     def has(self, kind: Kind, subject: str = "") -> bool:
-        return subject in self._findings[kind]
+        return subject in self._of_kind(kind)
 
-    def report(self, kind: Kind, subject: str = "", detail: str = "") -> None:
+    def report(self, kind: Kind, subject: str = "", detail: str = "", *, advice: str = "") -> None:
         """Record a problem. If it is already known, only its detail is updated, and subscribers are not called."""
-        findings = self._findings[kind]
-        if (known := findings.get(subject)) is not None:
-            findings[subject] = Finding(kind, subject, detail, known.since)
-        elif len(findings) < MAX_FINDINGS_PER_KIND:
-            finding = findings[subject] = Finding(kind, subject, detail, self.now())
-            self._notify(finding, True)
+        self.problems.report(_PROBLEM_KINDS[kind], subject, detail, advice=advice, log=False)
 
     def clear(self, kind: Kind, subject: str = "") -> None:
         """Remove a finding, if it exists."""
-        if (finding := self._findings[kind].pop(subject, None)) is not None:
-            self._notify(finding, False)
+        self.problems.clear(_PROBLEM_KINDS[kind], subject)
 
     def clear_entries(self, keys: Iterable[str]) -> None:
         """Remove the findings of entries that have just been overwritten or deleted."""
-        if damaged := self._findings["entry"]:
+        if damaged := self._of_kind("entry"):
             for key in [key for key in keys if key in damaged]:
                 self.clear("entry", key)
 
@@ -98,20 +93,14 @@ class StorageHealth:
             self.clear(finding.kind, finding.subject)
 
     def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:
-        """Call ``subscriber`` after each later change, and return a function that cancels the subscription.
+        """Like ``Problems.subscribe``, but only for findings."""
+        return self.problems.subscribe(
+            lambda problem, present: problem.kind in _FINDING_KINDS and subscriber(_finding(problem), present)
+        )
 
-        The subscriber may be called in the middle of a read or a commit, so it must not block. It may start a task.
-        """
-        self._subscribers.append(subscriber)
-        return lambda: self._subscribers.remove(subscriber)
 
-    def _notify(self, finding: Finding, present: bool) -> None:
-        """Call all subscribers. A failing subscriber must not fail the read or commit that noticed the change."""
-        for subscriber in list(self._subscribers):
-            try:
-                subscriber(finding, present)
-            except Exception:
-                _log.exception("a subscriber to the storage health failed")
+def _finding(problem: Problem) -> Finding:
+    return Finding(_FINDING_KINDS[problem.kind], problem.subject, problem.cause, problem.since)
 
 
 def health_of(physical: object) -> StorageHealth:

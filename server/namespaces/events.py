@@ -38,7 +38,7 @@ class Event:
     @property
     def sudo(self) -> bool:
         """Whether subscribers need ``sudo`` for the path."""
-        return self.type.startswith(("anomaly/", "storage/"))
+        return self.type.startswith(("anomaly/", "storage/")) or self.path == "sys/problems"
 
     @classmethod
     def load(cls, text: bytes) -> Event:
@@ -130,6 +130,10 @@ class Events:
     def publish_storage_health(self, change: str, details: Mapping[str, str]) -> None:
         """Publish an event for a storage problem of this node. ``change`` is problem or resolved."""
         self._publish_server_event(f"storage/{change}", "", "sys/storage/verify", {**details, "modified": "false"})
+
+    def publish_problem(self, change: str, details: Mapping[str, str]) -> None:
+        """Publish an event for a change in this node's list of problems. ``change`` is problem or resolved."""
+        self._publish_server_event(f"server/{change}", "", "sys/problems", {**details, "modified": "false"})
 
     def _publish_server_event(self, type_: str, namespace: str, path: str, details: Mapping[str, str]) -> None:
         """Publish an event that originates in the server itself, not in a mount."""

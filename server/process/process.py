@@ -250,6 +250,7 @@ class _Process:
     def start_background_tasks(self, core: Core) -> None:
         """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
         self.tasks.spawn(_roll_metrics_periodically(core))
+        self.tasks.spawn(core.problem_reports.refresh_periodically())
         self.tasks.spawn(core.lost_writes.remind())
         if self.usage_period:
             self.tasks.spawn(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))

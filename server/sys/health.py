@@ -14,13 +14,14 @@ from ...framework.errors import InvalidRequest, Sealed, StoreError
 from ...framework.wire import parse_bool
 from ..access.requests.request import CoreRequest
 from ..cluster.ha_lock import HaLock
+from ..maintenance.problems.reports import status_fields
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
+    from ...framework.problems import Problems
     from ..audit import Broker
     from ..cluster.node import ClusterNode
     from ..cluster.role import Role
-    from ..maintenance.integrity.monitor import StorageMonitor
     from ..seal.unseal import SealCore
 
 
@@ -64,7 +65,7 @@ class Dependencies(CommonDependencies, Protocol):
     role: Role
     ha: ClusterNode | None
     audit: Broker
-    storage_monitor: StorageMonitor
+    problems: Problems
 
     @property
     def sealed(self) -> bool: ...
@@ -116,9 +117,7 @@ class HealthRoutes(SystemRoutes):
             body["seal_failing"] = sorted(server.seal.root_key.failing)
         if failing := server.audit.failures():
             body["audit_failing"] = failing
-        if self.clock.is_in_doubt:
-            body["time_in_doubt"] = True
-        body |= server.storage_monitor.status_fields()
+        body |= status_fields(server.problems)
         # A probe that accepts a sealed server only checks that the process responds. If it failed without a quorum,
         # Kubernetes would restart the remaining nodes, and thereby seal them.
         checks_liveness = codes["sealedcode"] < 400 and not p.haunhealthycode

@@ -13,15 +13,16 @@ from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import Unavailable
 from ...framework.wire import BOOL, INT, SECONDS
 from ..access.requests.request import CoreRequest
+from ..maintenance.problems.reports import status_fields
 from ..seal.generate_root import decode_token, to_openbao_format
 from ..seal.init import init_status, initialize
 from ..seal.rotation import configure_rotation, key_status, rotate, rotation_config
 from .base import CommonDependencies, SystemRoutes, measured
 
 if TYPE_CHECKING:
+    from ...framework.problems import Problems
     from ..access.requests.request import Scope
     from ..cluster.role import Role
-    from ..maintenance.integrity.monitor import StorageMonitor
     from ..seal.generate_root import GenerateRoot
     from ..seal.unseal import SealCore
 
@@ -78,7 +79,7 @@ _SHARE_AUTH_OPTIONS: Final[Mapping[str, Any]] = {
 
 class Dependencies(CommonDependencies, Protocol):
     seal: SealCore
-    storage_monitor: StorageMonitor
+    problems: Problems
     role: Role
     generate_root: GenerateRoot
 
@@ -110,9 +111,7 @@ class SealRoutes(SystemRoutes):
             status["sealed"] = True  # The server may already have its keys, but still be loading its data.
         if server.role.removed:
             status["removed_from_cluster"] = True
-        status |= server.storage_monitor.status_fields()
-        if self.clock.is_in_doubt:
-            status["time_in_doubt"] = True
+        status |= status_fields(server.problems)
         return Response(data=status, bare=True)
 
     @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True)

@@ -1,4 +1,4 @@
-"""Scrubs this node's storage on a schedule, and reports its storage health in the log, in metrics and in events."""
+"""Scrubs this node's storage on a schedule, and reports its storage health to the log and the list of problems."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ import asyncio
 import logging
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, DamagedFile, StoreError
 from ....framework.metrics import Metrics, Value, value
 from ....storage.data_file import HasDataFile
-from ....storage.health import MAX_FINDINGS_PER_KIND, Finding, Kind
+from ....storage.health import MAX_FINDINGS_PER_KIND, Finding
 from ....storage.scrub import Scrub
-from ...mounts.entry_names import EntryNames
 from ...seal.root_key import UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
+from ..problems.reports import entry_name
 from .objects import INCOMPLETE, Objects, UncachedView
 from .seal_check import SealCheck
 
@@ -29,20 +29,6 @@ _log = logging.getLogger("caveau.server.integrity.monitor")
 
 _FIRST_SCRUB_DELAY_SECONDS = 60.0
 _MAX_UNSEAL_CHECK_BYTES = 16 << 20
-_METRIC_NAMES: Final[dict[Kind, str]] = {
-    "entry": "storage.damaged_entries",
-    "file": "storage.damaged_files",
-    "writes": "storage.writes_failing",
-    "lost_writes": "storage.writes_lost",
-    "backup": "storage.backups_failing",
-}
-_STATUS_FIELDS: Final[dict[Kind, str]] = {
-    "entry": "storage_damaged",
-    "file": "storage_damaged",
-    "writes": "storage_writes_failing",
-    "lost_writes": "storage_writes_lost",
-    "backup": "backup_failing",
-}
 
 
 class _Server(Protocol):
@@ -68,6 +54,9 @@ class StorageMonitor:
         self._scheduler: asyncio.Task[None] | None = None
         self._scrubbing: asyncio.Task[None] | None = None
         self.health.subscribe(self._on_change)
+        self._problems = self.health.problems
+        self._problems.derive("storage_incomplete", lambda: dict.fromkeys(self.incomplete, INCOMPLETE))
+        self._problems.derive("storage_stopped", self._stop_reason)
         metrics.gauges("storage health", self._gauges)
 
     async def start(self) -> None:
@@ -129,9 +118,11 @@ class StorageMonitor:
             await scrub.run()
             await self.seal_check.run()
             error = ""
+            self._problems.clear("storage_scrub")
         except Exception as failure:
             error = str(failure)
-            _log.warning("the storage could not be verified: %s", error, exc_info=not isinstance(failure, CaveauError))
+            cause = f"the storage could not be verified: {error}"
+            self._problems.report("storage_scrub", "", cause, traceback=not isinstance(failure, CaveauError))
         finally:
             self.scrub = None
             self.last_end, self.last_entries, self.last_error = self._seal.clock.time(), scrub.checked, error
@@ -140,24 +131,15 @@ class StorageMonitor:
 
     def findings(self) -> list[Finding]:
         """Return all findings, including that a Raft node has stopped writing, for example on a full disk."""
-        findings, role = self.health.findings(), self._server.role
+        findings = self.health.findings()
         findings += [Finding("entry", key, INCOMPLETE, 0.0) for key in self.incomplete]
-        if role.failure and not role.removed and not self.health.has("writes"):
-            findings.append(Finding("writes", "", role.failure, 0.0))
-        return findings
+        return findings + [Finding("writes", "", reason, 0.0) for reason in self._stop_reason().values()]
 
-    def status_fields(self) -> dict[str, bool]:
-        """Return the fields for unauthenticated status responses. They reveal no names, and a healthy node has none."""
-        return {field: True for kind, field in _STATUS_FIELDS.items() if self._count(kind)}
-
-    def _count(self, kind: Kind) -> int:
+    def _stop_reason(self) -> dict[str, str]:
         role = self._server.role
-        count = self.health.count(kind) + (len(self.incomplete) if kind == "entry" else 0)
-        return count or int(kind == "writes" and bool(role.failure) and not role.removed)
+        return {"": role.failure} if role.failure and not role.removed and not self.health.has("writes") else {}
 
     def _gauges(self) -> Iterator[Value]:
-        for kind, name in _METRIC_NAMES.items():
-            yield value(name, float(self._count(kind)))
         yield value("storage.last_verified", 0.0 if self.last_error else self.last_end)
 
     def _on_change(self, finding: Finding, present: bool) -> None:
@@ -165,9 +147,7 @@ class StorageMonitor:
         namespaces = self._server.namespaces
         name = finding.subject
         if finding.kind == "entry":
-            tenants = [] if namespaces is None else namespaces.tenants()
-            mounts = [mount.entry for tenant in tenants for mount in tenant.router]
-            name = EntryNames([tenant.namespace for tenant in tenants], mounts).describe(finding.subject)
+            name = entry_name(namespaces, finding.subject)
             if present:
                 _log.error("storage damage in %s: %s", name, finding.detail)
         elif finding.kind == "file" and present:

@@ -1,0 +1,133 @@
+"""The list of one node's current problems: everything that fails in the background, or is about to expire.
+
+A job wraps each run in ``attempt``, or calls ``report`` and ``clear``. If a component already keeps the state that
+shows a problem, ``derive`` reads it from there. The list is kept only in memory, because the disk may be what is
+failing. Use it only on the thread of the event loop.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager
+from typing import Final, NamedTuple
+
+from .clock import system_time
+from .errors import CaveauError, forget_traceback
+from .problem_kinds import KINDS
+
+_log = logging.getLogger("caveau.server.problems")
+
+MAX_PROBLEMS_PER_KIND: Final = 10_000
+_MAX_CAUSE_LENGTH: Final = 2000
+
+
+class Problem(NamedTuple):
+    """``kind`` is a key of ``KINDS``, and ``subject`` names what is affected. ``since`` is a Unix time."""
+
+    kind: str
+    subject: str
+    cause: str
+    advice: str
+    since: float
+
+
+Subscriber = Callable[[Problem, bool], object]
+"""Called with a problem and True when it is first reported, and with False when it is cleared."""
+Source = Callable[[], Mapping[str, str]]
+"""Returns the causes of all current problems of one kind, by subject. It must be fast, and must not block."""
+
+
+class Problems:
+    """The current problems of one node."""
+
+    def __init__(self) -> None:
+        self.now: Callable[[], float] = system_time  # the server replaces this with its clock
+        self._by_kind: dict[str, dict[str, Problem]] = {}
+        self._sources: dict[str, tuple[Source, bool]] = {}
+        self._subscribers: list[Subscriber] = []
+
+    def of_kind(self, kind: str) -> Mapping[str, Problem]:
+        """Return the problems of one kind by subject. For a derived kind, they date from the last ``refresh``."""
+        return self._by_kind.get(kind) or {}
+
+    def current(self) -> list[Problem]:
+        """Return all problems, in the order of ``KINDS``."""
+        self.refresh()
+        return [problem for kind in KINDS for problem in self.of_kind(kind).values()]
+
+    def counts(self) -> dict[str, int]:
+        """Return the number of problems of each kind that has any."""
+        self.refresh()
+        return {kind: len(problems) for kind, problems in self._by_kind.items() if problems}
+
+    def report(
+        self, kind: str, subject: str, cause: str, *, advice: str = "", log: bool = True, traceback: bool = False
+    ) -> None:
+        """Record a problem, or update the cause of a known one. Each different cause is logged once.
+
+        ``cause`` must not contain secrets. ``advice`` replaces the general advice for the kind.
+        """
+        problems = self._by_kind.setdefault(kind, {})
+        known, cause, advice = problems.get(subject), cause[:_MAX_CAUSE_LENGTH], advice or KINDS[kind].advice
+        if log and (known is None or known.cause != cause):
+            _log.warning("%s", cause, exc_info=traceback)
+        if known is not None:
+            problems[subject] = known._replace(cause=cause, advice=advice)
+        elif len(problems) < MAX_PROBLEMS_PER_KIND:
+            problem = problems[subject] = Problem(kind, subject, cause, advice, self.now())
+            self._notify(problem, True)
+
+    def clear(self, kind: str, subject: str = "") -> None:
+        """Remove a problem, if it exists."""
+        if (problems := self._by_kind.get(kind)) and (problem := problems.pop(subject, None)) is not None:
+            self._notify(problem, False)
+
+    def replace(self, kind: str, causes: Mapping[str, str], *, log: bool = True) -> None:
+        """Report the problems in ``causes``, by subject, and clear all others of the kind."""
+        for subject in [subject for subject in self.of_kind(kind) if subject not in causes]:
+            self.clear(kind, subject)
+        for subject, cause in causes.items():
+            self.report(kind, subject, cause, log=log)
+
+    @contextmanager
+    def attempt(self, kind: str, subject: str, failure: str) -> Iterator[None]:
+        """Suppress any error of the block and report it, prefixed with ``failure``. Success clears the problem."""
+        try:
+            yield
+        except Exception as error:
+            cause = f"{failure}: {str(error) or type(error).__name__}"
+            self.report(kind, subject, cause, traceback=not isinstance(error, CaveauError))
+            forget_traceback(error)
+        else:
+            self.clear(kind, subject)
+
+    def derive(self, kind: str, source: Source, *, log: bool = False) -> None:
+        """Take all problems of a kind from ``source``, whenever the list is read and every few seconds."""
+        self._sources[kind] = source, log
+
+    def refresh(self) -> None:
+        """Update the derived problems."""
+        for kind, (source, log) in self._sources.items():
+            if (causes := source()) or self._by_kind.get(kind):
+                self.replace(kind, causes, log=log)
+
+    def forget_active_work(self) -> None:
+        """Drop the problems of work that this node no longer does. Subscribers are not told, as nothing is resolved."""
+        self._by_kind = {kind: problems for kind, problems in self._by_kind.items() if not KINDS[kind].active_only}
+
+    def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:
+        """Call ``subscriber`` after each later change, and return a function that cancels the subscription.
+
+        The subscriber may be called in the middle of a read or a commit, so it must not block. It may start a task.
+        """
+        self._subscribers.append(subscriber)
+        return lambda: self._subscribers.remove(subscriber)
+
+    def _notify(self, problem: Problem, present: bool) -> None:
+        """Call all subscribers. A failing subscriber must not fail the read or commit that noticed the change."""
+        for subscriber in list(self._subscribers):
+            try:
+                subscriber(problem, present)
+            except Exception:
+                _log.exception("a subscriber to the list of problems failed")
