@@ -1,4 +1,4 @@
-"""Renewal schedules for tokens and leases, and backoff after errors."""
+"""Renewal schedules for tokens and leases."""
 
 from __future__ import annotations
 
@@ -74,21 +74,3 @@ def plan_renewal(now: float, ttl: float, first_ttl: float, renewable: bool, frac
     """
     renews = renewable and ttl >= first_ttl / 2
     return RenewalPlan(now + min(add_jitter(ttl * (0.6 if renews else fraction)), ttl * 0.98), renews, now + ttl)
-
-
-class Backoff:
-    """Exponential backoff with jitter, in seconds."""
-
-    def __init__(self, minimum: float, maximum: float) -> None:
-        self._minimum, self._maximum = minimum, max(minimum, maximum)
-        self._next = minimum
-
-    def next(self) -> float:
-        """Return the seconds to wait before the next retry, with jitter, and double the following delay, up to the
-        maximum.
-        """
-        pause, self._next = self._next, min(self._next * 2, self._maximum)
-        return min(add_jitter(pause), self._maximum)
-
-    def reset(self) -> None:
-        self._next = self._minimum

@@ -9,13 +9,13 @@ from threading import Event
 from typing import NamedTuple
 
 from ..cli.client import APIError, Client, ClientError
+from ..framework.backoff import Backoff
 from ..server.telemetry.logs.logs import values
 from .config import AutoAuthConfig
 from .files import format_error
 from .lifetimes import (
     MAX_SLEEP_SECONDS,
     PERMISSION_DENIED_MESSAGE,
-    Backoff,
     RenewalPlan,
     SuspendAwareClock,
     plan_renewal,
@@ -71,6 +71,7 @@ class Login:
         self._saved = saved
         self._restored_token = str(saved.restored.get(_SAVED_TOKEN_KEY, {}).get("token") or "")
         self._backoff = Backoff(config.method.min_backoff or _MIN_BACKOFF, config.method.max_backoff or _MAX_BACKOFF)
+        self._consecutive_failures = 0
         self._sinks = [Sink(sink_config) for sink_config in config.sinks]
         self._woken, self._stopped = Event(), Event()
         self._token_check_requested = False
@@ -99,6 +100,11 @@ class Login:
         self._woken.wait(min(seconds, MAX_SLEEP_SECONDS))
         self._woken.clear()
 
+    def _retry_delay(self, error: Exception) -> float:
+        """Count a failure, and return the seconds to wait."""
+        self._consecutive_failures += 1
+        return self._backoff.delay(self._consecutive_failures, error.retry_after if isinstance(error, APIError) else "")
+
     def _log_in(self) -> Token | None:
         """Log in and return the token. After an error, back off and return None."""
         _log.info("authenticating")
@@ -108,13 +114,13 @@ class Login:
             self.failures += 1
             if self._config.method.exit_on_err:
                 raise LoginFailed(format_error(error)) from None
-            pause = self._backoff.next()
+            pause = self._retry_delay(error)
             _log.error("error authenticating", extra=values(error=format_error(error), backoff=f"{pause:.2f}s"))
             self._stopped.wait(pause)
             return None
         self.successes += 1
         _log.info("authentication successful")
-        self._backoff.reset()
+        self._consecutive_failures = 0
         self._token_check_requested = False
         self._restored_token = ""
         if not token.wrapped:
@@ -202,10 +208,10 @@ class Login:
             if now >= current_plan.ends or (isinstance(error, APIError) and error.status in _INVALID_TOKEN_STATUSES):
                 _log.warning("cannot renew the token", extra=values(error=format_error(error)))
                 return None
-            pause = min(self._backoff.next(), max(current_plan.ends - now, 0.0))
+            pause = min(self._retry_delay(error), max(current_plan.ends - now, 0.0))
             _log.warning("cannot renew the token", extra=values(error=format_error(error), backoff=f"{pause:.2f}s"))
             return RenewalPlan(now + pause, True, current_plan.ends)
-        self._backoff.reset()
+        self._consecutive_failures = 0
         _log.info("renewed the token")
         return plan_renewal(
             self._clock(), float(auth.get("lease_duration") or 0), token.ttl, bool(auth.get("renewable"))

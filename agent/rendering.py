@@ -13,11 +13,12 @@ from threading import Event
 from typing import Any, NamedTuple, Protocol
 
 from ..cli.client import APIError, Client, ClientError
+from ..framework.backoff import Backoff
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
 from .config import FileTemplateConfig, TemplateConfig, TemplatesConfig
 from .files import Destination, format_error
-from .lifetimes import MAX_SLEEP_SECONDS, Backoff, SuspendAwareClock
+from .lifetimes import MAX_SLEEP_SECONDS, SuspendAwareClock
 from .persistence import Persistence
 from .sources import Key, SecretNotFound, Sources
 from .template import UNSUPPORTED_FUNCTIONS, Template, TemplateError
@@ -114,7 +115,6 @@ class _Failures:
     def reset(self) -> None:
         """Reset the error count and the retry backoff."""
         self.count = 0
-        self.backoff.reset()
 
 
 class _Rendering:
@@ -301,7 +301,7 @@ class Renderer:
             raise RenderFailed(f"{origin}: {format_error(error)}" if origin else format_error(error))
         if isinstance(error, APIError) and error.status == 403:
             self._on_denied()
-        pause = failures.backoff.next()
+        pause = failures.backoff.delay(failures.count, error.retry_after if isinstance(error, APIError) else "")
         log_fields: dict[str, Any] = {"template": origin} if origin else {}
         _log.error("cannot render", extra=values(**log_fields, error=format_error(error), backoff=f"{pause:.2f}s"))
         return pause

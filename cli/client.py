@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import posixpath
-import random
 import re
 import time
 from collections.abc import Callable, Iterator, Sequence
@@ -27,8 +26,9 @@ if TYPE_CHECKING:
 DEFAULT_TIMEOUT_SECONDS = 60.0  # seconds
 
 _KV_UPGRADE_ERROR = b"from non-versioned to versioned data. This backend will be unavailable"
-_FIRST_KV_UPGRADE_DELAY_SECONDS = 0.05
-_MAX_KV_UPGRADE_DELAY_SECONDS = 2.0
+_KV_UPGRADE_BACKOFF_SECONDS = 0.05, 2.0  # first and longest delay
+_BACKOFF_SECONDS = 1.5, 5.0
+_MAX_RETRY_DELAY_SECONDS = 10.0  # with a longer Retry-After, a command fails instead of appearing to hang
 
 _LOGIN_PATH = re.compile(r"/v1/(.+/)?auth/(?!token/)")
 _PATH_WITH_SPECIAL_CHARACTERS = re.compile(r"/v1/[\w./-]*[^\w./?-]", re.ASCII)
@@ -41,10 +41,11 @@ class ClientError(Exception):
 class APIError(ClientError):
     """An error response from the server, with its HTTP ``status`` and, in ``secret``, any data or warnings."""
 
-    def __init__(self, message: str, status: int, secret: Secret | None = None) -> None:
+    def __init__(self, message: str, status: int, secret: Secret | None = None, retry_after: str = "") -> None:
         super().__init__(message)
         self.status = status
         self.secret = secret
+        self.retry_after = retry_after  # the header
 
     @property
     def reason(self) -> str:
@@ -232,14 +233,16 @@ class Client:
         reject its requests with status 400 before executing them, so even a write is safe to repeat.
         """
         remaining_seconds = self.settings.timeout or DEFAULT_TIMEOUT_SECONDS
-        delay_seconds = _FIRST_KV_UPGRADE_DELAY_SECONDS
+        failures = 0
         while True:
             response = self._send_with_retries(method, url, headers, content)
-            if response.status != 400 or _KV_UPGRADE_ERROR not in response.body or delay_seconds > remaining_seconds:
+            if response.status != 400 or _KV_UPGRADE_ERROR not in response.body:
                 return response
-            self._sleep(delay_seconds)
-            remaining_seconds -= delay_seconds
-            delay_seconds = min(2 * delay_seconds, _MAX_KV_UPGRADE_DELAY_SECONDS)
+            failures += 1
+            if (delay := retry_delay(failures, bounds=_KV_UPGRADE_BACKOFF_SECONDS)) > remaining_seconds:
+                return response
+            self._sleep(delay)
+            remaining_seconds -= delay
 
     def _send_with_retries(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
         """Send a request, retrying with backoff after transport errors and after 412, 429 and 5xx (except 501).
@@ -253,12 +256,17 @@ class Client:
             except TransportError as e:
                 if is_last:
                     raise ClientError(f'{method.title()} "{url}": {e}') from e
+                delay = retry_delay(attempt + 1)
             else:
                 if is_last or not (
                     response.status in (412, 429) or (response.status >= 500 and response.status != 501)
                 ):
                     return response
-            self._sleep((attempt + 1) * random.uniform(1.0, 1.5))  # noqa: S311 - spread, not secrecy
+                if (
+                    delay := retry_delay(attempt + 1, response.headers.get("retry-after", ""))
+                ) > _MAX_RETRY_DELAY_SECONDS:
+                    return response
+            self._sleep(delay)
         raise AssertionError("unreachable")
 
     def _send(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
@@ -304,6 +312,7 @@ class Client:
             if address.prefix:
                 hint += f"; try {address.text}"
             return ClientError(f"{preamble}{hint}. Check VAULT_ADDR.")
+        retry_after = response.headers.get("retry-after", "")
         if isinstance(errors, list):
             details = "\n".join(f"* {error}" for error in errors)
             if response.status == 403 and not self.settings.token and not _LOGIN_PATH.search(url):
@@ -312,13 +321,13 @@ class Client:
                 details = details.rstrip() + (
                     "\n\nMost names can only contain the letters a to z, digits, dots, hyphens and underscores."
                 )
-            return APIError(f"{preamble}Errors:\n\n{details}", response.status, _secret_from_error(body))
+            return APIError(f"{preamble}Errors:\n\n{details}", response.status, _secret_from_error(body), retry_after)
         secret = _secret_from_error(body)
         if secret is not None:
             return APIError(f"{preamble}Errors:\n\n", response.status, secret)
         raw = response.body.decode(errors="replace")
         hint = f"\n\n{LOGIN_HINT}" if response.status in (401, 403) else ""  # the server's own errors are JSON
-        return APIError(f"{preamble}Raw Message:\n\n{raw}{hint}", response.status)
+        return APIError(f"{preamble}Raw Message:\n\n{raw}{hint}", response.status, retry_after=retry_after)
 
     def _is_api_not_found(self, body: Any) -> bool:
         """Return whether a 404 with this body came from the Vault API, and so means that the path has no value.
@@ -485,3 +494,10 @@ def _env_int(name: str) -> int:
     if text and not text.isdigit():
         raise SetupError(f'failed to read environment: could not parse "{environment.variable_name(name)}"')
     return int(text or "0")
+
+
+def retry_delay(failures: int, retry_after: str = "", bounds: tuple[float, float] = _BACKOFF_SECONDS) -> float:
+    """Return the seconds to wait after this number of failed attempts."""
+    from ..framework.backoff import Backoff  # the framework is slow to import, and few commands retry
+
+    return Backoff(*bounds).delay(failures, retry_after)

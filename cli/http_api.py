@@ -11,13 +11,14 @@ from copy import copy
 from typing import Any, TypeVar
 
 from ..server.maintenance.apply.api import Api, ApiError
-from .client import APIError, Client, ClientError, response_data
+from .client import APIError, Client, ClientError, response_data, retry_delay
 from .connections import ConnectionPool
 
 T = TypeVar("T")
 
 _MAX_THREADS = 8
 _MAX_RETRIES = 5
+_MAX_RETRY_DELAY_SECONDS = 60.0  # a longer Retry-After fails the request
 _TRANSIENT_STATUSES = (412, 429, 502, 503, 504)
 """Statuses worth retrying: rate limits, or a cluster that briefly has no leader. Vault's 500 is often permanent."""
 
@@ -87,15 +88,17 @@ class HttpApi(Api):
         return await self._call_with_retries(lambda: self._client.request_data("GET", "sys/internal/specs/openapi"))
 
     async def _call_with_retries(self, request: Callable[[], T]) -> T:
-        """Run ``request`` in the thread pool, retrying transient errors with linear backoff.
+        """Run ``request`` in the thread pool, retrying transient errors with backoff.
 
         Nothing is retried until a first request has succeeded, so that a wrong address fails immediately.
         """
-        for delay_seconds in range(1, _MAX_RETRIES + 1):
+        for failures in range(1, _MAX_RETRIES + 1):
             try:
                 result = await self._call_once(request)
             except ApiError as error:
                 if not self._has_succeeded or (error.status and error.status not in _TRANSIENT_STATUSES):
+                    raise
+                if (delay_seconds := retry_delay(failures, error.retry_after)) > _MAX_RETRY_DELAY_SECONDS:
                     raise
             else:
                 self._has_succeeded = True
@@ -110,6 +113,6 @@ class HttpApi(Api):
         try:
             return await asyncio.get_running_loop().run_in_executor(self._pool, request)
         except APIError as error:
-            raise ApiError(error.reason, error.status) from None
+            raise ApiError(error.reason, error.status, error.retry_after) from None
         except ClientError as error:
             raise ApiError(str(error), 0) from None

@@ -15,6 +15,7 @@ from dataclasses import field
 from typing import Any
 from urllib.parse import unquote
 
+from ...framework.backoff import Backoff
 from ...framework.records import dataclass
 from ...server.telemetry.logs.logs import values
 from ..lifetimes import (
@@ -23,7 +24,6 @@ from ..lifetimes import (
     TOKEN_REPLACED,
     RenewalPlan,
     SuspendAwareClock,
-    add_jitter,
     is_temporary,
     log_given_up,
     plan_renewal,
@@ -38,7 +38,7 @@ _REVOCATION = re.compile(
     r"/v1/(?:[^/]+/)*?((?:auth/token|sys/leases|sys)/revoke(?:-self|-accessor|-orphan|-prefix|-force)?(?:/.*)?)"
 )
 """Matches the path of a revocation request. The group captures it without the namespace prefix."""
-_RETRY_INTERVAL_SECONDS = 5.0  # after a failed renewal
+_BACKOFF = Backoff(5.0, 30.0)  # after a failed renewal
 _TOKEN_CHECK_INTERVAL_SECONDS = 5.0  # minimum time between two checks whether a token still exists
 _MAX_ENTRIES = 10_000
 """When the cache is full, further responses are forwarded without being cached."""
@@ -70,6 +70,7 @@ class _Entry:
     issued: str = field(default="", repr=False)
     accessor: str = ""
     checked: float = float("-inf")
+    failures: int = 0  # consecutive failed renewals
 
 
 class LeaseCache:
@@ -203,8 +204,11 @@ class LeaseCache:
             reply = Reply(503, {}, b"")
         now = self.clock()
         if is_temporary(reply.status) and now < entry.plan.ends:
-            entry.plan = entry.plan._replace(due=min(now + add_jitter(_RETRY_INTERVAL_SECONDS), entry.plan.ends))
+            entry.failures += 1
+            delay = _BACKOFF.delay(entry.failures, reply.headers.get("Retry-After", ""))
+            entry.plan = entry.plan._replace(due=min(now + delay, entry.plan.ends))
             return ""
+        entry.failures = 0
         secret = json_object(reply.body)
         if reply.status >= 300:
             return f"the renewal failed with {reply.status}: {_error_text(reply)}"

@@ -16,10 +16,10 @@ from ...cli.client import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
 from ...cli.reverse_proxy import is_login_redirect
 from ...cli.transport import TLS, Address, Headers, Proxy, TransportError, parse_address
+from ...framework.backoff import Backoff
 from ...framework.errors import ClientGone
 from ...framework.tls.trust import accept_short_wildcards
 from ...server.http.outcome import OUTCOME, UNKNOWN
-from ..lifetimes import add_jitter
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -29,7 +29,8 @@ if TYPE_CHECKING:
     from ...server.access.requests.request import ClientConnection
 
 _MAX_BUFFERED_BYTES = 1 << 20  # larger responses are streamed
-_RETRY_INTERVAL_SECONDS = 1.0
+_BACKOFF = Backoff(1.0, 1.5)  # short, because a client is waiting
+_MAX_RETRY_DELAY_SECONDS = 10.0  # a response with a longer Retry-After goes to the client
 _CONNECT_TIMEOUT_SECONDS = 10.0
 _LOG_STREAM_PATH = "/sys/monitor"
 _SAFE_METHODS = frozenset({"GET", "HEAD", "LIST", "SCAN", "OPTIONS"})
@@ -222,12 +223,14 @@ class Upstream:
                 self._context = None  # the certificates may have been replaced
                 if is_last:
                     raise
+                delay = _BACKOFF.delay(attempt + 1)
             else:
+                delay = _BACKOFF.delay(attempt + 1, reply.headers.get("Retry-After", ""))
                 has_done_nothing = reply.status in (412, 503) and not reply.is_outcome_unknown
                 is_retryable = has_done_nothing or (reply.status in (500, 502, 503, 504) and method in _SAFE_METHODS)
-                if is_last or not is_retryable:
+                if is_last or not is_retryable or delay > _MAX_RETRY_DELAY_SECONDS:
                     return reply
-            await asyncio.sleep(add_jitter(_RETRY_INTERVAL_SECONDS))
+            await asyncio.sleep(delay)
         raise AssertionError("unreachable")
 
     async def _send_once(

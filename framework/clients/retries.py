@@ -1,14 +1,12 @@
-"""Retry policies for requests to other services."""
+"""Decides which responses of other services are worth a retry within one request. ``backoff`` has the delays."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Collection
-from email.utils import parsedate_to_datetime
-from secrets import randbelow
 from typing import Any
 
-from ..clock import system_time
+from ..backoff import Backoff, retry_after_seconds
 
 TIMEOUT, _TOO_MANY_REQUESTS, _UNAVAILABLE = 408, 429, 503
 TRANSIENT_STATUSES = frozenset({500, 502, 503, 504})
@@ -32,7 +30,7 @@ class Retries:
 
         The backoff starts at ``first`` seconds and doubles up to ``longest``, unless the service sends ``Retry-After``.
         """
-        self._max_retries, self._initial_backoff, self._max_backoff = most, first, longest
+        self._max_retries, self._backoff = most, Backoff(first, longest)
         self._deadline = self._now() + seconds
         self._retry_count = 0
 
@@ -62,11 +60,10 @@ class Retries:
             or self._retry_count >= self._max_retries
         ):
             return None
-        wait = _parse_retry_after(retry_after)
-        if wait is None:
-            wait = min(self._initial_backoff * 2**self._retry_count, self._max_backoff)
-            wait *= 1 - randbelow(500) / 1000  # jitter, so that clients do not all retry together
         self._retry_count += 1
+        # A caller is waiting and the attempts are limited, so here the service may also shorten the delay.
+        if (wait := retry_after_seconds(retry_after)) is None:
+            wait = self._backoff.delay(self._retry_count)
         return wait if wait < self.remaining_seconds else None
 
 
@@ -109,14 +106,3 @@ class AwsRetries(ApiRetries):
         super().__init__(
             seconds, temporary=_AWS_TRANSIENT_CODES + (_AWS_NOT_FOUND_CODES if awaits_new else ()), **options
         )
-
-
-def _parse_retry_after(retry_after: str) -> float | None:
-    """Parse a ``Retry-After`` header into seconds from now, or return None if it is empty or invalid."""
-    text = retry_after.strip()
-    if text.isascii() and text.isdigit():
-        return float(text)
-    try:
-        return max(parsedate_to_datetime(text).timestamp() - system_time(), 0.0)
-    except (ValueError, OverflowError):
-        return None

@@ -6,9 +6,11 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
+from itertools import count
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
+from ..backoff import Backoff
 from ..errors import CaveauError, forget_traceback
 
 _log = logging.getLogger("caveau.framework.tasks")
@@ -52,7 +54,7 @@ async def retry_until_success(
     The backoff starts at ``pause`` seconds, and doubles up to ``max_pause``.
     """
     last_error = ""
-    while True:
+    for failures in count(1):
         try:
             await work()
             return
@@ -63,8 +65,7 @@ async def retry_until_success(
                     "%s; this will be retried: %s", problem, last_error, exc_info=not isinstance(error, CaveauError)
                 )
             forget_traceback(error)
-        await asyncio.sleep(pause)
-        pause = max(pause, min(2 * pause, max_pause))
+        await asyncio.sleep(Backoff(pause, max_pause).delay(failures))
 
 
 class SharedFuture(asyncio.Future[T]):

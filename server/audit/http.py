@@ -14,6 +14,7 @@ from typing import Any, Final, Self
 
 import orjson
 
+from ...framework.backoff import Backoff
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.tls.trust import client_context, read_certificates
@@ -96,9 +97,9 @@ class HttpDevice:
         """Send a batch, retrying until all of it is accepted. Raises OSError if it is rejected or ``deadline`` would
         pass.
         """
-        backoff = _INITIAL_BACKOFF_SECONDS
+        backoff, failures = Backoff(_INITIAL_BACKOFF_SECONDS, _DELIVERY_TIMEOUT_SECONDS), 0
         while batch.pending:
-            retry_after = 0.0
+            retry_after = ""
             try:
                 status, retry_after, response_body = self._post(batch.body())
             except (OSError, http.client.HTTPException) as failure:
@@ -116,13 +117,13 @@ class HttpDevice:
                 else:
                     raise EntryRejected(f"the collector returned status {status}")
             if problem:
-                wait = max(backoff, retry_after)
+                failures += 1
+                wait = backoff.delay(failures, retry_after)
                 if time.monotonic() + wait >= deadline or self._closing.wait(wait):
                     raise OSError(problem)
-                backoff *= 2
 
-    def _post(self, body: bytes) -> tuple[int, float, bytes]:
-        """Post ``body`` and return the response's status, its Retry-After delay in seconds, and its body."""
+    def _post(self, body: bytes) -> tuple[int, str, bytes]:
+        """Post ``body`` and return the response's status, its Retry-After header, and its body."""
         connection = self._connection or self._connect()
         target = urllib.parse.urlunsplit(("", "", self._uri.path or "/", self._uri.query, ""))
         connection.request("POST", target, body, dict(self._headers))
@@ -130,8 +131,7 @@ class HttpDevice:
         text = response.read(_MAX_RESPONSE_BYTES)
         if not response.isclosed():
             self.close_connection()  # the response is too long
-        retry_after = response.getheader("Retry-After", "")
-        return response.status, float(retry_after) if retry_after.isdigit() else 0.0, text
+        return response.status, response.getheader("Retry-After", ""), text
 
     def _connect(self) -> http.client.HTTPConnection:
         """Create, store and return an HTTP connection object. The socket is opened by the first request."""

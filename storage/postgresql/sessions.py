@@ -9,6 +9,7 @@ from time import monotonic
 
 import asyncpg
 
+from ...framework.backoff import Backoff
 from ...framework.clients.postgresql_url import COMMAND_TIMEOUT_SECONDS, Endpoint, Url, is_login_rejected
 from .pooler import require_own_session
 
@@ -16,7 +17,7 @@ _STATEMENT_TIMEOUT_SECONDS = COMMAND_TIMEOUT_SECONDS - 5  # the database should 
 LOCK_TIMEOUT_SECONDS = _STATEMENT_TIMEOUT_SECONDS - 5
 """How long a read or a commit waits for a lock. It expires before the statement does, so the error names the lock."""
 _IDLE_TRANSACTION_SECONDS = 60.0  # releases the locks of a frozen server if no other server may terminate its session
-_FIRST_LOGIN_DELAY_SECONDS, _MAX_LOGIN_DELAY_SECONDS = 1.0, 15.0  # after a rejected login
+_LOGIN_BACKOFF = Backoff(1.0, 15.0)  # after a rejected login
 _SETTINGS = {
     "default_transaction_isolation": "read committed",
     # Every statement can use an index or a row position (see ``leader_row``). But the planner prefers to scan a table
@@ -58,7 +59,7 @@ class Sessions:
         self._url = url
         self._connections: dict[int, tuple[asyncpg.Connection, Endpoint]] = {}  # by the key of the lock
         self._rejection: Exception | None = None  # if the last login was rejected
-        self._login_delay = self._next_login_at = 0.0
+        self._failed_logins, self._next_login_at = 0, 0.0
 
     async def open(self, lock_timeout: float | None = None) -> asyncpg.Connection:
         """Open a connection, which the caller must terminate. Raises InvalidRequest or one of DATABASE_ERRORS.
@@ -69,19 +70,19 @@ class Sessions:
         if self._rejection is not None:
             if monotonic() < self._next_login_at:
                 raise self._rejection.with_traceback(None)
-            self._delay_logins(min(2 * self._login_delay, _MAX_LOGIN_DELAY_SECONDS))  # also those of concurrent callers
+            self._delay_logins(self._failed_logins + 1)  # also those of concurrent callers
         try:
             connection = await self._url.connect(partial(self._configure, lock_timeout or LOCK_TIMEOUT_SECONDS))
         except Exception as error:
             if self._rejection is None:
-                self._delay_logins(_FIRST_LOGIN_DELAY_SECONDS)
+                self._delay_logins(1)
             self._rejection = error if is_login_rejected(error) else None
             raise
         self._rejection = None
         return connection
 
-    def _delay_logins(self, seconds: float) -> None:
-        self._login_delay, self._next_login_at = seconds, monotonic() + seconds
+    def _delay_logins(self, failures: int) -> None:
+        self._failed_logins, self._next_login_at = failures, monotonic() + _LOGIN_BACKOFF.delay(failures)
 
     def drop_all(self) -> None:
         """Close all connections, which fails the queries in flight."""

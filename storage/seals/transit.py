@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Self
 from urllib.parse import quote
 
+from ...framework.backoff import Backoff
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats import base64text
 from ...framework.tls.trust import client_context, read_certificates
@@ -22,7 +23,7 @@ _log = logging.getLogger(__name__)
 
 _RENEWAL_FRACTION = 2 / 3  # the token is renewed after this fraction of its TTL
 _MIN_RENEWAL_SECONDS, _MAX_RENEWAL_SECONDS = 5.0, 3600.0
-_RENEWAL_RETRY_SECONDS = 30.0
+_RENEWAL_BACKOFF = Backoff(5.0, 30.0)
 
 
 class TransitSeal:
@@ -132,6 +133,7 @@ class TransitSeal:
 
     async def _renew_token(self) -> None:
         """Renew the token periodically for as long as it is renewable."""
+        failures = 0
         while True:
             try:
                 response = await asyncio.to_thread(self._server.request, "PUT", "auth/token/renew-self", {})
@@ -140,14 +142,13 @@ class TransitSeal:
                     _log.info("the seal's token at %s does not expire or cannot be renewed", self._address)
                     return
                 delay = min(max(auth["lease_duration"] * _RENEWAL_FRACTION, _MIN_RENEWAL_SECONDS), _MAX_RENEWAL_SECONDS)
-            except VaultApiError as error:
-                if error.response_status == 400:  # this token cannot be renewed, for example a root token
-                    return
-                _log.warning("failed to renew the seal's token: %s", error)
-                delay = _RENEWAL_RETRY_SECONDS
+                failures = 0
             except StoreError as error:
+                if isinstance(error, VaultApiError) and error.response_status == 400:
+                    return  # this token cannot be renewed, for example a root token
                 _log.warning("failed to renew the seal's token: %s", error)
-                delay = _RENEWAL_RETRY_SECONDS
+                failures += 1
+                delay = _RENEWAL_BACKOFF.delay(failures)
             await asyncio.sleep(delay)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.agent.config import TemplatesConfig
-from caveau.agent.lifetimes import Backoff, plan_renewal
+from caveau.agent.lifetimes import plan_renewal
 from caveau.agent.sources import Key, Sources
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.cli.test_client import client
@@ -21,15 +21,6 @@ def test_near_its_maximum_a_token_is_replaced_and_not_renewed() -> None:
     near = plan_renewal(0, 20, 60, True)
     assert not near.renews
     assert 14 < near.due < 18
-
-
-def test_backoff_grows_to_its_maximum_and_can_be_reset() -> None:
-    backoff = Backoff(1, 5)
-    delays = [backoff.next() for _ in range(6)]
-    assert delays[0] < 1.2 < delays[1] < 2.3 < delays[2] <= 4.5
-    assert all(4 < delay <= 5 for delay in delays[3:])
-    backoff.reset()
-    assert backoff.next() < 1.2
 
 
 @pytest.mark.parametrize("rotation", [{"rotation_period": 60}, {"rotation_schedule": "* * * * *"}])

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 from caveau.agent.proxy.upstream import Unreachable, Upstream
 from caveau.cli.transport import TLS, parse_address
+from caveau.framework.backoff import Backoff
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.waiting import eventually
 from multidict import CIMultiDict
@@ -80,7 +81,7 @@ async def test_a_request_that_times_out_is_not_retried() -> None:
 
 @pytest.mark.parametrize(("method", "attempts"), [("PUT", 1), ("GET", 2)])
 async def test_only_a_read_is_retried_after_an_unknown_outcome(monkeypatch, method, attempts):
-    monkeypatch.setattr("caveau.agent.proxy.upstream._RETRY_INTERVAL_SECONDS", 0)
+    monkeypatch.setattr("caveau.agent.proxy.upstream._BACKOFF", Backoff(0, 0))
     unknown = "HTTP/1.1 503 Service Unavailable\r\nx-caveau-outcome: unknown\r\nContent-Length: 0\r\n\r\n"
     async with serve_response(unknown) as server, open_upstream(server, attempts=2) as sender:
         assert (await sender.send(method, "/v1/a", {}, "", b"")).status == 503

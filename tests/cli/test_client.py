@@ -59,6 +59,15 @@ def test_the_wait_for_a_kv_v2_mount_is_limited_by_the_timeout() -> None:
     assert 55 < sum(slept) <= 60
 
 
+@pytest.mark.parametrize(("header", "delays"), [("7", [7, 7]), ("3600", [])])
+def test_a_request_is_never_repeated_before_retry_after(header: str, delays: list[int], monkeypatch) -> None:
+    monkeypatch.setenv("VAULT_MAX_RETRIES", "2")
+    slept: list[float] = []
+    with serving(StubResponse(429, {"errors": []}, headers={"Retry-After": header})) as stub, pytest.raises(APIError):
+        client(stub, slept=slept).read("a")
+    assert slept == delays
+
+
 def test_other_bad_requests_are_not_repeated() -> None:
     with serving(StubResponse(400, {"errors": ["no data provided"]})) as stub, pytest.raises(APIError):
         client(stub).write("kv/data/a", {})

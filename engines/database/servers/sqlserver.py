@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Any
 
 from ....framework import Field
+from ....framework.backoff import Backoff
 from ....framework.errors import InvalidRequest
 from ....framework.host.optional_packages import extra
 from ....framework.records import dataclass
@@ -41,7 +42,7 @@ _TRANSIENT_ERROR = re.compile(r"rerun the transaction|retry the (request|connect
 """Matches the messages of SQL Server and Azure SQL Database for a transaction that had no effect and can be retried:
 after a deadlock, during throttling, and while a database starts.
 """
-_RETRY_DELAYS_SECONDS = (0.1, 0.5, 5.0, 10.0, 20.0)  # seconds
+_BACKOFF, _MAX_RETRIES = Backoff(0.15, 20.0, factor=5), 5
 
 
 @dataclass(frozen=True, slots=True)
@@ -165,13 +166,13 @@ class SqlServer(BlockingServer):
         """
 
         async def attempt(user: str, password: str) -> Any:
-            for delay in _RETRY_DELAYS_SECONDS:
+            for failures in range(1, _MAX_RETRIES + 1):
                 try:
                     return await self._run_in_thread(self._options, user, password, operation, autocommit)
                 except mssql_python.Error as error:
                     if not _TRANSIENT_ERROR.search(str(error)):
                         raise
-                await asyncio.sleep(delay)
+                await asyncio.sleep(_BACKOFF.delay(failures))
             return await self._run_in_thread(self._options, user, password, operation, autocommit)
 
         return await self.run_as_root(attempt, secret)

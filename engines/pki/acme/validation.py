@@ -6,6 +6,7 @@ import asyncio
 import logging
 from functools import partial
 
+from ....framework.backoff import Backoff
 from ....framework.clock import rfc3339
 from ....framework.engine import Context
 from ....framework.errors import CaveauError
@@ -20,7 +21,7 @@ from .records import INVALID, VALID, Account, Authorization
 _log = logging.getLogger(__name__)
 _PREFIX = "acme-validation/"
 """Prefix of the ids under which attempts are scheduled."""
-_RETRY_DELAYS_SECONDS = (2.0, 5.0, 10.0)
+_BACKOFF, _MAX_RETRIES = Backoff(2.0, 10.0, factor=2.5), 3
 _ATTEMPT_TIMEOUT_SECONDS = 20.0
 _MAX_CONCURRENT_VALIDATIONS = 64
 _BUSY_RETRY_SECONDS = 2.0
@@ -99,8 +100,8 @@ class Validation(AcmeBase):
         if problem is None:
             challenge.validated = rfc3339(int(self.clock.time()))
             challenge.status = authorization.status = VALID
-        elif authorization.attempts < len(_RETRY_DELAYS_SECONDS):
-            self.schedule_validation(storage, authorization, _RETRY_DELAYS_SECONDS[authorization.attempts])
+        elif authorization.attempts < _MAX_RETRIES:
+            self.schedule_validation(storage, authorization, _BACKOFF.delay(authorization.attempts + 1))
             authorization.attempts += 1
         else:
             challenge.status = authorization.status = INVALID

@@ -7,6 +7,7 @@ from dataclasses import field
 from typing import Any
 
 from ....framework import Lease
+from ....framework.backoff import Backoff
 from ....framework.clock import rfc3339
 from ....framework.errors import CorruptEntry
 from ....framework.records import dataclass
@@ -16,7 +17,7 @@ from ..expiry.ttl import Lifetime, calculate_ttl
 MAX_REVOKE_ATTEMPTS = 6
 """After this many failed revocations, a lease becomes irrevocable. It is then retried only once a day."""
 DAY_SECONDS = 86_400.0
-_RETRY_SECONDS = 10
+_BACKOFF = Backoff(12.5, 86_400.0)  # the first delay is ten seconds on average
 MAX_ERROR_LENGTH = 300
 EXTERNAL_TIMEOUT_SECONDS = 60.0
 """Timeout for calls of an engine that wait for another system."""
@@ -91,12 +92,8 @@ def lease_lifetime(lease: Lease, ttls: tuple[int, int], increment: int, now: flo
 
 
 def retry_delay(failures: int, jitter: float) -> float:
-    """Return the seconds until the next revocation attempt, with exponential backoff.
-
-    ``jitter``, in [0, 1), varies the delay by up to 25% either way, so that the leases of a database that was down are
-    not all retried at the same time.
-    """
-    return float(_RETRY_SECONDS * 2 ** (failures - 1) * (0.75 + jitter / 2))
+    """Return the seconds until the next revocation attempt. See ``Backoff.delay`` for ``jitter``."""
+    return _BACKOFF.delay(failures, jitter=jitter)
 
 
 def failure_message(error: Exception) -> str:

@@ -8,10 +8,10 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from heapq import heapify, heappop, heappush
-from secrets import randbelow
 from typing import Any, Final
 from urllib.parse import urlsplit
 
+from ....framework.backoff import Backoff, retry_after_seconds
 from ....framework.clients.http_client import HttpClient, TransportError
 from ....framework.clock import optional_rfc3339
 from ....framework.concurrency.tasks import wait_at_most
@@ -29,7 +29,7 @@ _log = logging.getLogger("caveau.server.webhooks.delivery")
 EVENTS_PREFIX: Final = "core/webhooks/events/"
 """The folder with the events to post: one folder for each webhook, named by its id."""
 MAX_PENDING_EVENTS: Final = 10_000  # further events are dropped
-_RETRY_DELAYS_SECONDS: Final = (5, 60, 300, 1800, 7200, 18_000, 28_800)  # delays between delivery attempts
+_BACKOFF: Final = Backoff(5.0, 8 * 3600.0, factor=6)
 _MAX_EVENT_AGE_SECONDS: Final = 86_400  # after this time, an undelivered event is dropped
 _RESPONSE_TIMEOUT_SECONDS: Final = 20.0
 _POLL_INTERVAL_SECONDS: Final = 60.0  # the wall clock may be changed, so it is checked regularly
@@ -77,6 +77,7 @@ class Delivery:
         self._audited: dict[str, str] = {}  # by audited subscription type: the last error at that time
         self._queue = [(0.0, 0, key) for _, _, key in self._queue]
         heapify(self._queue)
+        self._paused_until = 0.0  # monotonic; the receiver's Retry-After applies to all events
         self._wakeup.set()
 
     def add(self, key: str) -> None:
@@ -97,7 +98,7 @@ class Delivery:
 
     def describe(self) -> dict[str, Any]:
         """Return the delivery status for the API."""
-        due = self._queue[0][0] if self._queue and self.webhook.enabled else 0.0
+        due = max(self._queue[0][0], self._paused_until) if self._queue and self.webhook.enabled else 0.0
         return {
             "pending": self.pending,
             "lost": self.lost,
@@ -113,7 +114,7 @@ class Delivery:
             self._wakeup.clear()
             pause = _POLL_INTERVAL_SECONDS
             while self.webhook.enabled and self._queue:
-                wait = self._queue[0][0] - self._clock.monotonic()
+                wait = max(self._queue[0][0], self._paused_until) - self._clock.monotonic()
                 if wait > 0:
                     pause = min(pause, wait)
                     break
@@ -148,8 +149,7 @@ class Delivery:
             if not self._error and self.webhook.enabled:
                 _log.warning("delivery to webhook %s failed and will be retried: %s", self.name, error)
             self._last_failure, self._error = now, error
-            # with jitter
-            pause = _RETRY_DELAYS_SECONDS[min(attempts, len(_RETRY_DELAYS_SECONDS) - 1)] * (1 + randbelow(100) / 1000)
+            pause = _BACKOFF.delay(attempts + 1)
             due = began + min(pause, remaining) if self.webhook is webhook else 0.0
             heappush(self._queue, (due, attempts + 1, key))
         else:
@@ -171,10 +171,12 @@ class Delivery:
         headers = webhook.headers(id_, int(self._clock.time()), body)
         try:
             response = await self._http.request(
-                "POST", webhook.url, headers=headers, body=body, timeout=_RESPONSE_TIMEOUT_SECONDS
+                "POST", webhook.url, headers=headers, body=body, timeout=_RESPONSE_TIMEOUT_SECONDS, retries=None
             )
         except TransportError as error:
             return f"no response: {error}"
+        if response.status >= 400 and (pause := retry_after_seconds(response.headers.get("Retry-After", ""))):
+            self._paused_until = self._clock.monotonic() + pause
         if response.status == _GONE:
             _log.warning("webhook %s was disabled, because its receiver returned 410 Gone", self.name)
             await self._disable()

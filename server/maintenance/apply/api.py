@@ -15,9 +15,10 @@ MAX_CONCURRENT_REQUESTS: Final = 16
 class ApiError(Exception):
     """The server returned an error. The message is the server's error text, without the request."""
 
-    def __init__(self, message: str, status: int) -> None:
+    def __init__(self, message: str, status: int, retry_after: str = "") -> None:
         super().__init__(message)
         self.status = status
+        self.retry_after = retry_after  # the header
 
     @property
     def is_unsupported(self) -> bool:

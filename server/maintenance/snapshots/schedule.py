@@ -15,6 +15,7 @@ from dataclasses import field, replace
 from time import perf_counter
 from typing import Any
 
+from ....framework.backoff import Backoff
 from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, InvalidRequest, existing
 from ....framework.metrics import Metrics, Value, value
@@ -37,7 +38,7 @@ from .target import INCOMPLETE_SUFFIX, LocalDirectory, Target, file_name, prune,
 _log = logging.getLogger("caveau.server.snapshots.schedule")
 
 CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/"
-_RETRY_INTERVAL_SECONDS = 300.0  # after a failure, unless the interval is shorter
+_BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
 
 
@@ -201,7 +202,7 @@ class Schedules:
             name, incomplete = await self._save_to_target(destination, name)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
-            due = started + min(schedule.interval, _RETRY_INTERVAL_SECONDS)
+            due = started + min(schedule.interval, _BACKOFF.delay(previous.errors + 1))
             return replace(
                 previous, due=due, started=started, ended=clock.time(), error=str(error), errors=previous.errors + 1
             )

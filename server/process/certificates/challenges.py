@@ -36,7 +36,8 @@ _DAY = datetime.timedelta(days=1)
 class ChallengeSolver:
     """Serves the ACME challenge responses for a listener's names. Create it with ``open``."""
 
-    def __init__(self, listener: Listener, *, http: bool) -> None:
+    def __init__(self, listener: Listener, kinds: list[str], *, http: bool) -> None:
+        self._kinds = kinds
         self._listener = listener
         self._http = http
         self._tls = not listener.config.tls_acme_disable_alpn_challenge
@@ -44,9 +45,12 @@ class ChallengeSolver:
 
     @classmethod
     @contextlib.asynccontextmanager
-    async def open(cls, listener: Listener) -> AsyncIterator[Self]:
-        """Serve challenge responses until the block exits. http-01 is skipped if its port cannot be opened."""
-        config, server, self = listener.config, None, cls(listener, http=False)
+    async def open(cls, listener: Listener, kinds: list[str]) -> AsyncIterator[Self]:
+        """Serve challenge responses until the block exits. http-01 is skipped if its port cannot be opened.
+
+        ``kinds`` has the challenge types in order of preference, and is reordered by ``demote``.
+        """
+        config, server, self = listener.config, None, cls(listener, kinds, http=False)
         if not config.tls_acme_disable_http_challenge:
             host, port = config.tls_acme_challenge_host or None, config.tls_acme_http_challenge_port
             try:
@@ -66,18 +70,24 @@ class ChallengeSolver:
 
         ``challenges`` maps each offered type to its token. Raises InvalidRequest if none of them can be served.
         """
-        if self._http and (token := challenges.get("http-01")):
-            self._key_authorizations[f"{_CHALLENGE_PATH}{token}"] = f"{token}.{thumbprint}"
-            return "http-01"
-        if self._tls and (token := challenges.get("tls-alpn-01")):
-            digest = hashlib.sha256(f"{token}.{thumbprint}".encode()).digest()
-            self._listener.acme_challenge_context = await asyncio.to_thread(_create_alpn_context, name, digest)
-            return "tls-alpn-01"
+        for kind in filter(challenges.get, self._kinds):
+            key_authorization = f"{challenges[kind]}.{thumbprint}"
+            if kind == "http-01" and self._http:
+                self._key_authorizations[f"{_CHALLENGE_PATH}{challenges[kind]}"] = key_authorization
+                return kind
+            if kind == "tls-alpn-01" and self._tls:
+                digest = hashlib.sha256(key_authorization.encode()).digest()
+                self._listener.acme_challenge_context = await asyncio.to_thread(_create_alpn_context, name, digest)
+                return kind
         raise InvalidRequest(
             f"cannot validate {name}: the ACME server offers {', '.join(challenges)}; http-01 requires "
             f"port {self._listener.config.tls_acme_http_challenge_port}, and tls-alpn-01 requires port "
             "443 to be routed to the listener"
         )
+
+    def demote(self, kind: str) -> None:
+        """Prefer another challenge type in the next order. A port that can be opened may still be unreachable."""
+        self._kinds.sort(key=lambda other: other == kind)
 
     async def _serve_http_challenge(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Serve one http-01 request with the key authorization for its path, or with 404."""

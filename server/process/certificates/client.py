@@ -15,22 +15,19 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from jwt import get_algorithm_by_name
 
+from ....framework.backoff import Backoff
 from ....framework.clients.http_client import DEFAULT_MAX_BODY_BYTES, HttpClient, TransportError, read_body
-from ....framework.errors import CaveauError
 from ....framework.formats.base64text import encode_urlsafe
 from ...config import ListenerConfig
 from .challenges import ChallengeSolver
+from .errors import AcmeError, AcmeUnreachable
 from .pair import CertificatePair, CertificateRequest
 
 _ALG = "ES256"
 _REQUEST_TIMEOUT_SECONDS = 60.0  # timeout of a request
 _POLL_TIMEOUT_SECONDS = 180.0  # for each order or authorization that is polled
-_POLL_INTERVAL_SECONDS = 1.0
+_POLL_BACKOFF = Backoff(1.0, 10.0)
 _MAX_NONCE_ATTEMPTS = 3  # each with a new nonce
-
-
-class AcmeError(CaveauError):
-    """The ACME server rejected the request, or did not respond."""
 
 
 class AcmeClient:
@@ -43,6 +40,7 @@ class AcmeClient:
         self._directory: dict[str, Any] = {}
         self._nonce = ""
         self._account = ""
+        self._retry_after = ""  # of the last response
 
     async def obtain(self, solver: ChallengeSolver) -> CertificatePair:
         """Order a certificate for the listener's names, solve the challenges and download it. Raises CaveauError on
@@ -89,7 +87,11 @@ class AcmeClient:
         tokens = {kind: challenge.get("token", "") for kind, challenge in offered.items()}
         kind = await solver.provision(tokens, authorization["identifier"]["value"], thumbprint)
         await self._post(offered[kind]["url"], {})
-        await self._poll(url, "pending")
+        try:
+            await self._poll(url, "pending")
+        except AcmeError as error:
+            solver.demote(kind)
+            raise AcmeError(f"{kind}: {error}", error.retry_after) from None
 
     async def _poll(self, url: str, pending_status: str) -> dict[str, Any]:
         """Poll ``url`` while its status is ``pending_status``, and return the final resource.
@@ -98,12 +100,13 @@ class AcmeClient:
         """
         try:
             async with asyncio.timeout(_POLL_TIMEOUT_SECONDS):
-                # it is elsewhere
-                while (resource := (await self._post(url))[1])["status"] == pending_status:  # noqa: ASYNC110
-                    await asyncio.sleep(_POLL_INTERVAL_SECONDS)
+                polls = 0
+                while (resource := (await self._post(url))[1])["status"] == pending_status:
+                    polls += 1
+                    await asyncio.sleep(_POLL_BACKOFF.delay(polls, self._retry_after))
         except TimeoutError:
             raise AcmeError(
-                f"timed out after {_POLL_TIMEOUT_SECONDS:.0f} seconds waiting for the ACME server"
+                f"timed out after {_POLL_TIMEOUT_SECONDS:.0f} seconds waiting for the ACME server", self._retry_after
             ) from None
         if resource["status"] != "valid":
             reasons = [item.get("error") for item in (resource, *resource.get("challenges", ()))]
@@ -141,14 +144,15 @@ class AcmeClient:
                 method, url, headers=headers, body=body, timeout=_REQUEST_TIMEOUT_SECONDS
             ) as response:
                 self._nonce = response.headers.get("Replay-Nonce", "")
+                self._retry_after = response.headers.get("Retry-After", "")
                 text = (await read_body(response, DEFAULT_MAX_BODY_BYTES)).decode()
         except TransportError as error:
-            raise AcmeError(f"{url}: {error}") from None
+            raise (AcmeError if self._directory else AcmeUnreachable)(f"{url}: {error}") from None
         content = orjson.loads(text) if response.content_type.endswith("json") and text else text
         if response.status >= 300:
             problem = {"type": f"status {response.status}", **(content if isinstance(content, dict) else {})}
             error_class = _BadNonce if str(problem.get("type")).endswith(":badNonce") else AcmeError
-            raise error_class(f"{url}: {_problem_reason(problem)}")
+            raise error_class(f"{url}: {_problem_reason(problem)}", self._retry_after)
         return response.headers.get("Location", ""), content
 
 

@@ -6,6 +6,7 @@ import asyncio
 import hashlib
 import logging
 import ssl
+from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Protocol
@@ -13,6 +14,7 @@ from typing import Protocol
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from ....framework.backoff import Backoff
 from ....framework.clients.http_client import HttpClient
 from ....framework.clock import Clock, rfc3339
 from ....framework.concurrency.tasks import wait_at_most
@@ -24,11 +26,15 @@ from ...config.acme import is_remote
 from ...http.listeners import Listener
 from ...namespaces.tenant import Tenant
 from . import mount
+from .errors import AcmeError, AcmeUnreachable
 from .pair import CertificatePair, write
 
 _log = logging.getLogger("caveau.server.certificates.renewer")
-_MIN_RETRY_SECONDS, _MAX_RETRY_SECONDS = 5.0, 6 * 3600.0  # bounds of the retry backoff
-_MAX_LOCAL_RETRY_SECONDS = 30.0  # for a local PKI mount
+_ORDER_BACKOFF = Backoff(60.0, 6 * 3600.0, factor=5)
+"""At most four orders in an hour. Let's Encrypt allows five failed validations (letsencrypt.org/docs/rate-limits)."""
+_UNREACHABLE_BACKOFF = Backoff(5.0, 600.0)  # the network or the CA may still be starting
+_MOUNT_BACKOFF = Backoff(5.0, 30.0)
+_RECHECK_SECONDS = 5.0  # after a renewal
 _CHECK_INTERVAL_SECONDS = 3600.0  # the file may have been replaced
 _LOCAL_CHECK_INTERVAL_SECONDS = 60.0  # the mount may have revoked the certificate or replaced its issuer
 
@@ -47,7 +53,8 @@ class CertificateRenewer:
 
     def __init__(self, server: _Server, listener: Listener, on_renewed: Callable[[], None], lock: asyncio.Lock) -> None:
         self._server, self._listener, self._on_renewed, self._lock = server, listener, on_renewed, lock
-        self._retry_delay = _MIN_RETRY_SECONDS
+        self._failures = Counter[Backoff]()
+        self._challenge_kinds = ["http-01", "tls-alpn-01"]
         self._last_error = self._excluded_names = ""
         self._reloaded = asyncio.Event()
 
@@ -62,7 +69,7 @@ class CertificateRenewer:
         """Reset the backoff and check immediately, because a configuration reload may have changed or fixed the
         names.
         """
-        self._retry_delay = _MIN_RETRY_SECONDS
+        self._failures.clear()
         self._reloaded.set()
 
     async def renew_if_due(self) -> float:
@@ -87,7 +94,7 @@ class CertificateRenewer:
             ):
                 return min(seconds_until_renewal, _CHECK_INTERVAL_SECONDS if remote else _LOCAL_CHECK_INTERVAL_SECONDS)
             async with self._lock:
-                pair = await _obtain_certificate(self._server.tenant, self._listener, names)
+                pair = await _obtain_certificate(self._server.tenant, self._listener, names, self._challenge_kinds)
             await asyncio.to_thread(write, config.tls_cert_file, pair.pem)
             await self._listener.reload()
         except (CaveauError, ConfigError, OSError) as error:
@@ -103,10 +110,11 @@ class CertificateRenewer:
                     "the issued certificate does not cover all of tls_acme_domains, or the system clock is wrong"
                 )
             )
-        self._retry_delay, self._last_error = _MIN_RETRY_SECONDS, ""
+        self._failures.clear()
+        self._last_error = ""
         expires_at = rfc3339(pair.certificate.not_valid_after_utc.timestamp())
         _log.info("%s has a certificate for %s until %s", self._listener.url, ", ".join(names), expires_at)
-        return _MIN_RETRY_SECONDS
+        return _RECHECK_SECONDS
 
     def _warn_excluded_names(self, names: str, directory: str) -> None:
         """Warn about names that the issuer's name constraints exclude, once per change."""
@@ -119,18 +127,20 @@ class CertificateRenewer:
         self._excluded_names = names
 
     def _record_failure(self, error: Exception) -> float:
-        """Log a failed attempt unless it repeats the last error. Returns the retry delay, and doubles the next one."""
+        """Log a failed attempt unless it repeats the last error. Returns the retry delay."""
         if str(error) != self._last_error:
             self._last_error = str(error)
             _log.warning("failed to obtain a new certificate for %s, will retry: %s", self._listener.url, error)
-        delay = self._retry_delay
-        self._retry_delay = min(
-            2 * delay, _MAX_RETRY_SECONDS if is_remote(self._listener.config) else _MAX_LOCAL_RETRY_SECONDS
-        )
-        return delay
+        backoff = _ORDER_BACKOFF if is_remote(self._listener.config) else _MOUNT_BACKOFF
+        if isinstance(error, AcmeUnreachable):
+            backoff = _UNREACHABLE_BACKOFF
+        self._failures[backoff] += 1
+        return backoff.delay(self._failures[backoff], error.retry_after if isinstance(error, AcmeError) else "")
 
 
-async def _obtain_certificate(tenant: Tenant | None, listener: Listener, names: Sequence[str]) -> CertificatePair:
+async def _obtain_certificate(
+    tenant: Tenant | None, listener: Listener, names: Sequence[str], challenge_kinds: list[str]
+) -> CertificatePair:
     """Obtain a new certificate from the PKI mount or the ACME server. Raises CaveauError or OSError on failure.
 
     ``names`` applies only to a mount; an ACME order always has all the configured names.
@@ -144,7 +154,7 @@ async def _obtain_certificate(tenant: Tenant | None, listener: Listener, names: 
     key = await asyncio.to_thread(_load_account_key, config)
     http = HttpClient(await asyncio.to_thread(_create_acme_tls_context, config))
     try:
-        async with ChallengeSolver.open(listener) as challenges:
+        async with ChallengeSolver.open(listener, challenge_kinds) as challenges:
             return await AcmeClient(http, config, key).obtain(challenges)
     finally:
         await http.close()

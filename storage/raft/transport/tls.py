@@ -14,6 +14,7 @@ import ssl
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, cast
 
+from ....framework.backoff import Backoff
 from ....framework.clients.dialing import connect_tls
 from ..interface import Server
 from .base import Receiver
@@ -26,7 +27,7 @@ ALPN = "caveau-raft/1"
 """The protocol that both sides announce in the handshake, because the same port can serve other protocols too."""
 
 _CONNECT_TIMEOUT_SECONDS = 5.0  # including the TLS handshake
-_MIN_BACKOFF_SECONDS, _MAX_BACKOFF_SECONDS = 0.1, 2.0
+_BACKOFF = Backoff(0.1, 2.0)
 _TCP_USER_TIMEOUT_MILLISECONDS = 10_000
 _MAX_SEND_BUFFER_BYTES = 8 << 20  # per peer
 _LENGTH_PREFIX_BYTES = 4
@@ -243,15 +244,15 @@ class TlsTransport:
 
     async def _dial(self, peer: str, address: str) -> None:
         """Reconnect to ``peer`` with exponential backoff whenever there is no connection, until cancelled."""
-        backoff = _MIN_BACKOFF_SECONDS
+        attempt = 1
         logged_rejection = ""
         while True:
             connections = self._connections.get(peer)
             if connections:
                 lost = connections[-1].lost
                 # With TLS 1.3, a peer that rejects this node's certificate closes the connection after the handshake.
-                await asyncio.sleep(backoff)
-                backoff = min(2 * backoff, _MAX_BACKOFF_SECONDS) if lost.done() else _MIN_BACKOFF_SECONDS
+                await asyncio.sleep(_BACKOFF.delay(attempt))
+                attempt = attempt + 1 if lost.done() else 1
                 await asyncio.wait([lost])
                 continue
             try:
@@ -264,8 +265,8 @@ class TlsTransport:
                         "failed to verify the certificate of node %s at %s: %s", peer, address, logged_rejection
                     )
             if peer not in self._connections:
-                await asyncio.sleep(backoff)
-                backoff = min(2 * backoff, _MAX_BACKOFF_SECONDS)
+                await asyncio.sleep(_BACKOFF.delay(attempt))
+                attempt += 1
 
     async def _connect(self, peer: str, address: str) -> None:
         """Make one attempt to connect to ``peer``, with a timeout that includes the TLS handshake."""

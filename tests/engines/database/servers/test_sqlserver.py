@@ -190,7 +190,7 @@ async def test_transaction_is_retried_after_a_deadlock(database, monkeypatch):
         return run(self, batch)
 
     monkeypatch.setattr(sqlserver.Session, "run", deadlocked)
-    monkeypatch.setattr(plugin, "_RETRY_DELAYS_SECONDS", (0.0, 0.0))
+    monkeypatch.setattr(plugin, "_BACKOFF", plugin.Backoff(0.0, 0.0))
     server = SqlServer(database.settings("encrypt=disable"))
     await server.create([CREATE], "someone", Credential("Password-1"), 0)
     assert await server.can_log_in("someone", "Password-1")

@@ -41,13 +41,14 @@ class Receiver:
     url: str = ""
     down: bool = False
     refused: int = 0
+    retry_after: str = "0"
     statuses: list[int] = field(default_factory=list)
     posted: asyncio.Queue[Posted] = field(default_factory=asyncio.Queue)
 
     async def receive(self, request: web.Request) -> web.Response:
         if self.down:
             self.refused += 1
-            return web.Response(status=503)
+            return web.Response(status=503, headers={"Retry-After": self.retry_after})
         self.posted.put_nowait(Posted(dict(request.headers), await request.read()))
         return web.Response(status=self.statuses.pop(0) if self.statuses else 204)
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from caveau.framework.clock import parse_rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
-from caveau.server.events.webhooks import delivery
 from caveau.server.events.webhooks.webhook import Webhook
 from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.cluster.fake import cluster
-from caveau.tests.server.events.webhooks.conftest import HOOK, write
+from caveau.tests.server.events.webhooks.conftest import HOOK, write, write_and_fail_delivery
 from caveau.tests.waiting import eventually
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
@@ -197,9 +197,13 @@ async def test_only_the_active_node_posts(receiver):
         assert standby.core.webhooks is None
 
 
-def test_retries_stop_after_a_day():
-    assert (
-        sum(delivery._RETRY_DELAYS_SECONDS)
-        < 86_400
-        <= sum(delivery._RETRY_DELAYS_SECONDS) + 2 * delivery._RETRY_DELAYS_SECONDS[-1]
-    )
+async def test_retry_after_pauses_all_events(server, receiver):
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"})
+    receiver.retry_after = "3600"
+    await write_and_fail_delivery(server, receiver, "a")
+    await write(server, "b")
+    assert parse_rfc3339((await server.call("read", HOOK)).data["next_attempt"]) > server.clock.time() + 3500
+    assert receiver.refused == 1
+    receiver.down = False
+    server.clock.advance(3601)
+    assert sorted(await receiver.paths(2)) == ["kv-v2/data/a", "kv-v2/data/b"]

@@ -204,7 +204,7 @@ async def test_a_failed_snapshot_is_reported_and_retried(server: Server, tmp_pat
     )
     assert current_status["last_good_snapshot"] == "2025-06-15T15:06:40Z"
     await asyncio.to_thread(out.unlink)
-    server.clock.advance(300)
+    server.clock.advance(600)
     await take_due_snapshots(server)
     current_status = await status(server)
     assert (current_status["consecutive_errors"], current_status["last_snapshot_error"]) == (0, "")

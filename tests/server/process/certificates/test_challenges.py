@@ -19,7 +19,7 @@ from caveau.server.process.certificates.challenges import ChallengeSolver
     ],
 )  # fmt: skip
 async def test_http_01(request_line, expected):
-    challenges = ChallengeSolver(Listener(ListenerConfig(address="127.0.0.1:0")), http=True)
+    challenges = ChallengeSolver(Listener(ListenerConfig(address="127.0.0.1:0")), ["http-01", "tls-alpn-01"], http=True)
     assert await challenges.provision({"http-01": "abc"}, "a.example", "print") == "http-01"
     async with await asyncio.start_server(challenges._serve_http_challenge, "127.0.0.1", 0) as server:
         reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())

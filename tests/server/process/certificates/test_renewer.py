@@ -188,7 +188,7 @@ async def test_a_name_outside_the_name_constraints_does_not_block_the_others(ser
 
 async def test_a_reload_cancels_the_backoff(server, tmp_path, monkeypatch):
     """Users who have changed the names or fixed a mistake should not have to wait for hours."""
-    monkeypatch.setattr("caveau.server.process.certificates.renewer._MIN_RETRY_SECONDS", 3600.0)
+    monkeypatch.setattr("caveau.server.process.certificates.renewer._RECHECK_SECONDS", 3600.0)
     await generate_root(server)
     settings, renewed = config(tmp_path), asyncio.Event()
     await asyncio.to_thread(load_or_create_pair, settings)
@@ -243,7 +243,7 @@ async def test_certificates_without_all_names_are_not_requested_in_a_tight_loop(
     settings = config(tmp_path)
     other = await mount.obtain(server.tenant, "pki", ["other.example"])
 
-    async def obtain(core, listener, names):
+    async def obtain(core, listener, names, challenge_kinds):
         return other
 
     monkeypatch.setattr("caveau.server.process.certificates.renewer._obtain_certificate", obtain)
@@ -275,7 +275,7 @@ async def test_unexpected_errors_do_not_stop_renewals(server, tmp_path, monkeypa
     settings = config(tmp_path)
     temporary = await asyncio.to_thread(load_or_create_pair, settings)
 
-    async def broken(core, listener, names):
+    async def broken(core, listener, names, challenge_kinds):
         raise AttributeError("'str' object has no attribute 'get'")
 
     async with serving(settings) as listener:
