@@ -43,11 +43,9 @@ class Sweeper:
         await tasks.cancel_and_wait(self.task)
 
     async def _run(self, work: Callable[[], Awaitable[int]]) -> None:
-        """Run a tidy operation, and log how many entries it removed or that it failed."""
+        """Run a tidy operation, and log how many entries it removed."""
         mount_point = self._context.mount_point
-        try:
+        job = self._context.job("tidy", "cleanup")
+        with job.attempt(f"failed to tidy some {self._description} of {mount_point}; the server will retry"):
             removed = await work()
-        except Exception:
-            _log.exception("failed to tidy some %s of %s; the server will retry", self._description, mount_point)
-        else:
             _log.info("tidied %d %s of %s", removed, self._description, mount_point)

@@ -64,10 +64,8 @@ class EventuallyConsistent(Engine):
             await super().recover(Request("recover", "", storage, id=intent.id), intent)
         except CaveauError as error:
             if self.clock.time() < intent.time + _MAX_RETRY_SECONDS:
-                _log.warning(
-                    "%s failed to clean up after an interrupted request and will retry: %s",
-                    self.context.mount_point,
-                    error,
+                self.context.job(id).fail(
+                    f"{self.context.mount_point} failed to clean up after an interrupted request and will retry", error
                 )
                 self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
                 return

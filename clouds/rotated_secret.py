@@ -7,7 +7,6 @@ deleted.
 
 from __future__ import annotations
 
-import logging
 from abc import abstractmethod
 from collections.abc import Mapping
 from dataclasses import replace
@@ -20,8 +19,6 @@ from ..framework.messages import Intent
 from ..framework.storage import ReadView, View
 from ..framework.toolkit.schedules import AutomatedRotation
 from ..framework.toolkit.stored_config import KEY, StoredConfig
-
-_log = logging.getLogger(__name__)
 
 _ROTATION_TIMER, _PENDING_KEY = "rotation", "pending"  # Timer IDs, which the server passes to ``due``.
 _RETRY_SECONDS = 60.0  # Delay before a new secret is first tried, and between retries.
@@ -110,12 +107,14 @@ class RotatedSecret(StoredConfig[S]):
             await self._complete_rotation(storage, id)
 
     async def _rotate_if_due(self, storage: View) -> None:
-        """Rotate the root credentials if they are due. On failure, log a warning and schedule a retry."""
+        """Rotate the root credentials if they are due. On failure, report it and schedule a retry."""
         try:
             if await self.system.transact(self._is_due):
                 await self.rotate_secret()
         except CaveauError as error:
-            _log.warning("%s could not rotate its root credentials: %s", self.context.mount_point, error)
+            self.context.job(_ROTATION_TIMER).fail(
+                f"{self.context.mount_point} could not rotate its root credentials", error
+            )
             self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, _ROTATION_TIMER)
 
     async def _is_due(self, view: View) -> bool:
@@ -126,8 +125,10 @@ class RotatedSecret(StoredConfig[S]):
         if config is None or not config.due or not self.clock.is_due(config.due):
             return False
         if config.missed_window(config.due, now):
-            _log.warning("%s missed the window to rotate its root credentials", self.context.mount_point)
             self.store_config(view, config, self._advance_schedule(config))
+            self.context.job(_ROTATION_TIMER, "rotation_missed").fail(
+                f"{self.context.mount_point} missed the window to rotate its root credentials"
+            )
             return False
         return True
 
@@ -145,7 +146,7 @@ class RotatedSecret(StoredConfig[S]):
             try:
                 await self.delete_old_secret(changed, pending)
             except InvalidRequest as error:
-                _log.warning("%s still uses its old root credentials: %s", self.context.mount_point, error)
+                self.context.job(id).fail(f"{self.context.mount_point} still uses its old root credentials", error)
                 self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, id)
                 return
             storage.put(KEY, changed.dump())

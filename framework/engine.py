@@ -25,6 +25,7 @@ from .leases import LeaseKind, kinds
 from .messages import Auth, Client, Intent, Lease, Request, Response, WrapInfo
 from .metrics import Value
 from .params import Params
+from .problems import Job, Problems
 from .records import dataclass
 from .repair import RepairRules
 from .routes import METHODS, Declaration, Route, captures
@@ -170,9 +171,17 @@ class Context:
     server_credentials: bool = False  # whether the mount may use the server's own; see clouds/server_credentials.py
     files: ServerFiles = NO_FILES  # the server files that its settings may refer to
     active: bool = True  # whether this server may write, unlike a standby
+    problems: Problems = field(default_factory=Problems)
 
     def __post_init__(self) -> None:
         self.clock = as_clock(self.clock)
+
+    def job(self, name: str, kind: str = "scheduled_job") -> Job:
+        """Return the entry in the server's list of problems for the mount's background work ``name``.
+
+        If ``name`` is the ID that ``Engine.due`` was called with, the next call that reports no failure clears it.
+        """
+        return self.problems.job(kind, f"{self.namespace}{self.mount_point}{name}")
 
 
 class Engine:

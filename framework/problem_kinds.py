@@ -12,11 +12,12 @@ class ProblemKind(NamedTuple):
     """The field of ``sys/health`` and ``sys/seal-status`` that is true while there is such a problem."""
     metric: str = ""
     """The name of a gauge that counts only this kind."""
-    active_only: bool = False
-    """Whether only the active node does the work, so that a node forgets the problem when it is no longer active."""
+    ends_with_role: bool = False
+    """Whether the work stops when the node is sealed or changes its role, so that the node forgets the problem."""
 
 
 _VERIFY = "Run `caveau operator verify` to see how to fix it."
+_RETRIED = "Fix the cause. The server retries automatically."
 
 KINDS: Final[dict[str, ProblemKind]] = {
     # Each kind of storage/health.py is here with the prefix "storage_".
@@ -36,6 +37,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Fix the target, and save the snapshot schedule again to retry immediately.",
         "backup_failing",
         "storage.backups_failing",
+        ends_with_role=True,
     ),
     # Other storage problems
     "storage_incomplete": ProblemKind("Stored data is missing", _VERIFY, "storage_damaged", "storage.damaged_entries"),
@@ -54,4 +56,74 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Correct the system time. If it is right, run `caveau write -f sys/clock/confirm`.",
         "time_in_doubt",
     ),
+    "seal": ProblemKind("A seal is failing", "Restore access to the seal's key before you restart the server."),
+    "seal_token": ProblemKind(
+        "A seal's token is not being renewed", "Check the transit server, or give the seal a new token."
+    ),
+    "unseal": ProblemKind("The server cannot unseal itself", _RETRIED),
+    "audit": ProblemKind(
+        "An audit device is failing", "Fix its destination. Requests fail while no audit device can record them."
+    ),
+    "log_rotation": ProblemKind("A log file keeps growing", "Let the server create and rename files in its directory."),
+    "reload": ProblemKind("The configuration was not reloaded", "Fix the cause, and reload the server again."),
+    "certificate_renewal": ProblemKind(
+        "A TLS certificate could not be obtained", "Fix the cause, and reload the server to retry immediately."
+    ),
+    "certificate_files": ProblemKind(
+        "A new TLS certificate could not be loaded", "Install a matching certificate and key, and reload the server."
+    ),
+    "certificate_expiry": ProblemKind("A TLS certificate expires", "Replace the certificate, and reload the server."),
+    "cluster": ProblemKind("This node cannot take its part in the cluster", _RETRIED),
+    "worker": ProblemKind(
+        "A worker process is not running", "Restart the server if the worker does not come back.", ends_with_role=True
+    ),
+    "maintenance": ProblemKind("Routine maintenance is failing", _RETRIED),
+    # The work of the node's current role
+    "standby": ProblemKind("This standby cannot follow the active node", _RETRIED, ends_with_role=True),
+    "cluster_member": ProblemKind(
+        "A cluster member is unhealthy",
+        "Start and unseal the node. If it is lost, run `caveau operator raft remove-peer`.",
+        ends_with_role=True,
+    ),
+    "ca_expiry": ProblemKind(
+        "A CA certificate expires", "Renew the CA, or make another issuer the default.", ends_with_role=True
+    ),
+    "ca_trust": ProblemKind(
+        "Devices need the renewed CA certificate", "Install it on each device.", ends_with_role=True
+    ),
+    "mount": ProblemKind(
+        "A mount is out of service",
+        "Fix the cause, and then reload the plugin or restart the server.",
+        ends_with_role=True,
+    ),
+    "plugin": ProblemKind("A plugin's background work is failing", _RETRIED, ends_with_role=True),
+    "scheduled_job": ProblemKind("A rotation or another scheduled job is failing", _RETRIED, ends_with_role=True),
+    "rotation_missed": ProblemKind(
+        "A rotation was skipped", "Rotate the credential manually, or wait for the next window.", ends_with_role=True
+    ),
+    "revocation": ProblemKind(
+        "An expired credential is still valid",
+        "Fix the mount's connection, and run `caveau lease revoke -sync` with the lease ID.",
+        ends_with_role=True,
+    ),
+    "irrevocable_leases": ProblemKind(
+        "Leases are irrevocable",
+        "List them with `caveau read sys/leases type=irrevocable`, fix the cause, and revoke them.",
+    ),
+    "recovery": ProblemKind(
+        "An interrupted operation could not be undone",
+        "Fix the mount's connection. To abandon the operation, run `caveau delete` with this path.",
+        ends_with_role=True,
+    ),
+    "expiry": ProblemKind("Expired objects are not being processed", _RETRIED, ends_with_role=True),
+    "cleanup": ProblemKind(
+        "Obsolete data could not be deleted",
+        "Fix the cause. Unless the server retries automatically, repeat the operation.",
+        ends_with_role=True,
+    ),
+    "statistics": ProblemKind("Usage statistics are incomplete", _RETRIED, ends_with_role=True),
+    "webhook": ProblemKind(
+        "A webhook is not receiving events", "Fix the receiver, and save the webhook again to retry immediately."
+    ),
+    "apply": ProblemKind("Configuration files could not be applied", "Correct the files. The server reads them again."),
 }

@@ -1,6 +1,6 @@
 """The list of one node's current problems: everything that fails in the background, or is about to expire.
 
-A job wraps each run in ``attempt``, or calls ``report`` and ``clear``. If a component already keeps the state that
+Background work reports the outcome of each run to its ``Job``. If a component already keeps the state that
 shows a problem, ``derive`` reads it from there. The list is kept only in memory, because the disk may be what is
 failing. Use it only on the thread of the event loop.
 """
@@ -90,17 +90,15 @@ class Problems:
         for subject, cause in causes.items():
             self.report(kind, subject, cause, log=log)
 
-    @contextmanager
-    def attempt(self, kind: str, subject: str, failure: str) -> Iterator[None]:
-        """Suppress any error of the block and report it, prefixed with ``failure``. Success clears the problem."""
-        try:
-            yield
-        except Exception as error:
-            cause = f"{failure}: {str(error) or type(error).__name__}"
-            self.report(kind, subject, cause, traceback=not isinstance(error, CaveauError))
-            forget_traceback(error)
-        else:
-            self.clear(kind, subject)
+    def clear_under(self, path: str) -> None:
+        """Clear the problems of the work for a mount or namespace that no longer exists at ``path``."""
+        for kind, problems in list(self._by_kind.items()):
+            if KINDS[kind].ends_with_role:
+                for subject in [subject for subject in problems if subject.startswith(path)]:
+                    self.clear(kind, subject)
+
+    def job(self, kind: str, subject: str = "") -> Job:
+        return Job(self, kind, subject)
 
     def derive(self, kind: str, source: Source, *, log: bool = False) -> None:
         """Take all problems of a kind from ``source``, whenever the list is read and every few seconds."""
@@ -112,9 +110,9 @@ class Problems:
             if (causes := source()) or self._by_kind.get(kind):
                 self.replace(kind, causes, log=log)
 
-    def forget_active_work(self) -> None:
+    def forget_role(self) -> None:
         """Drop the problems of work that this node no longer does. Subscribers are not told, as nothing is resolved."""
-        self._by_kind = {kind: problems for kind, problems in self._by_kind.items() if not KINDS[kind].active_only}
+        self._by_kind = {kind: problems for kind, problems in self._by_kind.items() if not KINDS[kind].ends_with_role}
 
     def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:
         """Call ``subscriber`` after each later change, and return a function that cancels the subscription.
@@ -131,3 +129,39 @@ class Problems:
                 subscriber(problem, present)
             except Exception:
                 _log.exception("a subscriber to the list of problems failed")
+
+
+class Job(NamedTuple):
+    """Where one piece of background work reports its outcome."""
+
+    problems: Problems
+    kind: str
+    subject: str
+
+    @property
+    def problem(self) -> Problem | None:
+        """The current problem. Every call of ``fail`` replaces it with a new object."""
+        return self.problems.of_kind(self.kind).get(self.subject)
+
+    def fail(self, cause: str, error: Exception | None = None) -> None:
+        """Report and log a failure. Pass ``error`` only from the ``except`` block that handles it."""
+        is_bug = error is not None and not isinstance(error, CaveauError | OSError)
+        if is_bug:  # Its message could contain anything, and events carry the cause to other machines.
+            cause = f"{cause}: unexpected {type(error).__name__}; see the server's log"
+        elif error is not None:
+            cause = f"{cause}: {str(error) or type(error).__name__}"
+        self.problems.report(self.kind, self.subject, cause, traceback=is_bug)
+
+    def clear(self) -> None:
+        self.problems.clear(self.kind, self.subject)
+
+    @contextmanager
+    def attempt(self, failure: str) -> Iterator[None]:
+        """Suppress any error of the block and report it, prefixed with ``failure``. Success clears the problem."""
+        try:
+            yield
+        except Exception as error:
+            self.fail(failure, error)
+            forget_traceback(error)
+        else:
+            self.clear()

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Callable, Mapping
 from contextlib import nullcontext, suppress
 from dataclasses import replace
@@ -38,7 +37,6 @@ _RESTART_DELAY_SECONDS = 1.0
 _CLEANUP_TIMEOUT_SECONDS = 5.0
 _ANY_PATH = "{path:path}"
 _NO_STORAGE = cast(View, None)  # for requests of the server itself; the plugin reaches storage through PluginStorage
-_log = logging.getLogger(__name__)
 
 
 def engine_factory(spec: PluginSpec, pool: ProcessPool) -> Callable[[Context], Engine]:
@@ -236,12 +234,11 @@ class PluginEngine(HostedEngine):
             self._background_start = self._tasks.spawn(self._try_to_start(), "start a plugin after the unseal")
 
     async def _try_to_start(self) -> None:
-        """Try once to start the plugin. On failure, log the error if it is new, and wait before returning."""
+        """Try once to start the plugin. On failure, report the error, and wait before returning."""
         try:
             await self._instance.start()
         except CaveauError as error:
-            if str(error) != self._start_error:
-                _log.error("the mount %s failed to start: %s", self.context.mount_point, error)
+            self.context.job("", "mount").fail(f"the mount {self.context.mount_point} failed to start", error)
             self._start_error = str(error)
             self._start_attempted.set()
             await asyncio.sleep(_RESTART_DELAY_SECONDS)  # no other attempt starts while this task runs
@@ -263,7 +260,7 @@ class PluginEngine(HostedEngine):
         self._has_run = True
 
     async def _initialize(self) -> None:
-        """Call the plugin's ``Initialize``. A failure is only logged, unless the plugin has exited.
+        """Call the plugin's ``Initialize``. A failure is only reported, unless the plugin has exited.
 
         The cause is often the mount's own configuration, such as the address of a server that no longer exists. The
         mount has to keep serving requests so that an operator can correct it. ``_run_periodic_tasks`` tries again.
@@ -279,8 +276,12 @@ class PluginEngine(HostedEngine):
                 raise
             failure = str(error)
         self._initialized = failure is None
-        if failure is not None:
-            _log.error("the plugin at %s failed to initialize; will retry: %s", self.context.mount_point, failure)
+        self.context.job("", "mount").clear()  # the plugin has started
+        job = self.context.job("initialize", "plugin")
+        if failure is None:
+            job.clear()
+        else:
+            job.fail(f"the plugin at {self.context.mount_point} failed to initialize; will retry: {failure}")
 
     async def _run_periodic_tasks(self) -> None:
         """Send a rollback request every minute, as Vault does. Plugins also do their own periodic work in it."""
@@ -294,8 +295,9 @@ class PluginEngine(HostedEngine):
             await self._roll_back()
 
     async def _roll_back(self, *, immediate: bool = False, during_setup: bool = False) -> None:
-        """Let the plugin undo the unfinished work in its write-ahead log. Failures are logged. Without ``immediate``,
+        """Let the plugin undo the unfinished work in its write-ahead log. Failures are reported. Without ``immediate``,
         it skips recent entries, whose requests may still be running."""
+        job = self.context.job("rollback", "plugin")
         req = Request("rollback", "", _NO_STORAGE, {"immediate": True} if immediate else {})
         call = self._instance.call_running if during_setup else self._instance.call
         try:
@@ -304,7 +306,9 @@ class PluginEngine(HostedEngine):
         except UnsupportedOperation:  # the plugin has no write-ahead log
             pass
         except CaveauError as error:
-            _log.warning("the plugin at %s failed to roll back unfinished work: %s", self.context.mount_point, error)
+            job.fail(f"the plugin at {self.context.mount_point} failed to roll back unfinished work", error)
+            return
+        job.clear()
 
     async def _stop_instance(self) -> None:
         """Wait a limited time for in-flight requests, call the plugin's cleanup, and stop the instance."""
@@ -331,7 +335,9 @@ class RevokeOnlyEngine(PluginEngine):
 
     async def resume(self, storage: View) -> None:
         if self.context.active:
-            _log.error("the mount %s is out of service: %s", self.context.mount_point, self._denial)
+            self.context.job("", "mount").fail(
+                f"the mount {self.context.mount_point} is out of service: {self._denial}"
+            )
 
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         raise Unavailable(self._denial)

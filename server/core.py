@@ -149,7 +149,6 @@ class Core:
         self.timekeeper = Timekeeper(self.clock)
         self.storage_health = self.seal.barrier.health
         self.problems = self.storage_health.problems
-        self.problems.now = self.clock.time
         self.lost_writes = LostWrites(location_of(physical), self.storage_health)
         self.metrics = Metrics()
         self.tenant: Tenant | None = None  # of the root namespace
@@ -412,6 +411,7 @@ class Core:
         if self.role.can_forward:
             await self.seal.barrier.reload()  # changes since the last read are not reported again
         self.lockout = Lockout(self.config.user_lockout, self.clock)
+        self.problems.forget_role()
         try:
             await self.timekeeper.open(store, active=active)
             await namespaces.open()
@@ -453,6 +453,8 @@ class Core:
             self.anomalies.start(store, active=active)
         if old is not None:
             await old.close(NotActive)
+        if not active:
+            self.problems.forget_role()  # what the old jobs reported while they were stopping
 
     async def _pre_seal(self) -> None:
         """Release the unsealed state before the barrier is sealed."""
@@ -477,6 +479,7 @@ class Core:
         if namespaces is not None:
             began = perf_counter()
             await namespaces.close()
+            self.problems.forget_role()
             await self.audit.close()
             if namespaces.active:
                 with contextlib.suppress(Unavailable, StoreError):

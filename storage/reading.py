@@ -45,6 +45,7 @@ class DurableView:
         self._physical = physical
         self._cipher = cipher
         self.health = health_of(physical)
+        self.problems = self.health.problems
         # A snapshot can be read with the server's barrier, but its damage is not the server's.
         self._barrier = cipher if isinstance(cipher, Barrier) and cipher.physical is physical else None
         self._file_store = physical if isinstance(physical, HasDataFile) else None

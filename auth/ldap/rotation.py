@@ -39,7 +39,9 @@ class LdapLogins(LoginRoutes):
                 await self._rotate()
                 _log.info("%s: bindpass was rotated on schedule", self.context.mount_point)
         except CaveauError as error:
-            _log.warning("%s: rotating bindpass failed and will be retried: %s", self.context.mount_point, error)
+            self.context.job(id).fail(
+                f"{self.context.mount_point}: rotating bindpass failed and will be retried", error
+            )
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, ROTATION_TASK_ID)
 
     async def _is_due(self, storage: View) -> bool:
@@ -50,8 +52,10 @@ class LdapLogins(LoginRoutes):
         if config is None or not config.due or not self.clock.is_due(config.due):
             return False
         if config.schedule.missed_window(config.due, now):
-            _log.warning("%s: the rotation window for bindpass was missed", self.context.mount_point)
             self.store_config(storage, config, replace(config, due=config.schedule.next_rotation(now)))
+            self.context.job(ROTATION_TASK_ID, "rotation_missed").fail(
+                f"{self.context.mount_point}: the rotation window for bindpass was missed"
+            )
             return False
         return True
 

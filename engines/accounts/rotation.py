@@ -68,7 +68,7 @@ class AccountEngine(Engine):
         try:
             await self.rotators[kind].rotate_if_due(name)
         except CaveauError as error:
-            _log.warning("rotating the %s password of %s failed and will be retried: %s", kind, name, error)
+            self.context.job(id).fail(f"rotating the {kind} password of {name} failed and will be retried", error)
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
 
@@ -203,8 +203,10 @@ class PasswordRotator(ABC, Generic[R]):
             if record is None or is_not_due(record):
                 return False
             if record.missed_window(record.due, now):
-                _log.warning("the window to rotate the %s password of %s was missed", self.kind, name)
                 self.store_and_schedule(view, name, record, replace(record, due=record.next_rotation(now)))
+                self.engine.context.job(self._schedule_id(name), "rotation_missed").fail(
+                    f"the window to rotate the {self.kind} password of {name} was missed"
+                )
                 return False
             return True
 

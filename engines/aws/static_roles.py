@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 from dataclasses import field, replace
 from functools import partial
 from typing import Annotated, Any
@@ -25,7 +24,6 @@ from ..failures import notify_on_failure
 from ..stored_roles import RoleName
 from .config import ConfigRoutes, RootConfig
 
-_log = logging.getLogger(__name__)
 _SCHEDULE_PREFIX = "static/"
 _ROTATE_EVENT = "aws/rotate"
 _RETRY_INTERVAL_SECONDS = 60.0
@@ -171,7 +169,7 @@ class StaticRoleRoutes(ConfigRoutes):
                 if role is not None:
                     await self._rotate_key(name, role)
         except CaveauError as error:
-            _log.warning("failed to rotate the access key of the static role %s: %s", name, error)
+            self.context.job(id).fail(f"failed to rotate the access key of the static role {name}", error)
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
     async def _due_role(self, view: View, name: str) -> StaticRole | None:
@@ -182,8 +180,10 @@ class StaticRoleRoutes(ConfigRoutes):
         if role is None or not self.clock.is_due(role.due):
             return None
         if role.missed_window(role.due, now):
-            _log.warning("the window to rotate the access key of the static role %s was missed", name)
             await self.store_static_role(view, name, role, replace(role, due=role.next_rotation(now)))
+            self.context.job(_SCHEDULE_PREFIX + name, "rotation_missed").fail(
+                f"the window to rotate the access key of the static role {name} was missed"
+            )
             return None
         return role
 

@@ -6,7 +6,6 @@ Azure. When the current one expires, it is removed and another one is created.
 
 from __future__ import annotations
 
-import logging
 from dataclasses import replace
 from typing import Annotated, Any
 
@@ -23,7 +22,6 @@ from .config import Config
 from .credentials import CredentialRoutes
 from .static_role import StaticRole, StaticSecret
 
-_log = logging.getLogger(__name__)
 _SCHEDULE_PREFIX = "static/"
 _ROTATE_EVENT = "azure/rotate"
 _RETRY_INTERVAL_SECONDS = 60.0
@@ -219,7 +217,7 @@ class StaticRoleRoutes(CredentialRoutes):
                     self._notify_rotation(name)
                 await self._reconcile_secrets(name, role)
         except CaveauError as error:
-            _log.warning("failed to rotate the secret of the static role %s: %s", name, error)
+            self.context.job(id).fail(f"failed to rotate the secret of the static role {name}", error)
             self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
 
 

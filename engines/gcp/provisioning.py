@@ -85,7 +85,8 @@ class Provisioning(KeyRoutes):
             for old in account.key_ids[1:]:
                 await delete_key(google, account.path, old)
                 await self.delete_key_records(storage, account.email, old)
-        except InvalidRequest:
+        except InvalidRequest as error:
+            self.context.job(id).fail(f"the old keys of {account.email} could not be deleted yet", error)
             self.system.schedule(storage, self.clock.time() + KEY_PROPAGATION_SECONDS, id)
             return
         current = await self.account(storage, id)

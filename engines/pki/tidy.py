@@ -244,7 +244,7 @@ class TidyRoutes(CrlStore):
 
     async def _run_tidy(self, run: TidyRun, *, auto: bool) -> None:
         """Perform the tidy operations enabled in ``run.settings``, and record the outcome in ``run``."""
-        settings = run.settings
+        settings, job = run.settings, self.context.job("tidy", "cleanup")
         try:
             if settings["tidy_cert_store"] or settings["tidy_invalid_certs"]:
                 await self._tidy_prefix(run, CERTIFICATES, self._tidy_certificate)
@@ -255,11 +255,12 @@ class TidyRoutes(CrlStore):
             if settings["tidy_acme"]:
                 await self.tidy_acme(run)
             run.state = "Finished"
+            job.clear()
         except asyncio.CancelledError:
             run.state = "Cancelled"
         except Exception as error:
             run.state, run.error = "Error", str(error)
-            _log.exception("failed to complete the tidy of %s", self.context.mount_point)
+            job.fail(f"failed to complete the tidy of {self.context.mount_point}", error)
         run.message, run.finished = None, self.clock.time()
         if auto:
             self._last_auto_tidy_time = run.finished

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from itertools import count
@@ -11,9 +10,8 @@ from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 from ..backoff import Backoff
-from ..errors import CaveauError, forget_traceback
-
-_log = logging.getLogger("caveau.framework.tasks")
+from ..errors import forget_traceback
+from ..problems import Job, Problems
 
 T = TypeVar("T")
 
@@ -47,25 +45,24 @@ async def wait_at_most(seconds: float | None, event: asyncio.Event) -> None:
 
 
 async def retry_until_success(
-    work: Callable[[], Awaitable[object]], problem: str, pause: float, max_pause: float = 0.0
+    work: Callable[[], Awaitable[object]], problem: str, pause: float, max_pause: float = 0.0, *, job: Job | None = None
 ) -> None:
-    """Retry ``work`` until it succeeds, whatever it raises. Each different error is logged, prefixed with ``problem``.
+    """Retry ``work`` until it succeeds, whatever it raises. Errors go to ``job``, prefixed with ``problem``.
 
     The backoff starts at ``pause`` seconds, and doubles up to ``max_pause``.
     """
-    last_error = ""
-    for failures in count(1):
-        try:
-            await work()
-            return
-        except Exception as error:
-            if str(error) != last_error:
-                last_error = str(error)
-                _log.warning(
-                    "%s; this will be retried: %s", problem, last_error, exc_info=not isinstance(error, CaveauError)
-                )
-            forget_traceback(error)
-        await asyncio.sleep(Backoff(pause, max_pause).delay(failures))
+    job = job or Problems().job("maintenance")  # outside a server, errors are only logged
+    try:
+        for failures in count(1):
+            try:
+                await work()
+                return
+            except Exception as error:
+                job.fail(f"{problem}; this will be retried", error)
+                forget_traceback(error)
+            await asyncio.sleep(Backoff(pause, max_pause).delay(failures))
+    finally:
+        job.clear()  # also if the work was cancelled, because it is no longer needed
 
 
 class SharedFuture(asyncio.Future[T]):

@@ -39,6 +39,7 @@ class FileDevice:
         self._path, self._mode = path, mode
         self._name = str(path)  # cached because the conversion takes time, and each group needs it
         self._rotate_bytes, self._rotate_seconds, self._keep = rotate_bytes, rotate_seconds, keep
+        self.rotation_error = ""
         self._fd = -1
         self._identity = (0, 0)
         self._size = 0
@@ -157,8 +158,10 @@ class FileDevice:
             path.rename(path.with_name(f"{path.stem}-{system_time_ns()}{path.suffix}"))
         except OSError as error:  # an oversized file is better than failing requests
             _log.error("failed to rotate audit log %s, so it will keep growing: %s", path, error.strerror)
+            self.rotation_error = f"failed to rotate {path}: {error.strerror}"
             self._size, self._opened_at = 0, time.monotonic()
             return
+        self.rotation_error = ""
         self.start_networking()
         if self._keep:
             for old in rotated_files(path)[: -self._keep]:

@@ -71,7 +71,7 @@ class Timekeeper:
         """Watch the clock in the background. Call this on the active node."""
         if self._clock is not None:
             self._store = store
-            self._task = asyncio.create_task(self._run(reschedule), name="timekeeper")
+            self._task = asyncio.create_task(self._run(store, reschedule), name="timekeeper")
 
     async def stop(self) -> None:
         """Stop watching, and update an old record, so that the next start does not mistake idleness for downtime."""
@@ -103,11 +103,12 @@ class Timekeeper:
         if max(changes) >= JUMP_SECONDS:
             await self._save(clock)
 
-    async def _run(self, reschedule: Reschedule) -> None:
+    async def _run(self, store: Store, reschedule: Reschedule) -> None:
+        job = store.problems.job("maintenance", "clock")
         while True:
             await asyncio.sleep(_TICK_SECONDS)
             tick = partial(self.tick, reschedule)
-            await tasks.retry_until_success(tick, "a jump of the clock could not be recorded", _TICK_SECONDS)
+            await tasks.retry_until_success(tick, "a jump of the clock could not be recorded", _TICK_SECONDS, job=job)
 
     async def _save(self, clock: ServerClock) -> None:
         async def save(txn: Transaction) -> None:

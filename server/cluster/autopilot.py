@@ -156,6 +156,16 @@ class Autopilot:
             del self._first_seen[removed], self._health_since[removed]
         return health
 
+    def failures(self) -> dict[str, str]:
+        """Return what is wrong with each member that has been unhealthy for longer than a restart takes."""
+        now, failures = self._cluster.clock.monotonic(), {}
+        for member in self._last_health:
+            if not member.healthy and now - member.stable_since >= _MIN_DEAD_SECONDS:
+                state = "is lagging behind" if member.connected else "is unreachable"
+                state = "has damaged storage" if member.storage_damaged else state
+                failures[member.server.id] = f"node {member.server.id} at {member.server.address} {state}"
+        return failures
+
     async def tick(self) -> None:
         """Promote or remove one member at most, because each change affects whether the next is safe."""
         if not self._cluster.engine.is_leader:

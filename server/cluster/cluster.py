@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
 
@@ -14,7 +13,9 @@ from ...framework.clock import Clock
 from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, Unavailable
 from ...framework.metrics import Metrics
+from ...framework.problems import Problems
 from ...storage.barrier import Barrier
+from ...storage.health import health_of
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import MembershipRefused, NotLeader, Server
 from ...storage.raft.transport.tls import ALPN
@@ -31,8 +32,6 @@ from .node import ClusterNode
 from .peer_unseal import PeerUnseal, delete_peer_credentials
 from .rotation import CaRotation
 from .store import ClusterStore
-
-_log = logging.getLogger(__name__)
 
 _TICK_SECONDS = 1.0
 _NO_QUORUM_WARNING_TICKS = 10  # when a cluster starts, its nodes need a moment to find each other
@@ -253,19 +252,25 @@ class Cluster(ClusterNode):
             outdated or not credentials.not_before <= self.clock.time() < credentials.not_after - RENEW_BEFORE_SECONDS
         )
 
+    @property
+    def _problems(self) -> Problems:
+        return health_of(self.store).problems
+
     def _warn_if_no_quorum(self) -> None:
-        """Log the unreachable voters once if quorum has been lost for a while. Without a leader, the API cannot list
+        """Report the unreachable voters if quorum has been lost for a while. Without a leader, the API cannot list
         the members.
         """
         missing = self.missing_voters()
         self._ticks_without_quorum = self._ticks_without_quorum + 1 if missing else 0
-        if self._ticks_without_quorum == _NO_QUORUM_WARNING_TICKS:
-            _log.warning(
-                "the cluster has no active node because this node cannot reach %s: start and unseal "
-                "those nodes. If they are permanently lost, see docs/backup.md to recover from lost "
-                "quorum",
-                ", ".join(f"{server.id} at {server.address}" for server in missing),
+        job = self._problems.job("cluster", "quorum")
+        if self._ticks_without_quorum >= _NO_QUORUM_WARNING_TICKS:
+            names = ", ".join(f"{server.id} at {server.address}" for server in missing)
+            job.fail(
+                f"the cluster has no active node because this node cannot reach {names}: start and unseal "
+                "those nodes. If they are permanently lost, see docs/backup.md to recover from lost quorum"
             )
+        else:
+            job.clear()
 
     async def run_maintenance(self) -> None:
         """Run one round of maintenance: renew this node's certificate and, on the leader, rotate the CA, update its
@@ -280,18 +285,15 @@ class Cluster(ClusterNode):
             if member is not None and self.address and member.address != self.address:
                 await self.engine.add(Server(self.node, self.address))
             await self.autopilot.tick()
+            self._problems.replace("cluster_member", self.autopilot.failures())
             self.metrics.collect()
 
     async def _maintenance_loop(self) -> None:
-        """Run maintenance every second until cancelled, and log failures."""
+        """Run maintenance every second until cancelled."""
         while True:
             await asyncio.sleep(_TICK_SECONDS)
-            try:
+            with self._problems.job("cluster", "maintenance").attempt("cluster maintenance failed and will be retried"):
                 await self.run_maintenance()
-            except CaveauError as error:
-                _log.info("cluster maintenance failed and will be retried: %s", error)
-            except Exception:  # such as a full disk: the certificate must still be renewed in time
-                _log.exception("cluster maintenance failed and will be retried")
 
     # Events from the engine
 

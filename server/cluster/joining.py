@@ -155,7 +155,10 @@ class Joiner:
 
         # Retry, because some data may not have arrived yet or the seal may be unreachable.
         await tasks.retry_until_success(
-            unseal, "the server has joined a cluster, but could not be unsealed yet", _RETRY_INTERVAL_SECONDS
+            unseal,
+            "the server has joined a cluster, but could not be unsealed yet",
+            _RETRY_INTERVAL_SECONDS,
+            job=self._seal.problems.job("unseal"),
         )
 
     async def _fetch_challenge(self, client: JoinClient) -> tuple[bytes, Mapping[str, Any]]:
@@ -221,7 +224,12 @@ class Joiner:
             if self._seal.pending_join is None:
                 await self.join(*targets, non_voter=non_voter)
 
-        await tasks.retry_until_success(join, "this node has not joined a cluster yet", _RETRY_INTERVAL_SECONDS)
+        await tasks.retry_until_success(
+            join,
+            "this node has not joined a cluster yet",
+            _RETRY_INTERVAL_SECONDS,
+            job=self._seal.problems.job("cluster", "join"),
+        )
         if self._seal.pending_join is not None:
             _log.info("this node has found a cluster and will join it once unsealed")
 

@@ -107,7 +107,12 @@ class PeerUnseal:
                     await self._cluster.step_down()  # an unsealed node should be the leader
                 raise
 
-        await tasks.retry_until_success(attempt, "no peer has unsealed this node yet", _RETRY_INTERVAL_SECONDS)
+        await tasks.retry_until_success(
+            attempt,
+            "no peer has unsealed this node yet",
+            _RETRY_INTERVAL_SECONDS,
+            job=self._seal.problems.job("unseal", "peers"),
+        )
 
     async def _unseal_from_any_member(self) -> None:
         """Try each member until one provides a root key that unseals this node. Raises CaveauError with the errors of

@@ -120,6 +120,7 @@ class PostgresqlNode(ClusterNode):
             "the server could not be unsealed",
             _AUTO_UNSEAL_INTERVAL_SECONDS,
             _AUTO_UNSEAL_MAX_BACKOFF_SECONDS,
+            job=self._seal.problems.job("unseal"),
         )
 
     # Initializing, unsealing and sealing
@@ -231,11 +232,14 @@ class PostgresqlNode(ClusterNode):
 
     async def _probe_loop(self) -> None:
         """Check the cluster port of each new leader, until it responds. Clients are redirected if it does not."""
+        job = self._seal.problems.job("cluster", "forwarding")
         reached: Server | None = None
         last_failure: tuple[Server, int] | None = None  # the leader, and its heartbeat at that time
         while True:
             await asyncio.sleep(_TICK_SECONDS)
             leader = self.engine.leader
+            if leader is not None and leader != self._unreachable_leader:
+                job.clear()
             if (
                 self._barrier is None
                 or leader is None
@@ -254,11 +258,10 @@ class PostgresqlNode(ClusterNode):
                 is_alive = previous is not None and previous[0] == leader and 0 < previous[1] < last_failure[1]
                 if is_alive and leader != self._unreachable_leader:
                     self._unreachable_leader = leader
-                    _log.warning(
+                    job.fail(
                         "redirecting clients instead of forwarding requests, because the active node cannot be reached "
-                        "at %s: %s. Set cluster_addr on every server, and allow connections to it",
-                        leader.address,
-                        str(error) or "the connection timed out",
+                        f"at {leader.address}: {str(error) or 'the connection timed out'}. "
+                        "Set cluster_addr on every server, and allow connections to it"
                     )
                 await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
 
@@ -271,9 +274,10 @@ class PostgresqlNode(ClusterNode):
         """Keep this node's certificate valid, open the cluster port when it is needed, and release a lease that was
         acquired only for initialization.
         """
+        job = self._seal.problems.job("cluster", "maintenance")
         while True:
             await asyncio.sleep(_TICK_SECONDS)
-            try:
+            with job.attempt("cluster maintenance failed and will be retried"):
                 if self._is_bootstrapping and not self._seal.lock.locked():
                     async with self._seal.lock:
                         self._is_bootstrapping = False
@@ -282,8 +286,7 @@ class PostgresqlNode(ClusterNode):
                 if self._barrier is not None and self._is_renewal_due(self._barrier):
                     await self._renew_credentials(self._barrier)
                 self._open_port_for_peers()
-            except Exception:
-                _log.exception("cluster maintenance failed and will be retried")
+            if job.problem:
                 await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
 
     def _open_port_for_peers(self) -> None:

@@ -89,6 +89,7 @@ class RoleSwitcher:
 
     async def _switch_role(self) -> None:
         """Reload the server's state until it matches its role, retrying after errors."""
+        job = self._seal.problems.job("cluster", "role")
         try:
             while True:
                 async with self._seal.lock:
@@ -101,15 +102,15 @@ class RoleSwitcher:
                             await self._seal.seal_for_stale_root_key()
                             return
                         except StoredByNewer as error:
-                            _log.error("this node cannot %s: %s", self._role_verb, error)
+                            job.fail(f"this node cannot {self._role_verb}", error)
                             with suppress(MembershipRefused):
                                 await self._engine.transfer_leadership()  # perhaps to a newer node
                             break
                         except StoreUnreachable as error:
                             _log.info("this node cannot change its role yet: %s", error)
                             break
-                        except Exception:
-                            _log.exception("this node failed to %s; will retry", self._role_verb)
+                        except Exception as error:
+                            job.fail(f"this node failed to {self._role_verb}; will retry", error)
                             if self._engine.is_leader:
                                 self._setup_failures.observe(perf_counter() - began)
                             break
@@ -120,6 +121,7 @@ class RoleSwitcher:
                 await tasks.wait_at_most(_RETRY_INTERVAL_SECONDS, self._role_reported)
         finally:
             self._task = None
+            job.clear()
 
     @property
     def _role_verb(self) -> str:

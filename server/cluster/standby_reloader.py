@@ -8,12 +8,11 @@ Requests wait for that reload.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any, Protocol
 from weakref import WeakSet
 
-from ...framework.errors import NotActive, StoredByNewer, StoreError, Unavailable
+from ...framework.errors import NotActive, StoredByNewer, Unavailable
 from ...storage.barrier import KEYRING, ROOT, WrongRootKey
 from ..access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from ..audit.devices import HEADERS_KEY
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
     from ..seal.unseal import SealCore
 
-_log = logging.getLogger(__name__)
 _RELOAD_TIMEOUT_SECONDS = 5.0  # how long a request waits for a reload
 _RETRY_INTERVAL_SECONDS = 1.0
 _ALL = "*"
@@ -45,6 +43,7 @@ class StandbyReloader:
 
     def __init__(self, server: _Server, seal: SealCore, audit: Broker) -> None:
         self._server, self._seal = server, seal
+        self._job = seal.problems.job("standby")
         # Reload functions, keyed by the storage locations that their objects are built from. The order matters, because
         # later ones can depend on earlier ones. Settings reload themselves (see ``Setting``), and mounts are reloaded
         # per namespace.
@@ -112,23 +111,18 @@ class StandbyReloader:
                     try:
                         await self._reload(parts)
                         self.outdated = False
+                        self._job.clear()
                         continue
                     except WrongRootKey:
                         await self._seal.seal_for_stale_root_key()
                         return
                     except StoredByNewer as error:
-                        _log.error("forwarding all requests to the active node: %s", error)
+                        self._job.fail("forwarding all requests to the active node", error)
                         self.outdated = True
                         self._pending |= parts  # retried with the next change
                         return
                     except Exception as error:
-                        # a StoreError is expected, e.g. in a worker whose server is stopping
-                        trace = not isinstance(error, StoreError)
-                        _log.error(
-                            "failed to apply changes from other nodes, will retry: %s",
-                            error,
-                            exc_info=trace,
-                        )
+                        self._job.fail("failed to apply changes from other nodes, will retry", error)
                         self._pending |= parts
                 await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
         finally:

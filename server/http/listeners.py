@@ -50,6 +50,8 @@ class Listener:
         self.config = config
         self.address = config.address  # after bind, with the actual port if it is configured as 0
         self._socket: socket.socket | None = None
+        self.validity: tuple[float, float] | None = None  # of the certificate in use
+        self.reload_error = ""  # why the certificate files could not be loaded again
         self._tls: ServerContext | None = None
         self._files: FileStats = []  # the files from which the certificates were read
         self._server: Server | None = None
@@ -92,7 +94,7 @@ class Listener:
         if self.config.scheme == "https":
             self._files = stat_tls_files(self.config)
             self._tls = server_context(self.config)
-            check_dates(self.config)
+            self.validity = check_dates(self.config)
 
     def start_handling(self, handler: Handler) -> None:
         """Start serving the connections passed to ``add_connection``, without accepting any. ``handler`` must not
@@ -161,12 +163,16 @@ class Listener:
         self._pending_config = new
         try:
             context = await self._read_tls_files(config)
-            await asyncio.to_thread(check_dates, config)
+            validity = await asyncio.to_thread(check_dates, config)
+        except (ConfigError, OSError) as error:
+            self.reload_error = str(error)
+            raise
         finally:
             if number == self._reloads:
                 self._pending_config = None
         if number > self._reloaded:  # otherwise a later reload finished first, with newer files
             self._reloaded, self._tls, self.config = number, context, replace(self.config, **settings)
+            self.validity, self.reload_error = validity, ""
 
     async def _read_tls_files(self, config: ListenerConfig) -> ServerContext:
         """Create a TLS context from the files that ``config`` names. Raises ConfigError.

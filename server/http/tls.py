@@ -127,14 +127,14 @@ def _restrict_key_exchange(context: ServerContext, listener: ListenerConfig) -> 
             _log.warning("%s: tls_key_exchange_preferences may not be enforced: %s", listener.origin, error)
 
 
-def check_dates(listener: ListenerConfig) -> None:
-    """Log a warning if the listener's certificate has expired or is not valid yet."""
+def check_dates(listener: ListenerConfig) -> tuple[float, float] | None:
+    """Return the validity period of the listener's certificate, and log a warning if it is not valid now."""
     from cryptography import x509
 
     try:
         certificate = x509.load_pem_x509_certificate(Path(listener.tls_cert_file).read_bytes())
     except (OSError, ValueError):  # OpenSSL has accepted it
-        return
+        return None
     not_before, not_after, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, system_datetime()
     path = listener.tls_cert_file
     if now > not_after:
@@ -143,6 +143,7 @@ def check_dates(listener: ListenerConfig) -> None:
         _log.warning(
             "clients will reject the certificate in %s: it is not valid until %s. Check the clock", path, not_before
         )
+    return not_before.timestamp(), not_after.timestamp()
 
 
 def base_context(listener: ListenerConfig) -> ServerContext:

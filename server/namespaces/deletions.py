@@ -113,7 +113,11 @@ class Deletions(Folder[Deletion]):
         while True:
             self._wakeup.clear()
             await tasks.retry_until_success(
-                self._delete_all, "data of removed mounts could not be deleted", _RETRY_SECONDS, _MAX_RETRY_SECONDS
+                self._delete_all,
+                "data of removed mounts could not be deleted",
+                _RETRY_SECONDS,
+                _MAX_RETRY_SECONDS,
+                job=self._store.problems.job("cleanup", "removed mounts"),
             )
             await self._wakeup.wait()
 

@@ -26,12 +26,14 @@ from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoreError
 from ...framework.metrics import Metrics
+from ...framework.problems import Job
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
+from ...storage.transaction import on_commit
 from ..access.expiry.expiry_index import DueEntry
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, MAX_ERROR_LENGTH, failure_message, retry_delay
 from ..access.leases.revocations import Revocations
@@ -277,9 +279,11 @@ class Intents(Folder[IntentEntry]):
             return
         failures = entry.failures + 1
         delay = retry_delay(min(failures, _MAX_BACKOFF_FAILURES), self._tenant.revocations.jitter())
-        _log.warning("attempt %d to recover the external operation at %s failed; next attempt in %.0f s: %s",
-                     failures, entry.path, delay, error)  # fmt: skip
-        self._delete_entry(txn, entry)
+        self._job(id_).fail(
+            f"attempt {failures} to recover the external operation at {entry.path} failed; "
+            f"next attempt in {delay:.0f} s: {error}"
+        )
+        self._tenant.expiry.remove(txn, entry.due, _INTENT_KIND, id_)
         due = self._tenant.clock.time() + delay
         await self._save(txn, replace(entry, failures=failures, error=error, due=due))
 
@@ -297,7 +301,12 @@ class Intents(Folder[IntentEntry]):
         self.put(txn, entry.id, entry)
         self._tenant.expiry.add(txn, entry.due, _INTENT_KIND, entry.id)
 
+    def _job(self, id_: str) -> Job:
+        return self._store.problems.job("recovery", f"{self._tenant.namespace.path}sys/intents/{id_}")
+
     def _delete_entry(self, view: View, entry: IntentEntry) -> None:
         """Delete an intent and its entry in the expiry index."""
         self.delete(view, entry.id)
+        if entry.failures:
+            on_commit(view, self._job(entry.id).clear)
         self._tenant.expiry.remove(view, entry.due, _INTENT_KIND, entry.id)

@@ -152,6 +152,8 @@ class MountSystem:
         """Cancel the work that ``schedule`` registered with the same ``when`` and ``id``, by removing it from the
         expiry index.
         """
+        # An engine calls this when it rotates or deletes a credential, which makes up for a missed rotation.
+        self.tenant.store.problems.clear("rotation_missed", f"{self.tenant.namespace.path}{self.point}{id}")
         entry_id = scheduled_work.entry_id(self.uuid, id)
         self.tenant.expiry.remove(_root_view(storage), scheduled_work.not_before(when), scheduled_work.KIND, entry_id)
 

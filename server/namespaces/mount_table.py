@@ -11,7 +11,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 
 from ...framework import Context, Engine, View
-from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, StoreUnreachable
+from ...framework.errors import DamagedEntry, InvalidRequest, StoreUnreachable
+from ...framework.problems import Job, Problems
 from ...framework.server_files import ServerFiles
 from ...framework.storage import ReadView
 from ...framework.toolkit.hosted import HostedEngine
@@ -146,7 +147,7 @@ class MountTable:
         context = Context(
             entry.point, entry.accessor, entry.uuid, entry.options or {}, tenant.clock, system, tenant.namespace.path,
             tenant.current.config.allows_server_credentials(tenant.namespace.path),
-            ServerFiles(files_directory), self._active,
+            ServerFiles(files_directory), self._active, self._store.problems,
         )  # fmt: skip
         if entry.registered:
             return await tenant.namespaces.plugins.mount(entry, context, prefix, view)
@@ -162,8 +163,11 @@ class MountTable:
             tenant.hooks.request_client_certificates()
         return Mount(entry, engine, prefix, version=version)
 
+    def _job(self, kind: str, entry: MountEntry) -> Job:
+        return self._store.problems.job(kind, self._tenant.namespace.path + entry.point)
+
     async def _load(self, entry: MountEntry) -> Mount | None:
-        """Build and set up the mount for a stored entry. Log the error and return None if that fails.
+        """Build and set up the mount for a stored entry. Report the error and return None if that fails.
 
         Raises StoreUnreachable, because no mount can work in that case.
         """
@@ -177,11 +181,9 @@ class MountTable:
                 await initialize(PrefixView(self._store, mount.prefix))
         except StoreUnreachable:
             raise
-        except CaveauError as error:
-            _log.error("mount %s of type %s is out of service: %s", entry.point, entry.type, error)
-            return None
-        except Exception:  # a bug in a plugin must not prevent the unseal
-            _log.exception("mount %s of type %s is out of service", entry.point, entry.type)
+        except Exception as error:  # a bug in a plugin must not prevent the unseal
+            job = self._job("mount", entry) if self._active else Problems().job("mount")  # a standby only logs it
+            job.fail(f"mount {entry.point} of type {entry.type} is out of service", error)
             return None
         return mount
 
@@ -239,6 +241,8 @@ class MountTable:
         def update_cache() -> None:
             self._change_id = change
             self._points.pop(old_point, None)
+            if old_point and (entry is None or entry.point != old_point):
+                self._store.problems.clear_under(self._tenant.namespace.path + old_point)
             if entry is not None:
                 self._points[entry.point] = entry
 
@@ -399,11 +403,10 @@ class MountTable:
                     await asyncio.wait(recoveries)
 
     async def _resume_purge(self, entry: MountEntry) -> None:
-        """Resume an interrupted purge of a disabled mount, and log any failure."""
-        try:
+        """Resume an interrupted purge of a disabled mount."""
+        failure = f"removing the mount {entry.point} failed; it will be retried after the next unseal"
+        with self._job("cleanup", entry).attempt(failure):
             await self._purge(entry)
-        except Exception:
-            _log.exception("removing the mount %s failed; it will be retried after the next unseal", entry.point)
 
 
 def _load_plugin(kind: str, name: str) -> tuple[Callable[[Context], Engine], str]:

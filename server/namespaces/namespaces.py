@@ -7,7 +7,6 @@ namespace are loaded on first use, so a thousand namespaces start as fast as one
 from __future__ import annotations
 
 import asyncio
-import logging
 import secrets
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
@@ -49,7 +48,6 @@ from .tenant import Tenant, Tenants
 if TYPE_CHECKING:
     from .mount_table import MountTableScope
 
-_log = logging.getLogger("caveau.server.namespaces")
 _ID_LENGTH = 6
 _SELF_TOKEN_PATHS = frozenset({"auth/token/lookup-self", "auth/token/renew-self", "auth/token/revoke-self"})
 
@@ -288,8 +286,10 @@ class Namespaces(Tenants):
         self._deletions.spawn(self._delete(namespace), name)
 
     async def _delete(self, namespace: Namespace) -> None:
-        """Revoke the leases of a tainted namespace, close it, and delete its data. Failures are logged."""
-        try:
+        """Revoke the leases of a tainted namespace, close it, and delete its data."""
+        problems = self.store.problems
+        failure = f"deleting namespace {namespace.path} failed; it will be retried after the next unseal"
+        with problems.job("cleanup", namespace.path).attempt(failure):
             await asyncio.gather(*filter(None, [self._opening.get(namespace.id)]), return_exceptions=True)
             opened = self._open.pop(namespace.id, None)
             tenant = opened or Tenant(self, namespace)
@@ -307,8 +307,8 @@ class Namespaces(Tenants):
             await self.hooks.delete_webhooks(namespace)
             await self.store.run(self._remove, MAX_ATTEMPTS, namespace)
             await self.deletions.begin(namespace.id)
-        except Exception:
-            _log.exception("deleting namespace %s failed; it will be retried after the next unseal", namespace.path)
+            problems.clear_under(namespace.path)
+            problems.clear_under(namespace.prefix)
 
     async def _remove(self, txn: Transaction, namespace: Namespace) -> None:
         """Delete a namespace's record, and schedule the deletion of its data."""

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Mapping
 from typing import TYPE_CHECKING
 
 from ...framework.clock import Clock
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import NotFound, StoreError, Unavailable
+from ...framework.errors import NotFound
 from ...storage.store import Store
 from ..access.expiry.expiry_index import ExpiryIndex
 from ..mounts.layout import ROOT, Namespace
@@ -18,9 +17,7 @@ from ..mounts.layout import ROOT, Namespace
 if TYPE_CHECKING:
     from .tenant import Tenant
 
-_log = logging.getLogger("caveau.server.namespaces")
 _INTERVAL_SECONDS = 1.0  # seconds
-_LOG_REPEAT_SECONDS = 300.0  # before the same failure is logged again
 _BATCH_SIZE = 500  # entries expired in one namespace before moving on to the next
 
 
@@ -38,7 +35,7 @@ class Reaper:
         """``namespaces`` is a live view of all namespaces except the root, by ID."""
         self._store, self._clock, self._expiry_index = store, clock, expiry_index
         self._namespaces, self._open_tenant = namespaces, open_tenant
-        self._logged = "", 0.0  # the last error that blocked expiry, and when it was logged
+        self._job = store.problems.job("expiry")
         self.task: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
@@ -60,7 +57,7 @@ class Reaper:
         Without ``wait``, slow ones continue in the background.
         """
         clock, started, yielder = self._clock, 0, CooperativeYield()
-        now = clock.earliest()
+        now, has_caught_up = clock.earliest(), True
         due = [
             candidate
             for candidate in self._namespaces.values()
@@ -73,13 +70,12 @@ class Reaper:
                     continue
                 tenant = await self._open_tenant(namespace)
                 started += await tenant.expiry.reap(clock.earliest(), _BATCH_SIZE, wait=wait)
+                has_caught_up &= tenant.expiry.is_idle
             except NotFound:  # deleted in the meantime
                 pass
-            except (StoreError, Unavailable) as error:
-                logged, when = self._logged
-                if str(error) != logged or clock.monotonic() - when >= _LOG_REPEAT_SECONDS:  # tried every second
-                    self._logged = str(error), clock.monotonic()
-                    _log.warning("failed to expire tokens and leases, will retry: %s", error)
-            except Exception:
-                _log.exception("expiry of tokens and leases failed; it will be retried")
+            except Exception as error:
+                has_caught_up = False
+                self._job.fail("failed to expire tokens and leases, will retry", error)
+        if has_caught_up:
+            self._job.clear()
         return started

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import logging
 from typing import TYPE_CHECKING
 
 from ...framework import Auth, Context, Lease, Request
@@ -23,8 +22,6 @@ from ..mounts.plugin_versions import normalize_version
 if TYPE_CHECKING:
     from ...plugins.process import ProcessPool
     from ..config import ServerConfig
-
-_log = logging.getLogger("caveau.server.node")
 
 
 class RegisteredPlugins:
@@ -130,7 +127,9 @@ class OutOfService(HostedEngine):
 
     async def resume(self, storage: View) -> None:
         if self.context.active:
-            _log.error("the mount %s is out of service: %s", self.context.mount_point, self._problem)
+            self.context.job("", "mount").fail(
+                f"the mount {self.context.mount_point} is out of service: {self._problem}"
+            )
 
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]
         raise self._error()

@@ -54,7 +54,11 @@ async def run_due_job(tenant: JobScope, due: DueEntry) -> None:
         if due.when <= tenant.clock.time():  # otherwise it stays, for engines that do not use ``Clock.is_due``
             txn.delete(due.key)
         if mount is not None:
+            job = tenant.store.problems.job("scheduled_job", f"{tenant.namespace.path}{mount.point}{unescape(name)}")
+            earlier = job.problem
             await mount.engine.due(PrefixView(txn, mount.prefix), unescape(name))
+            if job.problem is earlier:  # the engine has not reported another failure
+                job.clear()
         elif any(candidate.uuid == uuid for candidate in await stored_mounts(txn, tenant.namespace.prefix)):
             raise CaveauError("the mount is not available")
         elif await tenant.namespaces.deletions.restorable(txn, uuid) is not None:

@@ -194,15 +194,14 @@ class Tenant:
 
     async def _tidy(self, target: str) -> None:
         """Tidy the leases if ``target`` is "leases", and otherwise the tokens. Log the outcome instead of raising."""
-        try:
+        job = self.store.problems.job("cleanup", f"{self.namespace.path}tidy {target}")
+        with job.attempt(f"tidying {target} failed"):
             if target == "leases":
                 summary = f"{await self.revocations.tidy()} had no token"
             else:
                 pointers, cubbyhole_count = await self.tokens.tidy(self.store, self.namespace)
                 summary = f"removed {pointers} pointers and {cubbyhole_count} cubbyholes of deleted tokens"
             _log.info("tidied %s: %s", target, summary)
-        except Exception:
-            _log.exception("tidying %s failed", target)
 
     def storage(self, view: View, point: str) -> View:
         """Return the part of ``view`` that holds the storage of the mount at ``point``."""
@@ -367,5 +366,8 @@ class Tenant:
         """Count the stored leases of the namespace after a delay, retrying until it succeeds."""
         await asyncio.sleep(_LEASE_COUNT_DELAY_SECONDS)
         await tasks.retry_until_success(
-            self.leases.index.count_all, "leases could not be counted", _LEASE_COUNT_RETRY_SECONDS
+            self.leases.index.count_all,
+            "leases could not be counted",
+            _LEASE_COUNT_RETRY_SECONDS,
+            job=self.store.problems.job("statistics", f"{self.namespace.path}sys/leases"),
         )

@@ -94,10 +94,8 @@ class Frontend:
         while True:
             await self.reload_requested.wait()
             self.reload_requested.clear()
-            try:
+            with core.problems.job("reload").attempt("the reload did not complete (send SIGHUP again)"):
                 await reload(core, self.listeners, partial(self._create_handler, core), self._restart_workers)
-            except Exception:
-                _log.exception("the reload did not complete: send SIGHUP again")
             self._start_certificate_renewal(core)
 
     def _restart_workers(self) -> None:

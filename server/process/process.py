@@ -417,7 +417,7 @@ class _Process:
                 raise
             failure = failure or error
         if failure is not None:
-            _log.error("the server could not be unsealed; retrying: %s", failure)
+            core.problems.job("unseal").fail(f"the server could not be unsealed; retrying: {failure}")
             self.tasks.spawn(self.retry_unseal(core))
 
     async def initialize(self, core: Core) -> None:
@@ -435,7 +435,9 @@ class _Process:
             await self.initialize(core)
 
         await asyncio.sleep(_UNSEAL_RETRY_SECONDS[0])
-        await tasks.retry_until_success(unseal, "the server could not be unsealed", *_UNSEAL_RETRY_SECONDS)
+        await tasks.retry_until_success(
+            unseal, "the server could not be unsealed", *_UNSEAL_RETRY_SECONDS, job=core.problems.job("unseal")
+        )
 
     async def watch_storage_lock(self, store: LockedStore, core: Core) -> None:
         """Wait until the storage lock is lost, then seal and shut down, because cached data may be stale."""

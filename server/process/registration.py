@@ -47,7 +47,12 @@ class Registration:
     async def run(self) -> None:
         """Poll the server's state and update the labels, until cancelled."""
         while True:
-            await tasks.retry_until_success(self._update, "failed to update the pod labels", *_RETRY_SECONDS)
+            await tasks.retry_until_success(
+                self._update,
+                "failed to update the pod labels",
+                *_RETRY_SECONDS,
+                job=self._core.problems.job("cluster", "pod labels"),
+            )
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 
     async def _update(self) -> None:

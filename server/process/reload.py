@@ -48,18 +48,18 @@ async def reload(
     except ConfigError as error:
         for problem in error.problems:
             _log.error("reload: %s", problem)
+        core.problems.report("reload", "configuration files", "; ".join(map(str, error.problems)), log=False)
         new = replace(old, listeners=tuple(listener.config for listener in listeners))
     else:
+        core.problems.clear("reload", "configuration files")
         for level, text in new.notices:
             _log.log(LEVELS[level], "reload: %s", text)
         if new.log_level:
             logs.set_level(new.log_level)
         else:
             new = replace(new, log_level=old.log_level)
-    try:
+    with core.problems.job("reload", "log file").attempt("reload: failed to open the log file"):
         await asyncio.to_thread(logs.reopen)
-    except OSError as error:
-        _log.error("reload: failed to open the log file: %s", error.strerror)
     core.config = replace(old, **reloadable_settings(new), audits=new.audits)
     if (warning := unauthenticated_access_warning(core.config)) and warning != unauthenticated_access_warning(old):
         _log.warning("reload: %s", warning)

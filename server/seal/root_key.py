@@ -66,7 +66,7 @@ class RootKey:
         self._wrapping_seal_cache: tuple[bytes, ServerSeal] | None = None
         self._last_healthy = -math.inf  # when all seals were last reachable
         self._fully_wrapped = True
-        self.failing: dict[str, float] = {}  # the time since which each failing seal has failed, by name
+        self._problems = barrier.health.problems
         self.on_unseal_key: Callable[[bytes], Awaitable[None]] | None = None
         """Called with each unseal key that is submitted or generated, before it is used. A dev server saves it."""
 
@@ -254,6 +254,11 @@ class RootKey:
 
     # Seal health checks
 
+    @property
+    def failing(self) -> dict[str, float]:
+        """The time since which each failing seal has failed, by name."""
+        return {name: problem.since for name, problem in self._problems.of_kind("seal").items()}
+
     async def check_seals(self) -> bool:
         """Check whether the seals could unseal this server now, unless that was confirmed recently.
 
@@ -267,11 +272,10 @@ class RootKey:
             return False
         status = await self.seal.check_health(await self._wrapped_root_key())
         for name, reason in status.failures.items():
-            if name not in self.failing:
-                self.failing[name] = self._clock.time()
-                _log.warning("health check failed: seal %s would not be able to unseal this server: %s", name, reason)
+            cause = f"health check failed: seal {name} would not be able to unseal this server: {reason}"
+            self._problems.report("seal", name, cause)
         for name in self.failing.keys() - status.failures.keys():
-            del self.failing[name]
+            self._problems.clear("seal", name)
             _log.info("seal %s is reachable again", name)
         self._fully_wrapped = status.complete and not status.failures
         if not status.failures:

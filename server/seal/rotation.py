@@ -70,10 +70,9 @@ async def maintain_periodically(core: SealCore, *, active: bool) -> None:
     """Run periodic maintenance of the seal and, on the active node, of the encryption keys, until cancelled."""
     maintain_seal = partial(core.maintain, writes=active)
     work: Callable[[], Awaitable[None]] = maintain_seal  # immediately, to complete a seal migration
+    job = core.problems.job("maintenance", "encryption keys")
     while True:
-        try:
+        with job.attempt("seal and encryption key maintenance failed and will be retried"):
             await work()
-        except Exception:
-            log.exception("seal and encryption key maintenance failed and will be retried")
         await asyncio.sleep(_MAINTENANCE_INTERVAL_SECONDS)
         work = partial(maintain, core) if active else maintain_seal

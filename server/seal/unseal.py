@@ -79,6 +79,8 @@ class SealCore:
         """Create a sealed core. ``disabled_seals`` are the previous seals, if ``seal`` is to replace them."""
         self.physical, self.mechanism = physical, seal
         self.barrier = Barrier(physical)
+        self.problems = self.barrier.health.problems
+        self.problems.now = clock.time
         self.root_key = RootKey(physical, self.barrier, seal, disabled_seals, clock)
         self.uses_shamir = self.root_key.uses_shamir
         self._migration_key: bytes | None = None  # the combined shares, until the seal migration is complete
@@ -284,7 +286,10 @@ class SealCore:
         await self.close_barrier()
         if not self.uses_shamir:
             retry_unseal = tasks.retry_until_success(
-                self.auto_unseal, "the server could not be unsealed", *_UNSEAL_BACKOFF_SECONDS
+                self.auto_unseal,
+                "the server could not be unsealed",
+                *_UNSEAL_BACKOFF_SECONDS,
+                job=self.problems.job("unseal"),
             )
             self._auto_unseal_task = asyncio.create_task(retry_unseal, name="retry unseal")
 

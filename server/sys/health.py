@@ -19,7 +19,6 @@ from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
     from ...framework.problems import Problems
-    from ..audit import Broker
     from ..cluster.node import ClusterNode
     from ..cluster.role import Role
     from ..seal.unseal import SealCore
@@ -64,7 +63,6 @@ class Dependencies(CommonDependencies, Protocol):
     seal: SealCore
     role: Role
     ha: ClusterNode | None
-    audit: Broker
     problems: Problems
 
     @property
@@ -113,11 +111,11 @@ class HealthRoutes(SystemRoutes):
             body["removed_from_cluster"] = True
         elif role.failure or (role.is_cut_off and not server.sealed):
             body["ha_connection_healthy"] = False
-        if server.seal.root_key.failing:
-            body["seal_failing"] = sorted(server.seal.root_key.failing)
-        if failing := server.audit.failures():
-            body["audit_failing"] = failing
         body |= status_fields(server.problems)
+        if seals := server.problems.of_kind("seal"):
+            body["seal_failing"] = sorted(seals)
+        if devices := server.problems.of_kind("audit"):
+            body["audit_failing"] = {path: problem.cause for path, problem in devices.items()}
         # A probe that accepts a sealed server only checks that the process responds. If it failed without a quorum,
         # Kubernetes would restart the remaining nodes, and thereby seal them.
         checks_liveness = codes["sealedcode"] < 400 and not p.haunhealthycode

@@ -6,13 +6,13 @@ They are updated periodically, because counting scans the store.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from ...framework.errors import CaveauError
+from ...framework.errors import NotActive, Sealed
 from ...framework.metrics import Value, value
 from ...framework.wire import parse_duration
 from ...storage.prefix import PrefixView
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from ...framework.metrics import Metrics
     from ..namespaces.namespaces import Namespaces
 
-_log = logging.getLogger("caveau.server.telemetry.usage")
 _TIME_FORMAT = "%Y-%m-%d %H:%M:%S +0000 UTC"
 
 
@@ -89,9 +88,11 @@ async def watch(metrics: Metrics, current_namespaces: Callable[[], Namespaces | 
     metrics.gauges("usage", lambda: latest if current_namespaces() is not None else ())
     while True:
         await asyncio.sleep(seconds)
-        try:
-            latest = await measure(current_namespaces())
-        except CaveauError as error:  # the server is being sealed, or the store is unavailable
-            _log.debug("failed to count tokens and entities: %s", error)
-        except Exception:
-            _log.exception("failed to count tokens and entities")
+        if (namespaces := current_namespaces()) is None:
+            latest = []
+            continue
+        with (
+            namespaces.store.problems.job("statistics", "usage gauges").attempt("failed to count tokens and entities"),
+            suppress(Sealed, NotActive),
+        ):
+            latest = await measure(namespaces)

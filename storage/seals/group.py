@@ -111,6 +111,10 @@ class SealGroup:
         complete = all(current.values()) and parts.keys() <= self._seals.keys()
         return SealHealth(complete, {name: str(error) for name, error in failures.items()})
 
+    def renewal_errors(self) -> dict[str, str]:
+        """Return why seals that renew their credentials cannot do so, by name."""
+        return {name: error for name, seal in self._seals.items() if (error := getattr(seal, "renewal_error", ""))}
+
     async def close(self) -> None:
         for seal in self._seals.values():
             await seal.close()

@@ -46,6 +46,7 @@ class TransitSeal:
             for operation in ("encrypt", "decrypt")
         }
         self._renews = renews
+        self.renewal_error = ""
         self._renewal_task: asyncio.Task[None] | None = None
 
     @classmethod
@@ -137,6 +138,7 @@ class TransitSeal:
         while True:
             try:
                 response = await asyncio.to_thread(self._server.request, "PUT", "auth/token/renew-self", {})
+                self.renewal_error = ""
                 auth = response.get("auth") or {}
                 if not auth.get("renewable") or not auth.get("lease_duration"):
                     _log.info("the seal's token at %s does not expire or cannot be renewed", self._address)
@@ -145,8 +147,10 @@ class TransitSeal:
                 failures = 0
             except StoreError as error:
                 if isinstance(error, VaultApiError) and error.response_status == 400:
+                    self.renewal_error = ""
                     return  # this token cannot be renewed, for example a root token
                 _log.warning("failed to renew the seal's token: %s", error)
+                self.renewal_error = str(error)
                 failures += 1
                 delay = _RENEWAL_BACKOFF.delay(failures)
             await asyncio.sleep(delay)

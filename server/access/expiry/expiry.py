@@ -8,11 +8,11 @@ expiry falls behind.
 from __future__ import annotations
 
 import asyncio
-import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from ....framework import problems
 from ....framework.clock import JUMP_SECONDS, running_job
 from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
@@ -24,7 +24,6 @@ from ....storage.store import Store, Transaction
 from .backlog import Backlog
 from .expiry_index import EARLY_KIND, DueEntry, ExpiryHandler, ExpiryIndex, entry_key, expiry_prefix
 
-_log = logging.getLogger("caveau.server.expiry")
 _PAGE_SIZE = 128  # entries per read
 _BATCH_SIZE = 16  # entries per transaction
 _RETRY_SECONDS = 300
@@ -223,6 +222,11 @@ class Expiry:
         """Stop immediately. The remaining entries will be processed after the next unseal."""
         await tasks.cancel_and_wait(*self._tasks.values())
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether all work that was started has succeeded."""
+        return not self._tasks and self._failure is None
+
     def _raise_failure(self) -> None:
         """Raise and clear the storage error of a worker task, if there is one."""
         failure, self._failure = self._failure, None
@@ -259,6 +263,8 @@ class Expiry:
             raise
         except Exception:  # the failing entry is identified when each is retried individually
             return False
+        for due in batch:
+            self._job(due).clear()
         return True
 
     async def _expire_one(self, due: DueEntry, now: float) -> None:
@@ -272,9 +278,16 @@ class Expiry:
         except Exception as error:
             if isinstance(error, Unavailable | StoreError) and not isinstance(error, StorageDamaged):
                 raise
-            _log.exception("expiring %s %s failed; it will be retried in %d seconds", due.kind, due.id, _RETRY_SECONDS)
+            self._job(due).fail(
+                f"expiring {due.kind} {due.id} failed; it will be retried in {_RETRY_SECONDS:.0f} seconds", error
+            )
             until = now + self._expiry_index.clock.doubt() + _RETRY_SECONDS
             await self._store.run(partial(self._postpone, due=due, until=until))
+        else:
+            self._job(due).clear()
+
+    def _job(self, due: DueEntry) -> problems.Job:
+        return self._store.problems.job("expiry", f"{self._prefix}{due.kind}/{due.id}")
 
     def _twin_lane(self, twin: DueEntry) -> Lane:
         return Lane(self.lane(self._expiry_index.parse_twin(self._prefix, twin)[0]).name, shared=False)

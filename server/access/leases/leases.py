@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 from ....framework import Lease, Request, Response
 from ....framework.clock import Clock, is_from_future
 from ....framework.errors import CaveauError, InvalidRequest
+from ....framework.problems import Job
 from ....framework.storage import ReadView, View
 from ....storage.prefix import PrefixView
 from ....storage.store import MAX_ATTEMPTS as RERUNS
@@ -259,6 +260,8 @@ class Leases:
     def delete(self, txn: Transaction, entry: LeaseEntry) -> None:
         """Delete a lease with its index entries and token pointer, without calling its engine."""
         self.index.remove(txn, entry.id)
+        if entry.failures:
+            txn.on_commit(self.revocation_job(entry.id).clear)
         self._unschedule(txn, entry)
         if entry.token:
             txn.delete(self._token_pointer_key(entry))
@@ -266,6 +269,9 @@ class Leases:
     def _token_pointer_key(self, entry: LeaseEntry) -> str:
         """Return the storage key of the pointer from a lease's token to the lease."""
         return f"{token_leases_prefix(entry.token)}{self._namespace.id}.{escape(entry.id)}"
+
+    def revocation_job(self, id_: str) -> Job:
+        return self._store.problems.job("revocation", self._namespace.path + id_)
 
     def _unschedule(self, txn: Transaction, entry: LeaseEntry) -> None:
         """Remove a lease from the expiry index and from the index of irrevocable leases."""

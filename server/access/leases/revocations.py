@@ -364,11 +364,15 @@ class Revocations:
         failures = entry.failures + 1
         if failures < MAX_REVOKE_ATTEMPTS and not entry.irrevocable:
             delay = retry_delay(failures, self.jitter())
-            _log.warning("revoking lease %s failed, attempt %d of %d; next attempt in %.0f s: %s",
-                         id_, failures, MAX_REVOKE_ATTEMPTS, delay, error[:MAX_ERROR_LENGTH])  # fmt: skip
+            self._leases.revocation_job(id_).fail(
+                f"revoking lease {id_} failed, attempt {failures} of {MAX_REVOKE_ATTEMPTS}; "
+                f"next attempt in {delay:.0f} s: {error[:MAX_ERROR_LENGTH]}"
+            )
             self._mark_expired(txn, entry, due=now + delay, failures=failures)
             return
-        _log.error("lease %s is irrevocable, and will be retried once a day: %s", id_, error[:MAX_ERROR_LENGTH])
+        self._leases.revocation_job(id_).fail(
+            f"lease {id_} is irrevocable, and will be retried once a day: {error[:MAX_ERROR_LENGTH]}"
+        )
         error = f"out of retries: {error}"[:MAX_ERROR_LENGTH]
         self._mark_expired(txn, entry, due=now + DAY_SECONDS, failures=failures, error=error)
 

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import copy
-import logging
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import field
 from time import perf_counter
@@ -30,7 +29,6 @@ from ..expiry.lease_index import escape, unescape
 from .entry import ROOT_PATH, TokenEntry
 
 _CUTOFF_TOLERANCE_SECONDS = 5.0
-_log = logging.getLogger("caveau.server.token_trees")
 FRONTIER_PREFIX = f"{ROOT.prefix}sys/token/ending/"
 DISABLED_MOUNTS_PREFIX = f"{ROOT.prefix}sys/token/disabled/"
 """``<namespace id>.<mount point>`` here has the time until which the mount has issued tokens, in milliseconds since the
@@ -150,8 +148,10 @@ class TokenTrees:
 
     async def work(self, store: Store) -> None:
         """Process the frontier in the background, newest token first, so that its size is bounded by the tree depth."""
+        job = store.problems.job("cleanup", "revoked tokens")
         while True:
             if not self.frontier:
+                job.clear()
                 self._wakeup.clear()
                 await self._wakeup.wait()
             key, tree = next(reversed(self.frontier.items()))
@@ -159,8 +159,8 @@ class TokenTrees:
                 await store.run(self._revoke_batch, MAX_ATTEMPTS, tree, key)
             except Sealed:
                 return
-            except Exception:
-                _log.exception("revoking the descendants of a token failed; trying again")
+            except Exception as error:
+                job.fail("revoking the descendants of a token failed; trying again", error)
                 self.frontier = {key: self.frontier.pop(key), **self.frontier}
                 await asyncio.sleep(_RETRY_SECONDS)
 

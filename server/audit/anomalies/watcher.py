@@ -83,13 +83,11 @@ class AnomalyWatcher:
         saved = self._clock.monotonic()
         while True:
             await asyncio.sleep(PROCESS_INTERVAL_SECONDS)
-            try:
+            with store.problems.job("statistics", "anomalies").attempt("anomaly detection failed and will be retried"):
                 await self.process()
                 if active and self._clock.monotonic() - saved >= _SAVE_INTERVAL_SECONDS:
                     saved = self._clock.monotonic()
                     await self._save(store)
-            except Exception:
-                _log.exception("anomaly detection failed and will be retried")
 
     def add(self, counted: Iterable[tuple[Access, int]]) -> None:
         """Queue the request counts that a worker process reported."""

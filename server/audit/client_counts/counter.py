@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import hashlib
-import logging
 from base64 import b64encode
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -25,7 +24,6 @@ from . import ledger
 from .config import ClientCounting
 from .ledger import Client, Kind, add_months, month_of, start_of
 
-_log = logging.getLogger("caveau.server.clients.counter")
 _ClientKey = tuple[str | tuple[str, ...], str]
 
 _SAVE_DELAY_SECONDS: Final = 2.0  # a longer delay batches more clients
@@ -110,6 +108,7 @@ class ClientCounter:
         """Store the queued clients in batches. If a batch fails, its clients are counted again on their next
         request.
         """
+        job = self._namespaces.store.problems.job("statistics", "client counts")
         async with self._save_lock:
             while self._pending:
                 batch, self._pending = self._pending[:_BATCH_SIZE], self._pending[_BATCH_SIZE:]
@@ -119,11 +118,10 @@ class ClientCounter:
                 ]
                 try:
                     await self._namespaces.store.run(ledger.add, MAX_ATTEMPTS, clients)
+                    job.clear()
                 except CaveauError as error:  # this node is no longer active, or its disk is full
-                    _log.warning(
-                        "failed to count %d clients; they will be counted on their next request: %s",
-                        len(clients),
-                        error,
+                    job.fail(
+                        f"failed to count {len(clients)} clients; they will be counted on their next request", error
                     )
                     self._seen.clear()
 
@@ -138,7 +136,12 @@ class ClientCounter:
         self._tasks.spawn(self._prune_with_retry(), "forget clients")
 
     async def _prune_with_retry(self) -> None:
-        await tasks.retry_until_success(self.prune, "failed to delete old client counts", _PRUNE_RETRY_SECONDS)
+        await tasks.retry_until_success(
+            self.prune,
+            "failed to delete old client counts",
+            _PRUNE_RETRY_SECONDS,
+            job=self._namespaces.store.problems.job("cleanup", "old client counts"),
+        )
 
     async def _prune_periodically(self) -> None:
         """Delete the counts that are past the retention period, now and then at a fixed interval, until cancelled."""

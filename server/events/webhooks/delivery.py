@@ -58,7 +58,7 @@ class Delivery:
         self._store, self._clock, self._http = namespaces.store, namespaces.clock, http
         self._folder = f"{EVENTS_PREFIX}{webhook.id}/"
         self._queue: list[tuple[float, int, str]] = []  # a heap of (monotonic due time, previous attempts, key)
-        self._posting = False
+        self._posting = self._is_overflowing = False
         self._sequence = 0
         self._wakeup = asyncio.Event()
         self._last_success = self._last_failure = 0.0  # times of the last success and the last failure
@@ -73,6 +73,7 @@ class Delivery:
     def configure(self, webhook: Webhook) -> None:
         """Apply new webhook settings. All pending events become due, since the change may have fixed their failure."""
         self.webhook = webhook
+        self._is_gone = False
         self.selector = EventSelector(self._namespace.path, webhook.event_types, webhook.namespaces, webhook.filter)
         self._audited: dict[str, str] = {}  # by audited subscription type: the last error at that time
         self._queue = [(0.0, 0, key) for _, _, key in self._queue]
@@ -89,12 +90,22 @@ class Delivery:
         """Count an event that is dropped because too many are pending."""
         if not self.lost:
             _log.error("webhook %s is dropping events, because too many are pending", self.name)
+        self._is_overflowing = True
         self.lost += 1
 
     @property
     def pending(self) -> int:
         """The number of events that are not delivered yet, including any that is being posted."""
         return len(self._queue) + self._posting
+
+    @property
+    def failure(self) -> str:
+        """Why events are not arriving. It is empty if they are, or if the webhook was disabled on purpose."""
+        if not self.webhook.enabled:
+            return "it was disabled, because its receiver returned 410 Gone" if self._is_gone else ""
+        return self._error or (
+            "events are dropped, because too many are pending" if self._is_overflowing and self.pending else ""
+        )
 
     def describe(self) -> dict[str, Any]:
         """Return the delivery status for the API."""
@@ -123,6 +134,7 @@ class Delivery:
                     await self._deliver(*heappop(self._queue)[1:])
                 finally:
                     self._posting = False
+            self._is_overflowing &= bool(self._queue)
             await wait_at_most(pause, self._wakeup)
 
     async def _deliver(self, attempts: int, key: str) -> None:
@@ -180,6 +192,7 @@ class Delivery:
         if response.status == _GONE:
             _log.warning("webhook %s was disabled, because its receiver returned 410 Gone", self.name)
             await self._disable()
+            self._is_gone = True
         return "" if 200 <= response.status < 300 else f"the receiver returned status {response.status}"
 
     # Authorization

@@ -115,7 +115,17 @@ class Webhooks:
             with suppress(CaveauError):  # reading the webhook warns until the next start has succeeded
                 new = await with_inferred_login(await self._namespaces.tenant(namespace), old)
                 await self._change(namespace, name, lambda stored: new if stored == old else stored)
-        await tasks.retry_until_success(delivery.run, f"the webhook {delivery.name} has stopped", 60.0)
+        job = self._store.problems.job("maintenance", delivery.name)
+
+        async def run() -> None:
+            job.clear()  # the loop never returns
+            await delivery.run()
+
+        await tasks.retry_until_success(run, f"the webhook {delivery.name} has stopped", 60.0, job=job)
+
+    def failures(self) -> dict[str, str]:
+        """Return why webhooks are not receiving their events, by path."""
+        return {delivery.name: failure for delivery in self._deliveries.values() if (failure := delivery.failure)}
 
     def deactivate(self, namespace: Namespace, name: str) -> None:
         """Stop delivery for a webhook, and delete its pending events in the background."""
@@ -200,7 +210,13 @@ class Webhooks:
                     delivery.unstored += 1
                     self._unstored.append((delivery, event))
         if self._unstored and (self._persist_task is None or self._persist_task.done()):
-            work = tasks.retry_until_success(self._persist_events, "events for webhooks could not be stored", 1.0, 60.0)
+            work = tasks.retry_until_success(
+                self._persist_events,
+                "events for webhooks could not be stored",
+                1.0,
+                60.0,
+                job=self._store.problems.job("maintenance", "webhook queue"),
+            )
             self._persist_task = self._tasks.spawn(work, "store events for webhooks")
 
     def abort(self) -> None:

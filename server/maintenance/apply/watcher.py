@@ -79,6 +79,7 @@ class Watcher:
                 await self.poll()
             except Exception:  # keep watching, so that later changes are still applied
                 _log.exception("unexpected error while applying %s", self._config.path)
+                self.status.state, self.status.problems = "failing", ("unexpected error; see the server's log",)
                 self._next_check = self._clock.monotonic() + self._config.interval
             await asyncio.sleep(_POLL_INTERVAL_SECONDS)
 

@@ -13,6 +13,7 @@ from ....framework.metrics import Metrics, Value, value
 from ....framework.problem_kinds import KINDS
 from ....framework.problems import Problem, Problems
 from ...mounts.entry_names import EntryNames
+from ...telemetry.logs.logs import mask_tokens
 
 if TYPE_CHECKING:
     from ...namespaces.namespaces import Namespaces
@@ -66,7 +67,7 @@ class ProblemReports:
             "kind": problem.kind,
             "title": KINDS[problem.kind].title,
             "subject": entry_name(self._server.namespaces, problem.subject) if is_key else problem.subject,
-            "cause": problem.cause,
+            "cause": mask_tokens(problem.cause),
             "since": rfc3339(int(problem.since)),
             "advice": problem.advice,
         }

@@ -19,6 +19,7 @@ from ....framework.backoff import Backoff
 from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, InvalidRequest, existing
 from ....framework.metrics import Metrics, Value, value
+from ....framework.problems import Job
 from ....framework.records import dataclass
 from ....framework.storage import View
 from ....framework.stored_record import StoredRecord
@@ -125,8 +126,6 @@ class Schedules:
         task, self._task = self._task, None
         await tasks.cancel_and_wait(task)
         self._metrics.drop("snapshots")
-        for finding in self._health.findings("backup"):  # another node may take the next snapshots
-            self._health.clear("backup", finding.subject)
         self.all, self.statuses, self.in_progress, self._store = {}, {}, {}, None
 
     # Configuration
@@ -149,6 +148,7 @@ class Schedules:
         """Remove a schedule and its status from memory."""
         self.all.pop(name, None)
         self.statuses.pop(name, None)
+        self._pruning(name).clear()
         self._health.clear("backup", name)
 
     def _report(self, name: str, status: Status) -> None:
@@ -157,6 +157,13 @@ class Schedules:
             self._health.report("backup", name, status.error)
         else:
             self._health.clear("backup", name)
+            if status.error:
+                self._pruning(name).fail(status.error)
+            else:
+                self._pruning(name).clear()
+
+    def _pruning(self, name: str) -> Job:
+        return self._health.problems.job("cleanup", f"old snapshots of {name}")
 
     def find(self, name: str) -> Schedule:
         """Return the schedule with this name. Raises NotFound if there is none."""

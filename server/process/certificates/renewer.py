@@ -19,6 +19,7 @@ from ....framework.clients.http_client import HttpClient
 from ....framework.clock import Clock, rfc3339
 from ....framework.concurrency.tasks import wait_at_most
 from ....framework.errors import CaveauError
+from ....framework.problems import Problems
 from ....framework.tls.certificates import key_pem, new_key
 from ....framework.tls.trust import client_context, read_certificates
 from ...config import ConfigError, ListenerConfig
@@ -41,6 +42,7 @@ _LOCAL_CHECK_INTERVAL_SECONDS = 60.0  # the mount may have revoked the certifica
 
 class _Server(Protocol):
     clock: Clock
+    problems: Problems
     tenant: Tenant | None  # of the root namespace; replaced when the node's role changes, and None while sealed
 
 
@@ -55,7 +57,8 @@ class CertificateRenewer:
         self._server, self._listener, self._on_renewed, self._lock = server, listener, on_renewed, lock
         self._failures = Counter[Backoff]()
         self._challenge_kinds = ["http-01", "tls-alpn-01"]
-        self._last_error = self._excluded_names = ""
+        self._job = server.problems.job("certificate_renewal", listener.url)
+        self._names_job = server.problems.job("certificate_renewal", f"names of {listener.url}")
         self._reloaded = asyncio.Event()
 
     async def run(self) -> None:
@@ -76,6 +79,8 @@ class CertificateRenewer:
         """Renew the certificate if necessary. Returns the seconds until the next check."""
         config = self._listener.config
         if not config.tls_acme_domains:  # since a reload, the operator supplies the certificate
+            self._job.clear()
+            self._names_job.clear()
             return _CHECK_INTERVAL_SECONDS
         pair = await asyncio.to_thread(CertificatePair.read, config.tls_cert_file)
         remote, tenant, directory = is_remote(config), self._server.tenant, config.tls_acme_ca_directory
@@ -92,15 +97,13 @@ class CertificateRenewer:
                 and seconds_until_renewal > 0
                 and (remote or not await mount.is_rejected_by_clients(tenant, directory, pair))
             ):
+                self._job.clear()
                 return min(seconds_until_renewal, _CHECK_INTERVAL_SECONDS if remote else _LOCAL_CHECK_INTERVAL_SECONDS)
             async with self._lock:
                 pair = await _obtain_certificate(self._server.tenant, self._listener, names, self._challenge_kinds)
             await asyncio.to_thread(write, config.tls_cert_file, pair.pem)
             await self._listener.reload()
-        except (CaveauError, ConfigError, OSError) as error:
-            return self._record_failure(error)
         except Exception as error:  # an unexpected error must not stop future renewals
-            _log.exception("unexpected error while getting a certificate for %s", self._listener.url)
             return self._record_failure(error)
         self._on_renewed()
         # back off, because ACME servers have rate limits
@@ -111,26 +114,24 @@ class CertificateRenewer:
                 )
             )
         self._failures.clear()
-        self._last_error = ""
+        self._job.clear()
         expires_at = rfc3339(pair.certificate.not_valid_after_utc.timestamp())
         _log.info("%s has a certificate for %s until %s", self._listener.url, ", ".join(names), expires_at)
         return _RECHECK_SECONDS
 
     def _warn_excluded_names(self, names: str, directory: str) -> None:
-        """Warn about names that the issuer's name constraints exclude, once per change."""
-        if names and names != self._excluded_names:
-            _log.warning(
-                "the certificate for %s will not include %s: not permitted by the name constraints of "
-                "the issuer at %s",
-                self._listener.url, names, directory,
-            )  # fmt: skip
-        self._excluded_names = names
+        if names:
+            self._names_job.fail(
+                f"the certificate for {self._listener.url} will not include {names}: not permitted by the name "
+                f"constraints of the issuer at {directory}"
+            )
+        else:
+            self._names_job.clear()
 
     def _record_failure(self, error: Exception) -> float:
-        """Log a failed attempt unless it repeats the last error. Returns the retry delay."""
-        if str(error) != self._last_error:
-            self._last_error = str(error)
-            _log.warning("failed to obtain a new certificate for %s, will retry: %s", self._listener.url, error)
+        """Report a failed attempt. Returns the retry delay."""
+        failure = f"failed to obtain a new certificate for {self._listener.url}, will retry"
+        self._job.fail(failure, CaveauError(str(error)) if isinstance(error, ConfigError) else error)
         backoff = _ORDER_BACKOFF if is_remote(self._listener.config) else _MOUNT_BACKOFF
         if isinstance(error, AcmeUnreachable):
             backoff = _UNREACHABLE_BACKOFF

@@ -14,6 +14,7 @@ import orjson
 
 from ....framework.concurrency import tasks
 from ....framework.metrics import Summary
+from ....framework.problems import Job
 from ....storage.raft.interface import Configuration
 from ....storage.raft.interface import Listener as Events
 from ....storage.raft.interface import Server as Member
@@ -170,7 +171,9 @@ class WorkerPool(Events):
             except OSError:
                 control.close()
                 stream.close()
-                _log.error("the process that starts workers has exited: restart the server to restore the workers")
+                self.job(number).fail(
+                    "the process that starts workers has exited: restart the server to restore the workers"
+                )
                 return
         hello = {
             "log_levels": log_levels.snapshot(),
@@ -222,11 +225,14 @@ class WorkerPool(Events):
         """Serve a socket that a worker passed as a file descriptor with ``protocol``."""
         self._tasks.spawn(asyncio.get_running_loop().connect_accepted_socket(protocol, socket.socket(fileno=file)))
 
+    def job(self, number: int) -> Job:
+        return self._core.problems.job("worker", str(number))
+
     def on_worker_lost(self, worker: _Worker) -> None:
         """Handle the unexpected exit of a worker by scheduling its replacement."""
         if self._workers.get(worker.number) is worker:
             del self._workers[worker.number]
-            _log.error("worker process %d exited unexpectedly; starting another one", worker.number)
+            self.job(worker.number).fail(f"worker process {worker.number} exited unexpectedly; starting another one")
             asyncio.get_running_loop().call_later(_RESTART_DELAY_SECONDS, self._start_missing_workers, self._namespaces)
 
 
@@ -280,6 +286,7 @@ class _Worker:
                     pass
                 case ["ready", pid]:
                     self.ready = True
+                    self._pool.job(self.number).clear()
                     _log.info("worker process %d is ready", pid)
                 case []:
                     self._close()

@@ -43,7 +43,7 @@ def _format_time(record: logging.LogRecord) -> str:
     return datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds").removesuffix("+00:00") + "Z"
 
 
-def _mask_tokens(text: str) -> str:
+def mask_tokens(text: str) -> str:
     """Mask the Vault tokens in ``text``."""
     return _TOKEN.sub(r"\1(masked)", text)
 
@@ -64,9 +64,9 @@ class StandardFormat(logging.Formatter):
         text = f"{_format_time(record)} {level:<7} {display_name(record.name)}: {record.getMessage()}"
         if pairs := list(_pairs(record)):
             text += ": " + " ".join(f"{name}={_format_value(value)}" for name, value in pairs)
-        text = _mask_tokens(text).replace("\r", "\\r").replace("\n", "\\n")
+        text = mask_tokens(text).replace("\r", "\\r").replace("\n", "\\n")
         if record.exc_info:
-            text += "\n" + _mask_tokens("".join(traceback.format_exception(*record.exc_info)).rstrip())
+            text += "\n" + mask_tokens("".join(traceback.format_exception(*record.exc_info)).rstrip())
         return text
 
 
@@ -102,7 +102,7 @@ class JsonFormat(logging.Formatter):
         entry.update(_pairs(record))
         if record.exc_info:
             entry["stacktrace"] = "".join(traceback.format_exception(*record.exc_info))
-        return _mask_tokens(_json(entry))
+        return mask_tokens(_json(entry))
 
 
 FORMATS: Final[Mapping[str, type[logging.Formatter]]] = {"standard": StandardFormat, "json": JsonFormat}
@@ -117,7 +117,7 @@ class RotatingFile(logging.FileHandler):
 
     def __init__(self, path: Path, *, max_bytes: int = 0, max_seconds: float = 0, keep: int = 0) -> None:
         self.max_bytes, self.max_seconds, self.keep = max_bytes, max_seconds, keep
-        self._last_error = ""  # the reason why the last rotation failed
+        self.rotation_error = ""  # the reason why the last rotation failed
         super().__init__(path, "a", encoding="utf-8", errors="backslashreplace", delay=False)
 
     def _open(self) -> Any:
@@ -135,8 +135,8 @@ class RotatingFile(logging.FileHandler):
                 self.rotate_file()
         except Exception as error:  # for example, the directory is not writable; keep using the same file
             problem = getattr(error, "strerror", None) or str(error)
-            if problem != self._last_error:
-                self._last_error = problem  # set before logging the warning, which re-enters this method
+            if problem != self.rotation_error:
+                self.rotation_error = problem  # set before logging the warning, which re-enters this method
                 _log.warning("failed to rotate log file %s, so it will keep growing: %s", self.baseFilename, problem)
         super().emit(record)
 
@@ -159,7 +159,7 @@ class RotatingFile(logging.FileHandler):
         except OSError:
             rotated.rename(path)  # otherwise rotation would never be retried
             raise
-        self._last_error = ""
+        self.rotation_error = ""
         if self.keep:
             for old in rotated_files(path)[: -self.keep if self.keep > 0 else None]:
                 old.unlink(missing_ok=True)
@@ -238,3 +238,9 @@ def reopen() -> None:
     for handler in logging.getLogger().handlers:
         if isinstance(handler, RotatingFile):
             handler.reopen()
+
+
+def rotation_errors() -> dict[str, str]:
+    """Return why the last rotation of each log file failed, or "" if it did not, by path."""
+    handlers = logging.getLogger().handlers
+    return {handler.baseFilename: handler.rotation_error for handler in handlers if isinstance(handler, RotatingFile)}

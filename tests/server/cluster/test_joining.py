@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.framework.problems import Problems
 from caveau.server.cluster import joining
 from caveau.server.cluster.joining import JoinClient, Joiner
 from caveau.server.cluster.settings import JoinTarget
@@ -22,7 +23,7 @@ async def test_a_node_tries_to_join_again_after_any_failure(monkeypatch, caplog)
     cluster: Any = SimpleNamespace(
         engine=SimpleNamespace(status=SimpleNamespace(configuration=SimpleNamespace(servers=())))
     )
-    seal: Any = SimpleNamespace(pending_join=None)
+    seal: Any = SimpleNamespace(pending_join=None, problems=Problems())
     node = Joiner(cluster, seal)
 
     async def join(*targets, non_voter):

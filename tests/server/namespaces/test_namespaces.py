@@ -540,6 +540,3 @@ async def test_an_unreachable_store_does_not_flood_the_log(nested, monkeypatch, 
         await nested.core.namespaces.reaper.reap()
         nested.clock.advance(1)
     assert caplog.text.count("the database is away") == 1
-    nested.clock.advance(300)
-    await nested.core.namespaces.reaper.reap()
-    assert caplog.text.count("the database is away") == 2

@@ -1,0 +1,25 @@
+"""Finds every place in the server's source that starts a task or a thread."""
+
+from __future__ import annotations
+
+import ast
+from pathlib import Path
+
+ROOT = Path(__file__).parents[1]
+PACKAGES = "auth", "clouds", "engines", "framework", "plugins", "server", "storage"
+_STARTERS = "create_task", "ensure_future", "spawn", "start_task", "Thread"
+
+
+def started_tasks() -> set[str]:
+    """Return ``FILE NAME`` for each task, where the name is that of the function or variable that the task runs."""
+    tasks = set()
+    for file in (file for package in PACKAGES for file in (ROOT / package).rglob("*.py")):
+        source = file.read_text()
+        if not any(f"{starter}(" in source for starter in _STARTERS):
+            continue
+        for node in ast.walk(ast.parse(source)):
+            if isinstance(node, ast.Call) and ast.unparse(node.func).rpartition(".")[2] in _STARTERS:
+                work = node.args[0] if node.args else node.keywords[0].value
+                name = ast.unparse(work.func if isinstance(work, ast.Call) else work).removeprefix("self.")
+                tasks.add(f"{file.relative_to(ROOT)} {name}")
+    return tasks
