@@ -73,6 +73,9 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "A new TLS certificate could not be loaded", "Install a matching certificate and key, and reload the server."
     ),
     "certificate_expiry": ProblemKind("A TLS certificate expires", "Replace the certificate, and reload the server."),
+    "disconnected": ProblemKind(
+        "This node cannot serve requests", "Check the database, the other nodes and the network."
+    ),
     "cluster": ProblemKind("This node cannot take its part in the cluster", _RETRIED),
     "worker": ProblemKind(
         "A worker process is not running", "Restart the server if the worker does not come back.", ends_with_role=True
@@ -89,7 +92,10 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "A CA certificate expires", "Renew the CA, or make another issuer the default.", ends_with_role=True
     ),
     "ca_trust": ProblemKind(
-        "Devices need the renewed CA certificate", "Install it on each device.", ends_with_role=True
+        "Devices need the renewed CA certificate",
+        "Install it on each device, and run `caveau setup` again if it installed this server. "
+        "Then dismiss this problem by running `caveau delete` with its path.",
+        ends_with_role=True,
     ),
     "mount": ProblemKind(
         "A mount is out of service",

@@ -10,16 +10,18 @@ from ..client import ClientError
 from ..command import Arity, Command
 from ..errors import CommandError
 from ..invocation import Invocation
+from ..problems import warn_about_problems
 
 # The Vault CLI's key order. Optional keys are omitted if the server omits them.
 _SEAL_KEYS = ("type", "initialized", "sealed", "t", "n", "progress", "nonce", "version")
 _OPTIONAL_KEYS = ("commit_date", "migration", "cluster_name", "cluster_id", "recovery_seal", "storage_type",
-                  "build_date", "removed_from_cluster", "caveau_version", "time_in_doubt")  # fmt: skip
-_STORAGE_PROBLEMS = {
+                  "build_date", "removed_from_cluster", "caveau_version", "problem_count")  # fmt: skip
+_PROBLEM_FLAGS = {
     "storage_damaged": "Storage Damaged",
     "storage_writes_failing": "Storage Writes Failing",
     "storage_writes_lost": "Storage Writes Lost",
     "backup_failing": "Backup Failing",
+    "time_in_doubt": "Time In Doubt",
 }
 _LEADER_KEYS = ("is_self", "active_time", "leader_address", "leader_cluster_address", "performance_standby",
                 "performance_standby_last_remote_wal", "last_wal", "raft_committed_index",
@@ -45,13 +47,7 @@ def status(run: Invocation) -> int:
         show_seal_status(run, seal, leader, field)
     except CommandError as e:
         raise CommandError(str(e), code) from e
-    if any(map(seal.get, _STORAGE_PROBLEMS)):
-        terminal.warn("\nThis server has a storage problem. Run `caveau operator verify` to see how to fix it.")
-    if seal.get("time_in_doubt"):
-        terminal.warn(
-            "\nThe server's clock has jumped, so purges and rotations are paused for up to an hour. If its time is "
-            "right, run `caveau write -f sys/clock/confirm`."
-        )
+    warn_about_problems(run, seal, leader)
     if code and sys.stdout.isatty():
         from ..hints import hint_for_seal_status
 
@@ -62,7 +58,7 @@ def status(run: Invocation) -> int:
 def show_seal_status(run: Invocation, seal: dict[str, Any], leader: dict[str, Any], field: str = "") -> int:
     """Print ``sys/seal-status``, combined with ``sys/leader``."""
     output = {key: seal.get(key) for key in _SEAL_KEYS}
-    output |= {key: seal[key] for key in (*_OPTIONAL_KEYS, *_STORAGE_PROBLEMS) if key in seal}
+    output |= {key: seal[key] for key in (*_OPTIONAL_KEYS, *_PROBLEM_FLAGS) if key in seal}
     output.setdefault("build_date", "")
     output["ha_enabled"] = _is_ha_enabled(seal, leader)
     output |= {key: leader[key] for key in _LEADER_KEYS if leader.get(key)}
@@ -108,9 +104,7 @@ def _status_rows(seal: dict[str, Any], leader: dict[str, Any]) -> list[tuple[str
                            ("Cluster ID", "cluster_id"))
         if seal.get(key)
     ]  # fmt: skip
-    rows += [(title, True) for key, title in _STORAGE_PROBLEMS.items() if seal.get(key)]
-    if seal.get("time_in_doubt"):
-        rows.append(("Time In Doubt", True))
+    rows += [(title, True) for key, title in _PROBLEM_FLAGS.items() if seal.get(key)]
     if "version" in seal:
         rows.append(("HA Enabled", _is_ha_enabled(seal, leader)))
     if leader.get("ha_enabled"):
@@ -170,7 +164,7 @@ def version_history(run: Invocation) -> int:
 
 STATUS = Command(
     "status", status,
-    "Shows the server's seal status, its version, and its role in the cluster.\n"
+    "Shows the server's seal status, its version, its role in the cluster, and its problems.\n"
     "Exit code 0: unsealed; 2: sealed; 1: the request failed.\n\n"
     "    $ caveau status",
     formats=True, field=True,

@@ -69,6 +69,18 @@ async def cross_sign(
     return await run_signing(key, _sign, template, new_serial(), issuer.subject, extensions, key, algorithm)
 
 
+async def extend_root(root: x509.Certificate, not_after: float, key: PrivateKey, algorithm: Algorithm) -> bytes:
+    """Sign a copy of ``root`` with a new serial number and expiry, and return it in DER.
+
+    The start of its validity stays, so the copy is valid even if the clock is ahead now.
+    """
+    lifetime = Lifetime(root.not_valid_before_utc.timestamp(), not_after)
+    # An authority key identifier is optional in a root, and could refer to the old serial number.
+    extensions = [(old.value, old.critical) for old in root.extensions if old.oid != x509.AuthorityKeyIdentifier.oid]
+    template = CertificateTemplate(root.subject, check_key(root.public_key()), lifetime, extensions)
+    return await run_signing(key, _sign, template, new_serial(), root.subject, extensions, key, algorithm)
+
+
 async def sign_csr(subject: x509.Name, extensions: Extensions, key: PrivateKey, algorithm: Algorithm) -> bytes:
     """Create a certificate signing request for ``key``, and return it in DER."""
     builder = x509.CertificateSigningRequestBuilder(subject, extension_list(extensions))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Annotated
 
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -9,10 +10,10 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
-from ...framework.params import Field, NoParams
+from ...framework.params import Field, NoParams, Params
 from ...framework.routes import delete, update
 from . import certificate_builder, constraints, pem, responses
-from .authorities import Authorities, Issuer, Key
+from .authorities import DEFAULT, Authorities, Issuer, Key
 from .ca_generation import (
     AuthorityFields,
     CaGenerationBase,
@@ -28,7 +29,7 @@ from .fields import KeyFields, PathIssuer
 from .intermediates import subordinate_path_length
 from .issuers import describe_default_issuer, set_default
 from .keypairs import check_key
-from .lifetimes import Lifetime, limit_to_issuer_expiry
+from .lifetimes import Lifetime, limit_to_issuer_expiry, parse_timestamp
 from .signature_algorithms import algorithm
 from .store import new_id
 
@@ -39,6 +40,10 @@ class Root(ExportedParams, AuthorityFields, ConstraintFields, KeyFields):
 
 class Replacement(PathIssuer):
     default: Annotated[str, Field("Name or id of the new default issuer.")] = "next"
+
+
+class Renewal(Params):
+    not_after: Annotated[str, Field("The new expiry, such as 2050-01-01T00:00:00Z.")]
 
 
 class SelfIssued(PathIssuer):
@@ -76,6 +81,30 @@ class RootRoutes(CaGenerationBase):
             warnings.append(f"The issuer {p.default} was the default already, so nothing has changed.")
         self.save_authorities(req.storage, authorities)
         return Response(data=describe_default_issuer(authorities), warnings=warnings)
+
+    @update("root/renew", sudo=True)
+    async def renew_root(self, req: Request, p: Renewal) -> Response:
+        """Extend the default issuer, which must be a root. Its key, subject, extensions, id and settings stay."""
+        authorities = await self.authorities(req.storage)
+        old, key = authorities.signer(DEFAULT, now=0.0)  # it may have expired
+        if not old.self_signed:
+            raise InvalidRequest("the default issuer is not a root: have its parent sign a new certificate")
+        not_after = parse_timestamp(p.not_after, "not_after")
+        if not_after <= (earliest := max(old.expires_at, self.clock.time())):
+            raise InvalidRequest(f"not_after must be later than {rfc3339(int(earliest))}")
+        private = await self.private_key(key)
+        der = await certificate_builder.extend_root(old.certificate, not_after, private, algorithm(private))
+        # Roles and URLs refer to the issuer's id and name, so those go to the new certificate. The old one becomes a
+        # separate issuer, which records that devices may still rely on it. It must not sign, because a policy that
+        # denies the issuer by its id or name would not cover the new id.
+        renewed, previous = (
+            replace(old, der=der),
+            replace(old, id=new_id(), name="", manual_chain=(), usage=("read-only",)),
+        )
+        issuers = {**authorities.issuers, renewed.id: renewed, previous.id: previous}
+        self.save_authorities(req.storage, replace(authorities, issuers=issuers))
+        self.store_certificate(req.storage, renewed.serial, der)
+        return Response(data={"certificate": renewed.pem, "issuer_id": renewed.id, "previous_issuer_id": previous.id})
 
     @delete("root", sudo=True)
     async def delete_root(self, req: Request, p: NoParams) -> Response:

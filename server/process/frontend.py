@@ -37,6 +37,7 @@ class Frontend:
         self.middleware: list[Callable[[Handler], Handler]] = []  # wraps each listener's handler, innermost first
         self._workers, self._tasks = workers, group
         self._renewers: dict[Listener, CertificateRenewer] = {}
+        self._reloaded = asyncio.Event()
         self._renewal_lock = asyncio.Lock()  # shared by the certificate renewers
 
     def bind(self, early_sockets: dict[str, socket.socket]) -> None:
@@ -56,11 +57,14 @@ class Frontend:
 
     async def serve(self, core: Core) -> None:
         """Start the listeners, and the tasks for certificate renewal and reloads."""
+        from .certificates import authorities
+
         self.is_serving = True
         for listener in self.listeners:
             await listener.serve(self._create_handler(core, listener))
         self._start_certificate_renewal(core)
         self._tasks.spawn(self._reload_on_request(core))
+        self._tasks.spawn(authorities.watch_expiry(core, self._reloaded))
         for listener in self.listeners:
             self._tasks.spawn(certificate_watcher.watch(listener, self._restart_workers))
 
@@ -97,6 +101,7 @@ class Frontend:
             with core.problems.job("reload").attempt("the reload did not complete (send SIGHUP again)"):
                 await reload(core, self.listeners, partial(self._create_handler, core), self._restart_workers)
             self._start_certificate_renewal(core)
+            self._reloaded.set()
 
     def _restart_workers(self) -> None:
         """Replace the worker processes, if there are any, after a change of settings or certificates."""

@@ -107,11 +107,11 @@ class HealthRoutes(SystemRoutes):
         }
         if not server.sealed:
             body |= server.cluster
+        body |= status_fields(server.problems)
         if role.removed:
             body["removed_from_cluster"] = True
-        elif role.failure or (role.is_cut_off and not server.sealed):
+        elif role.failure or server.problems.of_kind("disconnected"):
             body["ha_connection_healthy"] = False
-        body |= status_fields(server.problems)
         if seals := server.problems.of_kind("seal"):
             body["seal_failing"] = sorted(seals)
         if devices := server.problems.of_kind("audit"):

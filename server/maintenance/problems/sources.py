@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from ....framework.clock import Clock
     from ....framework.problems import Problems
     from ...audit import Broker
+    from ...cluster.role import Role
     from ...events.webhooks.webhooks import Webhooks
     from ...http.listeners import Listener
     from ...namespaces.namespaces import Namespaces
@@ -29,6 +30,7 @@ class _Server(Protocol):
     clock: Clock
     seal: SealCore
     audit: Broker
+    role: Role
     listeners: Sequence[Listener]
     namespaces: Namespaces | None
     webhooks: Webhooks | None
@@ -37,6 +39,7 @@ class _Server(Protocol):
 
 def derive_problems(problems: Problems, server: _Server) -> None:
     problems.derive("clock", lambda: {"": _CLOCK_JUMPED} if server.clock.is_in_doubt else {})
+    problems.derive("disconnected", lambda: _disconnection(server))
     problems.derive("audit", server.audit.failures)
     problems.derive("webhook", lambda: {} if server.webhooks is None else server.webhooks.failures())
     problems.derive("apply", lambda: _apply_failures(server))
@@ -62,6 +65,11 @@ def _expiring_certificates(server: _Server) -> dict[str, str]:
         if listener.validity
         and (notice := expiry_notice(*listener.validity, server.clock.time(), _CERTIFICATE_NOTICE_SECONDS))
     }
+
+
+def _disconnection(server: _Server) -> dict[str, str]:
+    is_cut_off = server.namespaces is not None and server.role.is_cut_off and not server.role.failure
+    return {"": "this node has lost contact with its database or its cluster"} if is_cut_off else {}
 
 
 def _reload_errors(listeners: Sequence[Listener]) -> dict[str, str]:

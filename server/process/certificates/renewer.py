@@ -27,6 +27,7 @@ from ...config.acme import is_remote
 from ...http.listeners import Listener
 from ...namespaces.tenant import Tenant
 from . import mount
+from .authorities import renew_root_if_due
 from .errors import AcmeError, AcmeUnreachable
 from .pair import CertificatePair, write
 
@@ -84,6 +85,9 @@ class CertificateRenewer:
             return _CHECK_INTERVAL_SECONDS
         pair = await asyncio.to_thread(CertificatePair.read, config.tls_cert_file)
         remote, tenant, directory = is_remote(config), self._server.tenant, config.tls_acme_ca_directory
+        if not remote:
+            async with self._lock:  # several listeners may use the same CA
+                await renew_root_if_due(tenant, directory)
         names = (
             config.tls_acme_domains
             if remote

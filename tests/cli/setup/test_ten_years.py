@@ -1,4 +1,4 @@
-"""A server from ``caveau setup`` runs for ten years, with a clock that is often wrong."""
+"""A server from ``caveau setup`` runs for more than ten years, with a clock that is often wrong."""
 
 from __future__ import annotations
 
@@ -70,6 +70,15 @@ class Home:
         self.clock.elapse(seconds)
         self.wait_for_background_work()
 
+    def follow_advice(self):
+        """Install the renewed CA certificate only when the server asks for it. Return whether it has asked."""
+        problems = self.request("GET", "sys/problems")[1]["data"]["problems"]
+        paths = [problem["subject"] for problem in problems if problem["kind"] == "ca_trust"]
+        for path in paths:
+            self.machine.run("curl", "-sko", "/root/ca.pem", "https://127.0.0.1:8200/v1/pki/ca/pem")
+            assert self.request("DELETE", path)[0] == 200
+        return bool(paths)
+
     def wait_for_valid_certificate(self):
         def is_accepted():
             options = "-CAfile", "/root/ca.pem", "-attime", str(int(self.clock.now())), "-connect", "127.0.0.1:8200"
@@ -108,8 +117,29 @@ def test_ten_years_with_a_wrong_clock(tmp_path):
 
             is_switched_off = rng.random() < 0.3
             machine.run("systemctl", "stop" if is_switched_off else "is-active", "caveau")
-            home.clock.elapse(number * 9.99 * YEAR / ROUNDS - home.clock.elapsed)  # the CA is valid for ten years
+            home.clock.elapse(number * 11 * YEAR / ROUNDS - home.clock.elapsed)  # the CA is valid for ten years
             home.set_error(0, restart=False)
             home.wait_for_valid_certificate()
             assert home.request("POST", "sys/clock/confirm")[0] == 200
+            if 9.8 * YEAR < home.clock.elapsed < 10 * YEAR:
+                until(home.follow_advice)
         assert len(machine.run("ls", "/var/lib/caveau/snapshots").split()) > 1
+
+
+@pytest.mark.long
+@pytest.mark.timeout(900)
+def test_setup_recovers_a_server_that_was_off_when_its_ca_expired(tmp_path):
+    require("curl", "openssl")
+    with Machine(tmp_path / "machine") as machine:
+        home = Home(machine, tmp_path / "machine")
+        machine.run("systemctl", "stop", "caveau")
+        home.clock.elapse(10.2 * YEAR)
+        home.set_error(0, restart=False)
+        until(home.follow_advice)
+        home.wait_for_valid_certificate()
+
+        home.set_error(-home.clock.elapsed, restart=True)  # the command sees only the real time
+        assert home.request("POST", "sys/clock/confirm")[0] == 200
+        machine.run("systemctl", "reload", "caveau")
+        machine.run(CAVEAU, "setup", "-yes")
+        assert machine.run("cat", "/etc/caveau/ca.pem") == machine.run("cat", "/root/ca.pem")

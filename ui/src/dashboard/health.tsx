@@ -1,4 +1,4 @@
-import { Archive, Clock, FileCheck, HardDrive, ScrollText, Server } from "lucide-preact";
+import { Archive, FileCheck, ScrollText, Server } from "lucide-preact";
 import type { JSX } from "preact";
 import { get, listKeys, nullOnClientError } from "../api";
 import { Badge } from "../components/badge";
@@ -8,8 +8,8 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo, secondsUntil } from "../format";
 import { routeHref } from "../router";
+import { loadProblems, ProblemItem } from "./problems";
 import type { SealStatus } from "./seal-status";
-import { describeStorageProblems, type StorageProblem } from "./storage-problems";
 
 const DAY_SECONDS = 86_400;
 const AUTO_SNAPSHOT_PATH = "sys/storage/raft/snapshot-auto";
@@ -41,25 +41,6 @@ async function checkServer(): Promise<HealthCheck> {
     state: allHealthy ? "healthy" : "degraded",
     kind: allHealthy ? "good" : "bad",
   };
-}
-
-/** Report storage problems, with names if the token may read them. Null if there are none. */
-async function checkStorage(): Promise<HealthCheck | null> {
-  const status = await get<SealStatus>("sys/seal-status");
-  if (!describeStorageProblems(status, [])) return null;
-  const details = await get<{ problems: StorageProblem[] }>("sys/storage/verify").catch(() => null);
-  const subtitle = describeStorageProblems(status, details?.problems ?? []);
-  return { icon: HardDrive, name: "Storage", subtitle, state: "problem", kind: "bad" };
-}
-
-/** Report that the server's clock has jumped. Null if it has not. */
-async function checkClock(): Promise<HealthCheck | null> {
-  const status = await get<SealStatus>("sys/seal-status");
-  if (!status.time_in_doubt) return null;
-  const subtitle =
-    "The server's clock has jumped, so purges and rotations are paused for up to an hour. " +
-    "If its time is right, run: caveau write -f sys/clock/confirm";
-  return { icon: Clock, name: "Clock", subtitle, state: "in doubt", kind: "soon" };
 }
 
 /** Report on automated snapshots. Null if the token may not list them or the storage backend has none. */
@@ -157,16 +138,24 @@ async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
   }));
 }
 
-const CHECKS = [checkServer, checkStorage, checkClock, checkSnapshots, checkAudit, checkDeclarativeConfig];
+const CHECKS = [checkServer, checkSnapshots, checkAudit, checkDeclarativeConfig];
 
-/** Shows the result of each check, as far as the token can read it. */
+/** Shows the server's problems and the result of each check, as far as the token can read it. */
 export function HealthCard(): JSX.Element {
   const query = useQuery(
     async () => (await Promise.all(CHECKS.map((check) => check()))).flat().filter((check) => check !== null),
     [],
   );
+  const problems = useQuery(loadProblems, []).value ?? []; // on its own, because a problem can make the checks fail
   return (
     <Card title="Server health">
+      {problems.length ? (
+        <ul class="list" aria-label="Problems">
+          {problems.map((problem) => (
+            <ProblemItem key={problem.title + problem.subject} {...problem} />
+          ))}
+        </ul>
+      ) : null}
       <QueryResult query={query}>
         {(checks) => (
           <ul class="list">

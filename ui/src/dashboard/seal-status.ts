@@ -10,11 +10,6 @@ export interface SealStatus {
   recovery_seal?: boolean;
   storage_type?: string;
   caveau_version?: string;
-  /** The storage fields are present only while this node has that problem. */
-  storage_damaged?: boolean;
-  storage_writes_failing?: boolean;
-  storage_writes_lost?: boolean;
-  backup_failing?: boolean;
-  /** Present only after the clock has jumped. */
-  time_in_doubt?: boolean;
+  /** Present only while this node has problems. */
+  problem_count?: number;
 }

@@ -1,0 +1,51 @@
+import { TriangleAlert } from "lucide-preact";
+import type { JSX } from "preact";
+import { get } from "../api";
+import { ListItem } from "../components/list-item";
+import { formatDateTime } from "../format";
+import type { SealStatus } from "./seal-status";
+
+/** An entry in the response of `sys/problems`. */
+export interface Problem {
+  title: string;
+  subject: string;
+  cause: string;
+  since?: string;
+  advice: string;
+}
+
+const readList = (path: string): Promise<Problem[] | null> =>
+  get<{ problems: Problem[] }>(path).then(
+    ({ problems }) => problems,
+    () => null,
+  );
+
+/** Read the problems of this node and of the active node. A user who may not see them only learns that there are some. */
+export async function loadProblems(): Promise<Problem[]> {
+  const [status, leader] = await Promise.all([
+    get<SealStatus>("sys/seal-status"),
+    get<{ is_self?: boolean; leader_address?: string }>("sys/leader").catch(() => null),
+  ]);
+  const [own, active] = await Promise.all([
+    status.problem_count ? readList("sys/problems") : [],
+    leader?.leader_address && !leader.is_self ? readList("sys/problems/active-node") : [],
+  ]);
+  const hidden = {
+    title: "The server needs attention",
+    subject: "",
+    cause: "Only an administrator can see the details.",
+    advice: "Please tell your administrator.",
+  };
+  return [...(own ?? [hidden]), ...(active ?? []).map((item) => ({ ...item, title: `${item.title} (active node)` }))];
+}
+
+export function ProblemItem({ title, subject, cause, since, advice }: Problem): JSX.Element {
+  const details = (
+    <>
+      <span>{[subject, since && `since ${formatDateTime(since)}`].filter(Boolean).join(", ")}</span>
+      <span>{cause}</span>
+      <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
+    </>
+  );
+  return <ListItem class="item server-problem" icon={TriangleAlert} name={title} subtitle={details} />;
+}
