@@ -9,6 +9,7 @@ from ..framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS
 from ..framework.clock import Clock
 from ..framework.concurrency import tasks
 from ..framework.errors import CaveauError
+from ..framework.problems import Job
 
 
 class Refresher:
@@ -18,18 +19,22 @@ class Refresher:
     at all until the service recovers.
     """
 
-    def __init__(self, clock: Clock, min_interval: float, max_wait: float) -> None:
+    def __init__(self, clock: Clock, min_interval: float, max_wait: float, job: Job | None = None) -> None:
         """Create a refresher that waits ``min_interval`` seconds between attempts.
 
-        Callers with stale data wait at most ``max_wait`` seconds for an attempt.
+        Callers with stale data wait at most ``max_wait`` seconds for an attempt. Failures go to ``job``; omit it if
+        unauthenticated clients choose what is fetched.
         """
         self._clock, self._min_interval, self._max_wait = clock, min_interval, max_wait
+        self._job = job
         self._last_attempt = float("-inf")
         self._slow = False  # Whether the last attempt failed or exceeded ``max_wait``.
         self._task: asyncio.Task[str] | None = None
 
     async def close(self) -> None:
         await tasks.cancel_and_wait(self._task)
+        if self._job:
+            self._job.clear()
 
     async def refresh(self, fetch: Callable[[], Awaitable[None]], *, usable: bool, needed: bool = False) -> str:
         """Start or join a refresh. Return the error message if it failed, and otherwise an empty string.
@@ -58,6 +63,10 @@ class Refresher:
                 await fetch()
         except (CaveauError, TimeoutError) as error:
             self._last_attempt, self._slow = self._clock.monotonic(), True
+            if self._job:
+                self._job.fail(f"failed to refresh {self._job.subject}", error)
             return str(error) or "timed out"
         self._slow = False
+        if self._job:
+            self._job.clear()
         return ""

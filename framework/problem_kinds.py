@@ -104,6 +104,11 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "plugin": ProblemKind("A plugin's background work is failing", _RETRIED, ends_with_role=True),
     "scheduled_job": ProblemKind("A rotation or another scheduled job is failing", _RETRIED, ends_with_role=True),
+    "login_data": ProblemKind(
+        "Logins are checked against outdated keys or CRLs",
+        "Make their URL reachable. The next login fetches them again.",
+        ends_with_role=True,
+    ),
     "rotation_missed": ProblemKind(
         "A rotation was skipped", "Rotate the credential manually, or wait for the next window.", ends_with_role=True
     ),

@@ -85,7 +85,7 @@ class AzureLogins(Roles):
             issuer = Issuer(
                 oidc_discovery_url=f"{config.login_endpoint}/{config.tenant_id}", jwt_supported_algs=("RS256",)
             )
-            keys = KeySet(issuer, self.clock, match_issuer=False)
+            keys = KeySet(issuer, self.clock, match_issuer=False, job=self.context.job("keys", "login_data"))
             self._cached = config, keys, Resources(self.create_azure_client(config, explains=False))
         return self._cached
 

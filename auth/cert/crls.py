@@ -16,6 +16,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
+from ...framework.problems import Job
 from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.wire import LOWER_NAME
@@ -98,9 +99,14 @@ class Crls(Entries):
         """Refresh an outdated CRL and return the newest version available, which is ``old`` if fetching fails."""
         key = name, old.url
         if key not in self._refreshers:
-            self._refreshers[key] = Refresher(self.clock, _REFETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS)
+            self._refreshers[key] = Refresher(
+                self.clock, _REFETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS, self._job(name)
+            )
         await self._refreshers[key].refresh(partial(self._fetch_and_store, *key), usable=True)
         return self._fetched_crls.get(key, old)
+
+    def _job(self, name: str) -> Job:
+        return self.context.job(f"crls/{name}", "login_data")
 
     async def _fetch_and_store(self, name: str, url: str) -> None:
         """Fetch an outdated CRL and store it in a separate transaction, since a failed login commits nothing."""
@@ -133,12 +139,14 @@ class Crls(Entries):
             raise InvalidRequest("one of 'crl' or 'url' must be provided")
         raw = p.crl.encode("latin-1", "replace")
         crl = await (asyncio.to_thread(_parse_crl, raw, p.url) if p.crl else self._fetch(p.url))
+        self._job(p.name).clear()
         self._store_crl(req.storage, p.name, crl)
 
     @delete("crls/{name}", loses="details")
     async def delete_crl(self, req: Request, p: CrlName) -> None:
         """Delete a CRL. The certificates on it can log in again."""
         await self._require_crl(req, p.name)
+        self._job(p.name).clear()
         req.storage.delete(f"crl/{p.name}")
 
     async def _require_crl(self, req: Request, name: str) -> Crl:

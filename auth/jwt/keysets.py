@@ -13,6 +13,7 @@ from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
 from ...framework.formats.jsontext import parse_object
 from ...framework.formats.web_tokens import Jws, WebToken, key_from_jwk
+from ...framework.problems import Job
 from ...framework.server_files import NO_FILES, ServerFiles
 from ..refresher import Refresher
 from .claims import invalid_token
@@ -39,7 +40,7 @@ class KeySet:
 
     def __init__(
         self, config: Config, clock: Clock, *, match_issuer: bool = True, server_credentials: bool = False,
-        files: ServerFiles = NO_FILES,
+        files: ServerFiles = NO_FILES, job: Job | None = None,
     ) -> None:  # fmt: skip
         self.config = config
         self.issuer, self._match_issuer = config.bound_issuer, match_issuer
@@ -62,7 +63,7 @@ class KeySet:
         ]
         self._is_static = bool(self._keys)
         self._fetched_at = -math.inf
-        self._refresher = Refresher(clock, _MIN_FETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS)
+        self._refresher = Refresher(clock, _MIN_FETCH_INTERVAL_SECONDS, _REFRESH_WAIT_SECONDS, job)
 
     async def close(self) -> None:
         """Stop refreshing the keys, and close the provider handler and all HTTP clients."""

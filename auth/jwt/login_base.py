@@ -107,7 +107,11 @@ class LoginBase(Roles):
             old, self._keys = (
                 self._keys,
                 KeySet(
-                    config, self.clock, server_credentials=self.context.server_credentials, files=self.context.files
+                    config,
+                    self.clock,
+                    server_credentials=self.context.server_credentials,
+                    files=self.context.files,
+                    job=self.context.job("keys", "login_data"),
                 ),
             )
             if old is not None:

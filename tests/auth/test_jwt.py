@@ -16,6 +16,7 @@ from caveau.auth.jwt.keysets import KeySet
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.tests.auth.kubernetes_api import self_signed_context
 from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.problems import appears, clears
 from caveau.tests.rsa_keys import OTHER_RSA as OTHER
 from caveau.tests.rsa_keys import RSA as KEY
 from caveau.tests.server.harness import Server
@@ -384,7 +385,7 @@ async def test_a_pending_login_fails_if_the_configuration_changes(server, issuer
         await waiting
 
 
-async def test_an_unreachable_issuer(server):
+async def test_an_unreachable_issuer(server, issuer):
     config = {"jwks_url": f"http://{REFUSING_ADDRESS}/keys"}
     with pytest.raises(InvalidRequest, match="error checking jwks URL"):
         await server.call("update", MOUNT + "config", config)
@@ -392,6 +393,10 @@ async def test_an_unreachable_issuer(server):
     assert "error checking jwks URL" in response.warnings[0]
     with pytest.raises(InvalidRequest, match="the keys of the issuer cannot be fetched"):
         await login(server)
+    await appears(server.core, "login_data", MOUNT)
+    await server.call("update", MOUNT + "config", {"jwks_url": f"{issuer.address}/keys"})
+    await login(server)
+    await clears(server.core, "login_data")
 
 
 @pytest.mark.parametrize(("values", "problem"), [

@@ -873,3 +873,17 @@ def test_ldap_user_who_lost_their_phone_gets_a_new_totp_key(chromium, accessible
     client.delete("identity/mfa/login-enforcement/house")
     client.sys.disable_auth_method("house")
     client.delete(f"identity/entity/id/{entity}")
+
+
+def test_the_dashboard_explains_a_problem(chromium, server, client):
+    config = {"jwks_url": f"{client.url}/v1/missing", "skip_jwks_validation": True}
+    client.sys.enable_auth_method("jwt", path="broken")
+    client.write_data("auth/broken/config", data=config)
+    client.write_data("auth/broken/role/a", data={"role_type": "jwt", "user_claim": "sub", "bound_subject": "a"})
+    with pytest.raises(hvac.exceptions.InvalidRequest):
+        client.write_data("auth/broken/login", data={"role": "a", "jwt": "eyJhbGciOiJSUzI1NiJ9.e30.AAAA"})
+    open_secrets(chromium, server)
+    chromium.click("Dashboard")
+    chromium.wait_for_text("failed to refresh auth/broken/keys")
+    chromium.wait_for_text("Make their URL reachable.")
+    client.sys.disable_auth_method("broken")

@@ -24,6 +24,7 @@ from caveau.server.access.leases.leases import Leases
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
 from caveau.tests.plugins.building import rooms
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.waiting import eventually
 
@@ -148,10 +149,12 @@ async def test_a_mount_whose_initialization_fails_can_be_reconfigured(server, mo
     monkeypatch.setattr(engines, "ROLLBACK_INTERVAL_SECONDS", 0.02)
     await server.unseal()
     assert "failed to initialize; will retry: a room is flooded" in caplog.text
+    await appears(server.core, "plugin", "flooded")
     assert (await server.call("read", "rooms/counts")).data["starts"] == 1
     await server.call("delete", "rooms/room/flooded")
     while (await server.call("read", "rooms/counts")).data["starts"] == 1:
         pass
+    await clears(server.core, "plugin")
 
 
 async def test_a_key_whose_response_is_unusable_is_rolled_back(server):
@@ -227,6 +230,11 @@ async def test_a_missing_binary_does_not_prevent_an_unseal(server, spec, monkeyp
     with pytest.raises(CaveauError, match="cannot be read: No such file") as raised:
         await server.call("read", "rooms/open/door")
     assert raised.value.status == 503
+    await appears(server.core, "mount", "No such file")
+    server.core.core_engines["rooms"] = engine_factory(spec, ProcessPool())
+    mount = server.tenant.router.get("rooms/")
+    await server.tenant.store.run(lambda txn: server.tenant.mounts.rebuild(txn, mount))
+    await clears(server.core, "mount")
 
 
 async def test_a_mount_that_was_not_stored_leaves_no_process(server, monkeypatch):

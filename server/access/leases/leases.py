@@ -260,8 +260,8 @@ class Leases:
     def delete(self, txn: Transaction, entry: LeaseEntry) -> None:
         """Delete a lease with its index entries and token pointer, without calling its engine."""
         self.index.remove(txn, entry.id)
-        if entry.failures:
-            txn.on_commit(self.revocation_job(entry.id).clear)
+        if (job := self.revocation_job(entry.id)).problem:
+            txn.on_commit(job.clear)
         self._unschedule(txn, entry)
         if entry.token:
             txn.delete(self._token_pointer_key(entry))

@@ -144,7 +144,9 @@ class Webhooks:
     async def _clear(self, delivery: Delivery) -> None:
         """Cancel a webhook's delivery task, and delete its undelivered events from storage."""
         await tasks.cancel_and_wait(delivery.task)
-        await delete_prefix(self._store, f"{EVENTS_PREFIX}{delivery.webhook.id}/")
+        delete = partial(delete_prefix, self._store, f"{EVENTS_PREFIX}{delivery.webhook.id}/")
+        job = self._store.problems.job("cleanup", delivery.name)
+        await tasks.retry_until_success(delete, f"failed to delete the events of {delivery.name}", 1.0, 60.0, job=job)
 
     def delivery(self, namespace: Namespace, name: str) -> Delivery:
         """Return the delivery state of a webhook. Raises NotFound if it does not exist."""

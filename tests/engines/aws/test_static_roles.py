@@ -7,6 +7,7 @@ import asyncio
 import pytest
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.tests.problems import appears, clears
 
 
 @pytest.fixture
@@ -56,12 +57,14 @@ async def test_failed_rotation_is_retried(engine, user, step):
     engine.iam.refuse = lambda action: (503, "ServiceUnavailable") if action == step else None
     engine.server.clock.advance(3601)
     await engine.server.reap()
+    await appears(engine.server.core, "scheduled_job", "static role app")
     assert await engine("read", "static-creds/app") == before
     assert before["access_key"] in access_key_ids(engine)
     engine.iam.reset()
     await engine.recovered()
     engine.server.clock.advance(61)
     await engine.server.reap()
+    await clears(engine.server.core, "scheduled_job")
     assert (
         (await engine("read", "static-creds/app"))["access_key"] == access_key_ids(engine)[-1] != before["access_key"]
     )

@@ -10,6 +10,7 @@ from caveau.engines.database.servers import DatabaseFailed
 from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.engines.database.conftest import CREATE
+from caveau.tests.problems import appears, clears
 
 TERMINATE_SESSIONS = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{}'"
 
@@ -56,12 +57,16 @@ async def test_by_schedule_and_only_in_its_window(databases, monkeypatch):
         patch.setattr(PostgreSql, "verify", _unreachable)
         await pass_time(databases, until_three + 1)
     assert not await root_password_changed(databases)
+    await appears(databases.server.core, "scheduled_job", "pg")
     await pass_time(databases, 61)  # the next attempt
     assert await root_password_changed(databases)
+    await clears(databases.server.core, "scheduled_job")
     await pass_time(databases, 86400 + 3700)  # the server was down for too long
     assert not await root_password_changed(databases)
+    await appears(databases.server.core, "rotation_missed", "pg")
     await pass_time(databases, 86400 - 3700)
     assert await root_password_changed(databases)
+    await clears(databases.server.core, "rotation_missed")
 
 
 async def _unreachable(*_):

@@ -13,6 +13,7 @@ from caveau.server.cluster.settings import JoinTarget
 from caveau.server.seal.init import initialize
 from caveau.server.seal.root_key import WrongShares
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Server
+from caveau.tests.problems import appears, clears
 from caveau.tests.simulation.plugin import also_real
 from caveau.tests.waiting import eventually
 
@@ -269,8 +270,17 @@ async def test_autopilot_does_not_promote_a_demoted_node(tmp_path, monkeypatch):
         assert await a.cluster.read(NODE_PREFIX + "c") is None
 
 
+async def test_the_leader_reports_a_member_that_stays_away(tmp_path, monkeypatch):
+    monkeypatch.setattr("caveau.server.cluster.autopilot._MIN_DEAD_SECONDS", 0.0)
+    async with cluster(tmp_path, "a", "b", "c") as ((a, _, c), key):
+        await c.seal.seal()
+        await appears(a.seal, "cluster_member", "node c")
+        await c.seal.unseal(key)
+        await clears(a.seal, "cluster_member")
+
+
 async def test_a_node_without_quorum_logs_the_unreachable_peers(tmp_path, caplog):
-    async with cluster(tmp_path, "a", "b", "c", "d") as ((a, _, c, d), _):
+    async with cluster(tmp_path, "a", "b", "c", "d") as ((a, _, c, d), key):
         await d.seal.seal()
         await eventually(lambda: "d" not in a.cluster.engine.status.connected)
         for _ in range(20):
@@ -281,6 +291,10 @@ async def test_a_node_without_quorum_logs_the_unreachable_peers(tmp_path, caplog
         for _ in range(20):
             await a.cluster.run_maintenance()
         assert caplog.text.count(f"cannot reach c at {c.cluster.address}, d at {d.cluster.address}: start and") == 1
+        await appears(a.seal, "cluster", "quorum")
+        for node in (c, d):
+            await node.seal.unseal(key)
+        await clears(a.seal, "cluster")
 
 
 @also_real

@@ -8,11 +8,12 @@ from types import SimpleNamespace
 
 import orjson
 import pytest
-from caveau.framework.errors import NotActive, StoredByNewer
+from caveau.framework.errors import NotActive, StoredByNewer, StoreError
 from caveau.server.access.tokens.token_trees import FRONTIER_PREFIX
 from caveau.server.cluster import leadership
 from caveau.server.http.replication_state import Index
 from caveau.storage.raft.interface import NotLeader
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.cluster.fake import Engine, cluster
 from caveau.tests.server.overhttp import serving
 from caveau.tests.simulation.plugin import also_real
@@ -677,3 +678,25 @@ async def test_sessions_are_found_through_a_standby(two):
     assert (await standby.ask("POST", f"identity/entity/id/{entity}/offboard", {})).json["data"][
         "revoked_sessions"
     ] == 1
+
+
+async def test_a_standby_reports_that_it_cannot_follow(two, monkeypatch):
+    active, standby = two.nodes
+
+    async def unreadable(*arguments):
+        raise StoreError("input/output error")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(standby.core.physical, "get", unreadable)
+        await active.core.seal.barrier.rotate(0.0)
+        await appears(standby.core, "standby", "input/output error")
+    await clears(standby.core, "standby")
+
+
+async def test_a_standby_reports_that_there_is_no_leader(two, monkeypatch):
+    standby = two.nodes[1]
+    monkeypatch.setattr("caveau.server.cluster.leadership._WAIT_TIMEOUT_SECONDS", 0.0)
+    two.set_leader(None)
+    await appears(standby.core, "disconnected")
+    two.set_leader(0)
+    await clears(standby.core, "disconnected")

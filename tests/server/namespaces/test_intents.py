@@ -26,6 +26,7 @@ from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, Permi
 from caveau.server.access.requests import uncancelled
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server, enable
 from hypothesis import given, settings
@@ -383,11 +384,13 @@ async def test_unsettled_intents_are_retried_and_listed(world):
         [info] = (await world.server.call("list", "sys/intents")).data["key_info"].values()
         assert info["failures"] == failures
     [id_] = intents["keys"]
+    await appears(world.server.core, "recovery", f"sys/intents/{id_}")
     assert "the database is away" in await _error(world, "update", f"sys/intents/{id_}/recover")
     assert world.elsewhere.users == {"web"}
     world.elsewhere.down = False
     await world.server.call("update", f"sys/intents/{id_}/recover")
     await world.check()
+    await clears(world.server.core, "recovery")
     with pytest.raises(NotFound):
         await world.server.call("list", "sys/intents")
     assert "has no entry with this ID" in await _error(world, "update", f"sys/intents/{id_}/recover")

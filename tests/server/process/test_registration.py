@@ -12,6 +12,7 @@ from caveau.server.process import registration
 from caveau.server.process.registration import Registration
 from caveau.tests.auth.kubernetes_api import Api, kubernetes_api
 from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.problems import appears, clears
 from caveau.tests.waiting import eventually
 
 from ..harness import Server
@@ -58,12 +59,14 @@ async def test_the_labels_follow_the_state_of_the_server(api, caplog):
     api.down = True
     await server.seal()
     await eventually(lambda: "the Kubernetes API server returned 500: etcdserver: request timed out" in caplog.text)
+    await appears(server.core, "cluster", "pod labels")
     await server.unseal()  # Unsealing does not wait for the API server.
     await server.seal()
     assert labels(api)["active"] == "true"
     api.down = False
     await eventually(lambda: labels(api)["sealed"] == "true")
     assert caplog.text.count("this will be retried") == 1
+    await clears(server.core, "cluster")
 
     await server.unseal()
     await eventually(lambda: labels(api)["active"] == "true")

@@ -10,6 +10,7 @@ from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.seals.static import StaticSeal
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.seal.conftest import Node
 
 
@@ -96,10 +97,12 @@ async def test_an_unsealed_server_keeps_running_and_reports_an_unreachable_seal(
     await node.init()
     seal.reachable = False
     await node.core.maintain()
+    await appears(node.core, "seal", "cannot be reached")
     health = node.core.root_key.health()
     assert (health["healthy"], health["backends"][0]["name"], node.core.sealed) == (False, "static", False)
     seal.reachable = True
     await node.core.maintain()
+    await clears(node.core, "seal")
     assert node.core.root_key.health() == {
         "healthy": True,
         "backends": [{"name": "static", "healthy": True}],

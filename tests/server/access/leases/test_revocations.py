@@ -13,6 +13,7 @@ from caveau.server.access.leases import revocations
 from caveau.server.access.leases.lease import MAX_REVOKE_ATTEMPTS, retry_delay
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import enable
 from caveau.tests.server.leasing import CodesEngine, alive, issue_lease, lookup, mount, serve
 
@@ -312,6 +313,8 @@ async def test_irrevocable_leases_are_listed_and_counted(db):
 
 async def test_an_irrevocable_lease_can_be_revoked_once_its_engine_recovers(db):
     first, second, third = await make_irrevocable(db, 3)
+    await appears(db.core, "revocation", first)
+    await appears(db.core, "irrevocable_leases")
     db.users.broken = ""
     await db.call("update", "sys/leases/revoke", {"lease_id": first})
     await db.call("update", "sys/leases/revoke", {"lease_id": second, "sync": False})
@@ -322,6 +325,8 @@ async def test_an_irrevocable_lease_can_be_revoked_once_its_engine_recovers(db):
     assert (await db.call("read", "sys/leases", {"type": "irrevocable"})).data["lease_count"] == 0
     assert db.tenant.namespaces.leases.irrevocable == 0
     assert db.tenant.namespaces.leases.total == 0
+    await clears(db.core, "revocation")
+    await clears(db.core, "irrevocable_leases")
     assert not await db.keys_stored("namespaces/root/sys/lease/i")
 
 

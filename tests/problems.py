@@ -1,0 +1,18 @@
+"""Waits for changes in a node's list of problems. ``node`` is a ``Core`` or a ``SealCore``."""
+
+from __future__ import annotations
+
+from caveau.tests.waiting import eventually
+
+
+def _matching(node, kind: str, text: str):
+    return [item for item in node.problems.current() if item.kind == kind and text in f"{item.subject} {item.cause}"]
+
+
+async def appears(node, kind: str, text: str = ""):
+    """Wait for a problem of this kind with ``text`` in its subject or cause, and return it."""
+    return (await eventually(lambda: _matching(node, kind, text), 12, problem=node.problems.current))[0]
+
+
+async def clears(node, kind: str, text: str = "") -> None:
+    await eventually(lambda: not _matching(node, kind, text), 12, problem=node.problems.current)

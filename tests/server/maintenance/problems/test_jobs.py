@@ -1,0 +1,234 @@
+"""A job's problem appears when its counterpart breaks, and clears when that works again.
+
+Jobs that need a cluster, a plugin or another service are tested in the same way next to their other tests.
+"""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from caveau.framework.errors import PermissionDenied, StoreError
+from caveau.server.seal import rotation
+from caveau.server.sys import usage
+from caveau.storage.sqlite import SqliteStore
+from caveau.tests.problems import appears, clears
+from caveau.tests.server.events.webhooks.conftest import HOOK, write
+from caveau.tests.server.events.webhooks.conftest import receiver as receiver
+from caveau.tests.server.harness import Server
+from caveau.tests.storage.doubles import FailingStore
+from caveau.tests.waiting import eventually
+
+SCHEDULE = "sys/storage/raft/snapshot-auto/config/daily"
+
+
+class Disk(FailingStore):
+    """Also fails to list the folders whose path contains ``unreadable``."""
+
+    unreadable: str | None = None
+
+    async def list(self, prefix, after="", limit=0):
+        if self.unreadable is not None and self.unreadable in prefix:
+            raise StoreError("input/output error")
+        return await super().list(prefix, after, limit)
+
+
+@pytest.fixture
+async def server():
+    server = await Server(Disk(), disable_cache=True).start(("kv-v2",))
+    yield server
+    server.store.failing, server.store.unreadable = False, None
+    await server.core.stop()
+
+
+@pytest.fixture
+async def sqlite_server(tmp_path):
+    store = SqliteStore(tmp_path / "caveau.db")
+    await store.open()
+    server = await Server(store).start()
+    yield server
+    await server.core.stop()
+    await store.close()
+
+
+async def listed(server, **options):
+    return (await server.call("read", "sys/problems", **options)).data["problems"]
+
+
+async def test_a_failing_backup_is_shown_to_those_who_may_see_it(sqlite_server, receiver, tmp_path):
+    server = sqlite_server
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": ["server/*"]})
+    schedule = {"storage_type": "local", "path_prefix": str(tmp_path / "usb/backups"), "interval": "1h"}
+    await server.call("update", SCHEDULE, schedule)
+    await eventually(lambda: server.core.schedules.statuses["daily"].good)
+    assert await listed(server) == []
+    await asyncio.to_thread((tmp_path / "usb").rename, tmp_path / "away")
+    await asyncio.to_thread((tmp_path / "usb").touch)
+    server.clock.advance(3600)
+    await server.core.schedules.take_due_snapshots()
+
+    (problem,) = await listed(server)
+    assert (problem["kind"], problem["subject"]) == ("storage_backup", "daily")
+    assert "Not a directory" in problem["cause"]
+    event = (await receiver.next()).event
+    assert event["event_type"] == "server/problem"
+    assert problem.items() <= event["event"]["metadata"].items()
+    public = (await server.call("read", "sys/health", token="")).data
+    assert (public["problem_count"], public["backup_failing"], "daily" in str(public)) == (1, True, False)
+    await server.policy("reader", 'path "sys/*" { capabilities = ["read"] }')
+    with pytest.raises(PermissionDenied):
+        await listed(server, token=await server.token(["reader"]))
+
+    server.clock.advance(3600)
+    await server.core.schedules.take_due_snapshots()
+    assert [again["since"] for again in await listed(server)] == [problem["since"]]
+    await asyncio.to_thread((tmp_path / "usb").unlink)
+    await server.call("update", SCHEDULE, schedule)
+    assert (await receiver.next()).event["event_type"] == "server/resolved"
+    assert "problem_count" not in (await server.call("read", "sys/health")).data
+
+
+async def test_events_about_problems_require_sudo(server, receiver):
+    rules = 'path "*" { capabilities = ["read", "list", "subscribe"]\n subscribe_event_types = ["*"] }'
+    await server.policy("watch", rules + f'\npath "{HOOK}" {{ capabilities = ["create", "update", "sudo"] }}')
+    token = await server.token(["watch"])
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": ["*"]}, token=token)
+    server.core.problems.job("maintenance").fail("hidden")
+    await write(server, "a")
+    assert await receiver.paths(1) == ["kv-v2/data/a"]
+
+
+async def test_the_list_is_bounded_and_reveals_no_secrets(server):
+    for number in range(100):
+        server.core.problems.job("maintenance", str(number)).fail(f"rejected {server.root} {'x' * 9000}")
+    with server.core.problems.job("cleanup").attempt("failed"):
+        int("hunter2")
+    problems = await listed(server)
+    assert [problem["kind"] for problem in problems] == ["maintenance"] * 20 + ["cleanup"]
+    assert server.root not in str(problems)
+    assert "hunter2" not in str(problems)
+    assert len(problems[0]["cause"]) <= 2000
+
+
+async def test_webhook(server, receiver):
+    settings = {"url": receiver.url, "event_types": ["kv*"]}
+    await server.call("update", HOOK, settings)
+    receiver.down = True
+    await write(server, "a")
+    await appears(server.core, "webhook", "503")
+    receiver.down = False
+    await server.call("update", HOOK, settings)
+    await clears(server.core, "webhook")
+    receiver.statuses.append(410)
+    await write(server, "b")
+    await appears(server.core, "webhook", "410 Gone")
+    await server.call("delete", HOOK)
+    await clears(server.core, "webhook")
+
+
+async def test_audit_device(server, receiver, tmp_path):
+    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
+    await server.call("update", "sys/audit/web", {"type": "http", "options": {"uri": receiver.url}})
+    receiver.down = True
+    await write(server, "a")
+    await appears(server.core, "audit", "web/")
+    assert list((await server.call("read", "sys/health")).data["audit_failing"]) == ["web/"]
+    receiver.down = False
+    await write(server, "a")
+    await clears(server.core, "audit")
+
+
+async def test_rotation_of_an_audit_log(server, tmp_path):
+    log = tmp_path / ("x" * 250)  # leaves no room for the suffix
+    options = {"file_path": str(log), "rotate_bytes": "1"}
+    await server.call("update", "sys/audit/file", {"type": "file", "options": options})
+    await write(server, "a", "b")
+    await appears(server.core, "log_rotation", "too long")
+    await server.call("delete", "sys/audit/file")
+    await clears(server.core, "log_rotation")
+
+
+async def test_jobs_that_need_a_writable_disk(server, receiver, monkeypatch):
+    monkeypatch.setattr(rotation, "_MAINTENANCE_INTERVAL_SECONDS", 0.01)
+    await server.call("update", "sys/rotate/config", {"interval": "24h"})
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": ["server/*"]})
+    await server.token(ttl="1h")
+    await server.seal()
+    await server.unseal()
+    server.store.failing = True
+    server.clock.advance(2 * 86400)
+    await appears(server.core, "expiry", "disk full")
+    await appears(server.core, "maintenance", "encryption keys")
+    await appears(server.core, "maintenance", "webhook queue")
+    server.store.failing = False
+    await clears(server.core, "expiry")
+    await clears(server.core, "maintenance")
+
+
+@pytest.mark.parametrize("path", ["auth/token/tidy", "sys/leases/tidy", "auth/approle/tidy/secret-id", "pki/tidy"])
+async def test_tidy(server, path):
+    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    await server.call("update", "sys/mounts/pki", {"type": "pki"})
+    server.store.unreadable = ""
+    await server.call("update", path, {"tidy_cert_store": True})
+    await appears(server.core, "cleanup", "tidy")
+    server.store.unreadable = None
+    await server.call("update", path, {"tidy_cert_store": True})
+    await clears(server.core, "cleanup", "tidy")
+
+
+async def test_a_problem_goes_with_its_mount(server):
+    for path in ("pki", "pki2"):
+        await server.call("update", f"sys/mounts/{path}", {"type": "pki"})
+        server.store.unreadable = "cert/"
+        await server.call("update", f"{path}/tidy", {"tidy_cert_store": True})
+        await appears(server.core, "cleanup", f"{path}/tidy")
+    server.store.unreadable = None
+    await server.call("delete", "sys/mounts/pki")
+    assert [problem["subject"] for problem in await listed(server)] == ["pki2/tidy"]
+    await server.seal()
+    assert "problem_count" not in (await server.call("read", "sys/seal-status")).data
+
+
+async def test_deletion_of_a_namespace(server):
+    id_ = (await server.call("update", "sys/namespaces/team")).data["id"]
+    server.store.unreadable = server.core.namespaces.live[id_].prefix
+    await server.call("delete", "sys/namespaces/team")
+    await appears(server.core, "cleanup", "team/")
+    server.store.unreadable = None
+    await server.call("delete", "sys/namespaces/team")
+    await clears(server.core, "cleanup")
+
+
+async def test_usage_gauges(server):
+    watching = asyncio.create_task(usage.watch(server.core.metrics, lambda: server.core.namespaces, 0.01))
+    server.store.unreadable = ""
+    await appears(server.core, "statistics", "usage gauges")
+    server.store.unreadable = None
+    await clears(server.core, "statistics", "usage gauges")
+    watching.cancel()
+
+
+async def test_scrub(server, monkeypatch):
+    async def unreadable(key):
+        raise StoreError("input/output error")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(server.store, "get", unreadable)
+        await server.core.storage_monitor.verify()
+    await appears(server.core, "storage_scrub", "input/output error")
+    await server.core.storage_monitor.verify()
+    await clears(server.core, "storage_scrub")
+
+
+async def test_clock():
+    server = await Server(FailingStore(), notices_jumps=True).start()
+    server.store.failing = True
+    server.clock.step(86400)
+    await appears(server.core, "clock")
+    await appears(server.core, "maintenance", "jump of the clock")
+    server.store.failing = False
+    await server.call("update", "sys/clock/confirm")
+    await clears(server.core, "clock")
+    await clears(server.core, "maintenance")
+    await server.core.stop()

@@ -1,0 +1,138 @@
+"""The problems of a server process, as ``caveau status`` and the metrics show them."""
+
+from __future__ import annotations
+
+import os
+import re
+import signal
+import subprocess
+import sys
+
+import hvac
+import pytest
+from caveau.tests.server.running import ServerProcess, port_of
+from caveau.tests.waiting import until
+
+pytestmark = pytest.mark.slow
+
+
+class Node:
+    def __init__(self, home, settings):
+        home.mkdir()
+        self.home, self.file, self.client = home, home / "caveau.hcl", hvac.Client()
+        self.config = (
+            f'storage "sqlite" {{ path = "{home}/caveau.db" }}\n'
+            f'listener "tcp" {{\n address = "127.0.0.1:0"\n tls_disable = true\n'
+            f" telemetry {{ unauthenticated_metrics_access = true }}\n}}\n{settings}\n"
+        )
+        self.file.write_text(self.config)
+
+    def start(self):
+        self.run = ServerProcess(self.home, f"-config={self.file}", whole=True).started()
+        self.client.url = f"http://127.0.0.1:{port_of(self.run)}"
+
+    def initialize(self):
+        shares = "recovery" if "seal " in self.config else "secret"
+        result = self.client.adapter.put("v1/sys/init", json={f"{shares}_shares": 1, f"{shares}_threshold": 1})
+        self.client.token, self.keys = result["root_token"], result["keys"]
+        self.client.sys.submit_unseal_keys(self.keys)
+
+    def count(self, kind):
+        metrics = self.client.adapter.get("v1/sys/metrics", params={"format": "prometheus"}).text
+        return float(re.findall(rf'core_problems{{.*kind="{kind}".*}} (\S+)', metrics)[0])
+
+    def status(self, token):
+        environment = {"HOME": str(self.home), "VAULT_ADDR": self.client.url, "VAULT_TOKEN": token}
+        command = sys.executable, "-m", "caveau", "status"
+        return subprocess.run(command, env=os.environ | environment, cwd=self.home, capture_output=True, text=True)
+
+
+@pytest.fixture
+def start(tmp_path):
+    nodes = []
+
+    def start(settings=""):
+        node = Node(tmp_path / f"node{len(nodes)}", settings)
+        node.start()
+        nodes.append(node)
+        node.initialize()
+        return node
+
+    yield start
+    for node in nodes:
+        node.client.adapter.close()
+        node.run.end()
+
+
+def appears(node, kind):
+    until(lambda: node.count(kind), problem=lambda: node.run.log)
+
+
+def clears(node, kind):
+    until(lambda: not node.count(kind), problem=lambda: node.run.log)
+
+
+def test_status_explains_a_failed_reload(start):
+    node = start()
+    node.file.write_text(node.config + "listener {")
+    node.run.process.send_signal(signal.SIGHUP)
+    appears(node, "reload")
+    status = node.status(node.client.token)
+    assert status.returncode == 0
+    assert re.search(r"not reloaded.*\n  Cause: .*caveau.hcl.*\n  Since:  20.*\n  To do:  Fix", status.stderr)
+    for token in ("", "wrong"):
+        status = node.status(token)
+        assert (status.returncode, "caveau.hcl" in status.stderr) == (0, False)
+        assert "has 1 problem. Log in" in status.stderr
+    node.file.write_text(node.config)
+    node.run.process.send_signal(signal.SIGHUP)
+    clears(node, "reload")
+    assert node.status(node.client.token).stderr == ""
+
+
+def test_declarative_configuration(start, tmp_path):
+    (tmp_path / "files").mkdir()
+    (file := tmp_path / "files/a.yaml").write_text("sys/mounts/kv: [")
+    node = start(f'apply "{file.parent}" {{}}')
+    appears(node, "apply")
+    file.write_text("sys/mounts/kv: {type: kv}")
+    clears(node, "apply")
+
+
+def test_worker(start):
+    node = start("worker_processes = 1")
+    (pid,) = until(lambda: re.findall(r"worker process (\d+) is ready", node.run.log))
+    with open(f"/proc/{pid}/stat") as stat:
+        fork_server = int(stat.read().rpartition(")")[2].split()[1])
+    os.kill(fork_server, signal.SIGSTOP)
+    try:
+        os.kill(int(pid), signal.SIGKILL)
+        node.run.wait_for(lambda: "exited unexpectedly" in node.run.log)
+        appears(node, "worker")
+    finally:
+        os.kill(fork_server, signal.SIGCONT)
+    clears(node, "worker")
+
+
+@pytest.mark.long
+def test_transit_seal(start):
+    kms = start()
+    kms.client.sys.enable_secrets_engine("transit")
+    kms.client.secrets.transit.create_key("unseal")
+    kms.client.sys.create_or_update_policy("seal", 'path "transit/*" { capabilities = ["update", "read"] }')
+    token = kms.client.auth.token.create(policies=["seal"], no_default_policy=True, period="1h")["auth"]["client_token"]
+    node = start(
+        f'seal "transit" {{\n address = "{kms.client.url}"\n token = "{token}"\n'
+        ' key_name = "unseal"\n mount_path = "transit"\n}'
+    )
+    appears(node, "seal_token")
+    kms.client.sys.create_or_update_policy("seal", 'path "*" { capabilities = ["update", "read"] }')
+    clears(node, "seal_token")
+
+    node.run.end()
+    kms.client.sys.seal()
+    node.start()
+    appears(node, "unseal")
+    assert "See its log" in node.status("").stderr
+    kms.client.sys.submit_unseal_keys(kms.keys)
+    clears(node, "unseal")
