@@ -11,8 +11,8 @@ def _matching(node, kind: str, text: str):
 
 async def appears(node, kind: str, text: str = ""):
     """Wait for a problem of this kind with ``text`` in its subject or cause, and return it."""
-    return (await eventually(lambda: _matching(node, kind, text), 12, problem=node.problems.current))[0]
+    return (await eventually(lambda: _matching(node, kind, text), problem=node.problems.current))[0]
 
 
 async def clears(node, kind: str, text: str = "") -> None:
-    await eventually(lambda: not _matching(node, kind, text), 12, problem=node.problems.current)
+    await eventually(lambda: not _matching(node, kind, text), problem=node.problems.current)
