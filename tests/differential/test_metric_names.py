@@ -36,6 +36,7 @@ SHARED = {
 }  # fmt: skip
 WITHOUT_AUDIT = {name for name in SHARED if not name.startswith("vault_audit_log_re")}
 OURS_ONLY = {
+    "vault_core_problems",
     "vault_sqlite_",
     "python_",
     "vault_token_count",
