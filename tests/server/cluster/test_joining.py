@@ -13,6 +13,7 @@ from caveau.framework.problems import Problems
 from caveau.server.cluster import joining
 from caveau.server.cluster.joining import JoinClient, Joiner
 from caveau.server.cluster.settings import JoinTarget
+from caveau.tests.problems import appears, clears
 
 from .members import members
 
@@ -62,3 +63,12 @@ async def test_a_node_does_not_wait_for_the_shares_of_a_cluster_of_openbao(monke
     with pytest.raises(InvalidRequest, match="If it is Vault or OpenBao, remove it from retry_join"):
         await Joiner(cluster, seal).join(JoinTarget(leader_api_addr="http://127.0.0.1:8200"), non_voter=False)
     assert seal.pending_join is None
+
+
+async def test_a_node_reports_that_it_cannot_join_yet(tmp_path, monkeypatch):
+    monkeypatch.setattr(joining, "_RETRY_INTERVAL_SECONDS", 0.05)
+    async with members(tmp_path, "a", "b") as (a, b):
+        b.cluster.joining.start_retry_join(JoinTarget(leader_api_addr=a.api), non_voter=False)
+        await appears(b.seal, "cluster", "join")
+        await a.initialize()
+        await clears(b.seal, "cluster")

@@ -7,6 +7,7 @@ import json
 
 import pytest
 from caveau.server.config import SealConfig
+from caveau.tests.problems import appears, clears
 from caveau.tests.waiting import eventually
 
 from .members import Member, cluster
@@ -110,7 +111,9 @@ async def test_only_configured_nodes_take_part_in_peer_unseal(tmp_path, caplog):
         restarted = await restart_node(nodes, 1, tmp_path)
         await eventually(lambda: "no peer has unsealed this node yet" in caplog.text)
         assert restarted.seal.sealed
+        await appears(restarted.seal, "unseal", "no peer")
         await restarted.seal.unseal(key)
+        await clears(restarted.seal, "unseal")
 
 
 async def test_a_corrupt_or_expired_file_requires_manual_unseal(tmp_path, caplog):

@@ -680,12 +680,12 @@ async def test_sessions_are_found_through_a_standby(two):
     ] == 1
 
 
+async def unreadable(*arguments):
+    raise StoreError("input/output error")
+
+
 async def test_a_standby_reports_that_it_cannot_follow(two, monkeypatch):
     active, standby = two.nodes
-
-    async def unreadable(*arguments):
-        raise StoreError("input/output error")
-
     with monkeypatch.context() as patch:
         patch.setattr(standby.core.physical, "get", unreadable)
         await active.core.seal.barrier.rotate(0.0)
@@ -700,3 +700,12 @@ async def test_a_standby_reports_that_there_is_no_leader(two, monkeypatch):
     await appears(standby.core, "disconnected")
     two.set_leader(0)
     await clears(standby.core, "disconnected")
+
+
+async def test_a_node_reports_that_it_cannot_become_active(two, monkeypatch):
+    node = two.nodes[1]
+    with monkeypatch.context() as patch:
+        patch.setattr(node.core.physical, "get", unreadable)
+        two.set_leader(1)
+        await appears(node.core, "cluster", "role")
+    await clears(node.core, "cluster")

@@ -32,7 +32,7 @@ async function checkServer(): Promise<HealthCheck> {
   ]);
   const servers = Object.values(nodes?.servers ?? {});
   const healthyCount = servers.filter((node) => node.healthy).length;
-  const allHealthy = healthyCount === servers.length;
+  const allHealthy = healthyCount === servers.length && !status.problem_count;
   return {
     icon: Server,
     name: `Caveau ${status.caveau_version ?? ""}`,

@@ -1,6 +1,7 @@
 import { TriangleAlert } from "lucide-preact";
 import type { JSX } from "preact";
 import { get } from "../api";
+import { Badge } from "../components/badge";
 import { ListItem } from "../components/list-item";
 import { formatDateTime } from "../format";
 import type { SealStatus } from "./seal-status";
@@ -47,5 +48,9 @@ export function ProblemItem({ title, subject, cause, since, advice }: Problem): 
       <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
     </>
   );
-  return <ListItem class="item server-problem" icon={TriangleAlert} name={title} subtitle={details} />;
+  return (
+    <ListItem class="item server-problem" icon={TriangleAlert} name={title} subtitle={details}>
+      <Badge kind="bad">problem</Badge>
+    </ListItem>
+  );
 }

@@ -8,6 +8,7 @@ import pytest
 from caveau.framework.errors import Sealed, StoreError
 from caveau.server.access.tokens import token_trees
 from caveau.server.access.tokens.tokens import TokenEntry, lease_id
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
 
 MAKER = 'path "auth/token/create" { capabilities = ["update"] }'
@@ -172,7 +173,9 @@ async def test_a_failing_revocation_does_not_block_others(big, monkeypatch):
     worker = asyncio.create_task(tokens.trees.work(big.tenant.store))
     await first
     assert not second.done()
+    await appears(big.core, "cleanup", "this page is gone")
     monkeypatch.undo()
     await second
+    await clears(big.core, "cleanup")
     worker.cancel()
     assert set(await big.plain()) == big.before

@@ -232,3 +232,43 @@ async def test_clock():
     await clears(server.core, "clock")
     await clears(server.core, "maintenance")
     await server.core.stop()
+
+
+async def test_deletion_of_the_data_of_a_mount(monkeypatch):
+    monkeypatch.setattr("caveau.server.namespaces.deletions._RETRY_SECONDS", 0.01)
+    server = await Server(keep_deleted_for=0).start(("kv-v2",))
+    await write(server, "a")
+    prefix, commit = server.tenant.router.get("kv-v2/").prefix, server.store.commit
+
+    def fail_in_mount(batch):
+        if any(key.startswith(prefix) for key in batch):
+            raise StoreError("input/output error")
+        return commit(batch)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(server.store, "commit", fail_in_mount)
+        await server.call("delete", "sys/mounts/kv-v2")
+        await appears(server.core, "cleanup", "removed mounts")
+    await clears(server.core, "cleanup")
+    await server.core.stop()
+
+
+async def test_counting_of_leases(server, monkeypatch):
+    monkeypatch.setattr("caveau.server.namespaces.tenant._LEASE_COUNT_DELAY_SECONDS", 0.0)
+    monkeypatch.setattr("caveau.server.namespaces.tenant._LEASE_COUNT_RETRY_SECONDS", 0.01)
+    await server.seal()
+    server.store.unreadable = "sys/lease/id"
+    await server.unseal()
+    await appears(server.core, "statistics", "sys/leases")
+    server.store.unreadable = None
+    await clears(server.core, "statistics")
+
+
+async def test_counting_of_clients(server):
+    await server.call("update", "sys/internal/counters/config", {"enabled": "enable"})
+    token = await server.token(["default"])
+    for is_full, expectation in ((True, appears), (False, clears)):
+        server.store.failing = is_full
+        await server.call("read", "auth/token/lookup-self", token=token)
+        await server.core.client_counter.save()
+        await expectation(server.core, "statistics", "client counts")
