@@ -12,7 +12,7 @@ from .transport import TLS, Address, Headers
 # Paths that require the sudo capability in addition to that of the operation.
 _SUDO_PATHS = re.compile(
     r"auth/token/accessors/?|sys/audit(/.*)?|sys/auth/[^/]+|sys/config/auditing/request-headers(/.*)?"
-    r"|sys/config/cors|sys/config/ui/headers(/.*)?|sys/internal/inspect/router/.+"
+    r"|sys/config/(address|cors)|sys/config/ui/headers(/.*)?|sys/internal/inspect/router/.+"
     r"|sys/leases(/lookup/?.*)?|sys/leases/revoke-(force|prefix)/.+|sys/plugins/catalog(/.*)?"
     r"|sys/raw(/.*)?|sys/remount|sys/revoke-(force|prefix)/.+|sys/rotate(/.*)?|sys/seal|sys/step-down"
     r"|sys/storage/raft/snapshot-auto/config(/.*)?|sys/storage/raft/scheduled-snapshots(/restore)?"

@@ -80,6 +80,9 @@ class System(Protocol):
 
     def cluster_id(self) -> str: ...
 
+    def public_url(self) -> str:
+        """Return the URL of this mount below the server's public address, or "" if the server has none."""
+
     def is_local(self) -> bool:
         """Return whether the mount was enabled with ``local``."""
 

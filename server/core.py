@@ -43,6 +43,7 @@ from .cluster.ha_lock import HaLock
 from .cluster.lock_holder import LockHolder, ReconnectingStore
 from .cluster.role import Role
 from .cluster.standby_routing import READ_OPERATIONS
+from .config.public_address import ADDRESS_KEY, PublicAddress
 from .config.settings import Setting, declared_settings
 from .http.body_budget import BodyBudgets
 from .http.cors import Cors
@@ -93,6 +94,7 @@ class Core:
 
     cluster = Setting(lambda: NO_CLUSTER, load_cluster, CLUSTER_KEY, known_while_sealed=True)
     cors = Setting.of(Cors, CORS_KEY)
+    public_address = Setting.of(PublicAddress, ADDRESS_KEY)
     client_counting = Setting.of(ClientCounting, CONFIG_KEY)
     ui_headers = Setting[Mapping[str, str]](dict, load_sent_headers, UI_HEADERS_KEY)
     quotas = Setting(Quotas, Quotas.load, *QUOTA_KEYS)
@@ -170,6 +172,7 @@ class Core:
         self.watched_directories: list[WatchStatus] = []  # directories with declarative configuration
         self.listeners = listeners
         self.tracing = tracing
+        self.on_public_address: Callable[[], None] = lambda: None  # called after it was loaded or changed
         self.on_role = on_role
         """Called with the namespaces when this server becomes active or a standby; with None before it is sealed."""
         if ha is not None:
@@ -441,6 +444,7 @@ class Core:
         self.pipeline = unsealed.Pipeline(namespaces, self.audit, clients, self.is_public_status)
         self.tenant = namespaces.root
         self.on_role(namespaces)
+        self.on_public_address()
         self.webhooks = webhooks
         if webhooks is not None:  # this is the active node
             webhooks.start()

@@ -344,7 +344,8 @@ def enable_acme_issuance(mount: Mount, settings: Settings) -> Iterator[Finding]:
     path = "config/acme"
     enabled = mount.read(path).get("enabled")
     if enabled:
-        address = mount.read("config/cluster").get("path") or ""
+        cluster = mount.read("config/cluster")
+        address = cluster.get("path") or cluster.get("default_path") or ""
         if address.startswith("https://"):
             yield Finding(OK, path, "ACME is enabled.")
         else:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote
 
 from .. import mfa_prompt, terminal
+from ..client import ClientError
 from ..client import ClientError
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
@@ -243,12 +245,20 @@ def _read_new_password(run: Invocation, label: str) -> str:
     return password
 
 
+def _link_base(run: Invocation) -> str:
+    """Return the server's public address, or else the address that this command uses."""
+    with suppress(ClientError):  # older servers lack the path, and the invitation is shown only once
+        if public := run.client.request_data("GET", "sys/internal/ui/address").get("address"):
+            return str(public)
+    address = run.client.settings.address
+    return f"{address.text}{address.prefix}"
+
+
 def _print_user_result(run: Invocation, user: dict[str, Any], success_message: str) -> int:
     """Print the result of adding a user or resetting a password, with the link to the invitation if there is one."""
     if invitation := user["invitation"]:
         fragment = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
-        address = run.client.settings.address
-        invitation["link"] = f"{address.text}{address.prefix}{_INVITATION_PAGE}{fragment}"
+        invitation["link"] = f"{_link_base(run)}{_INVITATION_PAGE}{fragment}"
     if not run.is_table:
         return run.print_data(user)
     run.print_success(success_message)

@@ -38,6 +38,11 @@ URLS, CLUSTER = "config/urls", "config/cluster"
 T = TypeVar("T")
 
 _NO_AUTHORITIES, _NO_URLS = Authorities(), Urls()
+_PUBLIC_URLS = Urls(
+    issuing_certificates=("{{cluster_aia_path}}/issuer/{{issuer_id}}/der",),
+    crl_distribution_points=("{{cluster_aia_path}}/issuer/{{issuer_id}}/crl/der",),
+    templates=True,
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,11 +82,14 @@ class Store(Engine):
         raw = await storage.get(name)
         return {} if raw is None else orjson.loads(raw)
 
+    def public_url(self) -> str:
+        """Return the mount's URL below the server's public address, or "" if there is none."""
+        return self.context.system.public_url() if self.context.system else ""
+
     async def cluster(self, storage: ReadView) -> Cluster:
-        """Return the mount's base URLs from ``config/cluster``, without trailing slashes."""
-        return from_stored(
-            Cluster, {name: url.rstrip("/") for name, url in (await self.settings(storage, CLUSTER)).items()}
-        )
+        """Return the mount's base URLs from ``config/cluster``, or else from the server's public address."""
+        settings, default = await self.settings(storage, CLUSTER), self.public_url()
+        return Cluster(*((settings.get(name) or default).rstrip("/") for name in ("path", "aia_path")))
 
     async def role(self, storage: ReadView, name: str) -> RoleFields | None:
         """Return the stored role ``name``, or None if it does not exist."""
@@ -95,7 +103,8 @@ class Store(Engine):
         urls = issuer_urls
         if urls is None:
             raw = await storage.get(URLS)
-            urls = _NO_URLS if raw is None else self._urls("", raw)
+            default = _PUBLIC_URLS if issuer_id and self.public_url() else _NO_URLS
+            urls = default if raw is None else self._urls("", raw)
         return _expand_url_templates(urls, issuer_id, await self.cluster(storage)) if urls.templates else urls
 
     def store_certificate(self, storage: View, serial: str, der: bytes) -> None:

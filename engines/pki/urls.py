@@ -58,8 +58,11 @@ class UrlRoutes(Store):
 
     @read("config/cluster")
     async def read_cluster(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the URLs of the mount for clients."""
-        return dict(_with_cluster_defaults(await self.settings(req.storage, CLUSTER)))
+        """Show the URLs of the mount for clients. If the server has a public address, default_path replaces those that
+        are empty.
+        """
+        settings, default = _with_cluster_defaults(await self.settings(req.storage, CLUSTER)), self.public_url()
+        return settings | ({"default_path": default} if default else {})
 
     @update("config/cluster")
     async def write_cluster(self, req: Request, p: ClusterFields) -> Response:

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 from typing import Annotated, Any, Final
-from urllib.parse import urlsplit
 
 from ...framework import Engine, Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, existing
@@ -18,19 +16,19 @@ from ..access.requests.request import LogicalRequest, Outcome, ParentRequest
 from .passkeys import ceremonies
 from .passkeys.accounts import Account, bound_account
 from .passkeys.ceremonies import PasskeyRejected
+from .passkeys.origins import ascii_host, is_in_domain, parse_origin, with_public_address
 from .passkeys.records import CONFIG_NAME, RelyingParty
 from .scope import AccountRequest
 
 _log = logging.getLogger("caveau.server.identity")
 _LOGIN_PURPOSE: Final = "login"
 _MAX_ORIGINS: Final = 20
-_HOST_NAME: Final = re.compile(r"(?=.{1,253}$)([a-z0-9_-]+\.)*[a-z][a-z0-9-]*")  # the last label is never a number
-_DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 
 
 class ConfigParams(Params):
     origins: Annotated[
-        tuple[str, ...], Field("Addresses at which users open the web UI, such as https://vault.example.com.")
+        tuple[str, ...], Field("Addresses at which users open the web UI, such as https://vault.example.com. "
+ "If empty, passkeys follow the server's public address.")
     ] = ()
     rp_id: Annotated[str, Field(
         "Relying party ID: the host name of every origin, or a parent domain that is not a public suffix such as "
@@ -50,7 +48,7 @@ class PasskeyLoginRoutes(Engine):
     async def read_passkey_config(self, req: AccountRequest, p: NoParams) -> dict[str, Any]:
         """Read the passkey configuration of this namespace."""
         party = existing(await req.tenant.identity.passkeys.config.get(req.root, CONFIG_NAME))
-        return {"origins": party.origins, "rp_id": party.rp_id}
+        return {"origins": party.origins, "rp_id": (with_public_address(party, req.tenant.public_url) or party).rp_id}
 
     @update("passkey/config")
     async def write_passkey_config(self, req: AccountRequest, p: ConfigParams) -> Response | None:
@@ -59,20 +57,23 @@ class PasskeyLoginRoutes(Engine):
         A passkey works only in the namespace in which it was added. Behind a reverse proxy, the origins are those of
         the proxy. Authenticators of any manufacturer are accepted, with ES256, EdDSA or RS256.
         """
-        old = await ceremonies.find_relying_party(req.tenant, req.root)
-        origins = old.origins if old is not None and "origins" not in p.given else p.origins
+        stored, public_url = await ceremonies.find_configuration(req.tenant, req.root), req.tenant.public_url
+        old = stored and with_public_address(stored, public_url)
+        explicit = stored.origins if stored is not None and "origins" not in p.given else p.origins
+        origins = explicit or ((public_url,) if public_url else ())
         if not 0 < len(origins) <= _MAX_ORIGINS:
             raise InvalidRequest(f"origins must have 1 to {_MAX_ORIGINS} addresses, such as https://vault.example.com")
-        hosts = dict(map(_parse_origin, origins))
-        rp_id = _ascii_host(p.rp_id.strip()) if p.rp_id else old.rp_id if old else next(iter(hosts.values()))
+        hosts = dict(map(parse_origin, origins))
+        rp_id = ascii_host(p.rp_id.strip()) if p.rp_id else old.rp_id if old else next(iter(hosts.values()))
         for origin, host in hosts.items():
-            if host != rp_id and not ("." in rp_id and host.endswith(f".{rp_id}")):
+            if not is_in_domain(host, rp_id):
                 raise InvalidRequest(
                     f"{origin} is not in the domain {rp_id}; set rp_id (the WebAuthn relying party ID) to a domain"
                     " that every address in the origins parameter belongs to"
                 )
         await asyncio.to_thread(_check_registrable, rp_id, hosts.values())
-        req.tenant.identity.passkeys.config.put(req.root, CONFIG_NAME, RelyingParty(rp_id, tuple(hosts)))
+        party = RelyingParty(rp_id, tuple(hosts) if explicit else ())
+        req.tenant.identity.passkeys.config.put(req.root, CONFIG_NAME, party)
         if old is not None and old.rp_id != rp_id:
             return Response(warnings=[f"The passkeys that were created for {old.rp_id} no longer work."])
         return None
@@ -165,29 +166,3 @@ def _check_registrable(rp_id: str, hosts: Iterable[str]) -> None:
                 f"browsers do not let {host} create passkeys for {rp_id}, because of a public suffix; set rp_id to"
                 f" {host}, or give all servers names in a domain of your own, such as node1.vault.{rp_id}"
             )
-
-
-def _parse_origin(address: str) -> tuple[str, str]:
-    """Return the origin of a URL as browsers write it, and its host name. Raises InvalidRequest if browsers do not
-    allow passkeys there.
-    """
-    try:
-        url = urlsplit(address.strip())
-        port = url.port
-    except ValueError:
-        raise InvalidRequest(f"the origin {address[:100]!r} is not a valid URL") from None
-    if url.scheme not in _DEFAULT_PORTS or not url.hostname:
-        raise InvalidRequest(f"the origin {address[:100]!r} must be a URL, such as https://vault.example.com")
-    host = _ascii_host(url.hostname)
-    if url.scheme == "http" and host.rpartition(".")[2] != "localhost":
-        raise InvalidRequest(f"browsers allow passkeys only over HTTPS, or on localhost; use https://{host}")
-    return f"{url.scheme}://{host}" + ("" if port in (None, _DEFAULT_PORTS[url.scheme]) else f":{port}"), host
-
-
-def _ascii_host(name: str) -> str:
-    """Return a host name in lowercase. Raises InvalidRequest if it is an IP address or malformed."""
-    if not _HOST_NAME.fullmatch(name.lower()):
-        raise InvalidRequest(
-            f"passkeys need a host name in ASCII, and do not work with an IP address; {name[:100]!r} is not one"
-        )
-    return name.lower()

@@ -24,6 +24,7 @@ _CORE_NAMES: Final = {
     "core/cluster": "the cluster's name and ID",
     "core/versions": "the version history",
     "core/clock": "the last known time",
+    "core/address": "the public address",
     "core/cors": "the CORS configuration",
     "core/ui-headers": "the custom headers of the UI",
     "core/audit/device/": "audit device {}",

@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from functools import partial
 from itertools import chain
 from typing import Any, Protocol, TypeVar
+from urllib.parse import quote
 
 from ...framework import Engine, Intent, Lease, Request, Response, View
 from ...framework.errors import InvalidRequest, NotFound
@@ -95,6 +96,10 @@ class MountSystem:
 
     def cluster_id(self) -> str:
         return self.tenant.current.cluster["cluster_id"]
+
+    def public_url(self) -> str:
+        base = self.tenant.current.public_address.url
+        return base and f"{base}/v1/{quote(self.tenant.namespace.path + self.point)}".rstrip("/")
 
     def is_local(self) -> bool:
         """Return whether the mount was enabled with ``local``."""

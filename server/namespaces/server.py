@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from ..access.requests.quotas import Quotas
     from ..access.requests.request import LogicalRequest
     from ..config import ServerConfig
+    from ..config.public_address import PublicAddress
     from ..mounts.layout import Namespace
 
 
@@ -27,6 +28,9 @@ class CurrentValues(Protocol):
 
     @property
     def cluster(self) -> Mapping[str, str]: ...
+
+    @property
+    def public_address(self) -> PublicAddress: ...
 
     @property
     def quotas(self) -> Quotas: ...

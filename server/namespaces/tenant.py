@@ -258,6 +258,10 @@ class Tenant:
         return self.current.config.api_addr
 
     @property
+    def public_url(self) -> str:
+        return self.current.public_address.url
+
+    @property
     def cluster_name(self) -> str:
         return self.current.cluster["cluster_name"]
 

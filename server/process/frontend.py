@@ -9,6 +9,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from ..config.acme import is_remote
 from . import certificate_watcher
 from .reload import reload
 
@@ -63,6 +64,7 @@ class Frontend:
         for listener in self.listeners:
             await listener.serve(self._create_handler(core, listener))
         self._start_certificate_renewal(core)
+        core.on_public_address = self._check_certificate_names
         self._tasks.spawn(self._reload_on_request(core))
         self._tasks.spawn(authorities.watch_expiry(core, self._reloaded))
         for listener in self.listeners:
@@ -92,6 +94,12 @@ class Frontend:
                     core, listener, self._restart_workers, self._renewal_lock
                 )
                 self._tasks.spawn(renewer.run())
+
+    def _check_certificate_names(self) -> None:
+        """Wake the renewers whose certificates include the public address."""
+        for listener, renewer in self._renewers.items():
+            if not is_remote(listener.config):
+                renewer.notify_reload()
 
     async def _reload_on_request(self, core: Core) -> None:
         """Reload the configuration after each SIGHUP, until cancelled."""

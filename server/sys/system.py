@@ -11,6 +11,7 @@ from ...framework import Context
 from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ...framework.routes import Declaration, Route
 from . import (
+    address,
     applied,
     audit,
     audit_log,
@@ -61,6 +62,7 @@ if TYPE_CHECKING:
 
 class AllDependencies(
     stored_snapshots.Dependencies,  # before the protocols that it extends
+    address.Dependencies,
     applied.Dependencies,
     audit.Dependencies,
     audit_log.Dependencies,

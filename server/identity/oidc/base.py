@@ -110,12 +110,13 @@ def check_issuer(issuer: str) -> None:
 
 
 def oidc_url(req: OidcRequest, base: str, path: str, root: str = "v1") -> str:
-    """Return the external URL of an OIDC path in this mount. ``base`` is the configured issuer, or empty for the active
-    node's address.
+    """Return the external URL of an OIDC path in this mount. ``base`` is the configured issuer. It defaults to the
+    public address, and then to the active node's address.
 
-    Raises NeedsLeader if ``base`` is empty on any other node. Such a node must not use its own address, because a token
-    is only valid for the issuer that it names.
+    Raises NeedsLeader in the last case on any other node. Such a node must not use its own address, because a token is
+    only valid for the issuer that it names.
     """
+    base = base or req.tenant.public_url
     if not base and not req.tenant.active:
         raise NeedsLeader
     namespace = req.tenant.namespace.path.strip("/")

@@ -20,6 +20,7 @@ from ....framework.storage import ReadView
 from ..records import Profile
 from . import cbor
 from .challenges import CHALLENGE_TTL_SECONDS
+from .origins import with_public_address
 from .records import CONFIG_NAME, Passkey, PasskeyStore, RelyingParty
 from .scope import PasskeyRequest, PasskeyScope
 
@@ -66,7 +67,13 @@ class Verified:
 
 
 async def find_relying_party(tenant: PasskeyScope, view: ReadView) -> RelyingParty | None:
-    """Return the configuration of the namespace or of its nearest ancestor that has one, or None."""
+    """Return the domain and the origins at which passkeys work now, or None."""
+    party = await find_configuration(tenant, view)
+    return party and with_public_address(party, tenant.public_url)
+
+
+async def find_configuration(tenant: PasskeyScope, view: ReadView) -> RelyingParty | None:
+    """Return the stored configuration of the namespace or of its nearest ancestor that has one, or None."""
     for namespace in tenant.ancestors():
         if (party := await PasskeyStore(namespace.prefix).config.get(view, CONFIG_NAME)) is not None:
             return party

@@ -24,7 +24,10 @@ CONFIG_NAME: Final = "current"
 
 @dataclass(frozen=True, slots=True)
 class RelyingParty(StoredRecord):
-    """The domain for which authenticators create passkeys, and the origins of the web UI that may use them."""
+    """The domain for which authenticators create passkeys, and the origins of the web UI that may use them.
+
+    A stored record without origins follows the server's public address.
+    """
 
     rp_id: str
     origins: tuple[str, ...]

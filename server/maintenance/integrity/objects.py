@@ -38,7 +38,7 @@ _IN_NAMESPACE = re.compile(r"namespaces/[^/]+/(sys|identity)/")
 _UNKNOWN, _MOUNTS, _NAMESPACES, _TOKENS = RepairRules(), MountRules(), NamespaceRules(), TokenRules(PREFIX_LEASES_KIND)
 _SERVER = RepairRules(
     grants=("raft/node/", "raft/join-token/", "webhooks/", "deletions/", "first-start", "no-namespaces"),
-    data=("anomalies/", "client", "cluster", "cors", "quotas", "snapshots/", "ui-headers", "versions"),
+    data=("address", "anomalies/", "client", "cluster", "cors", "quotas", "snapshots/", "ui-headers", "versions"),
     essential=("audit/", "raft/authority"),
 )
 """The rules for the server's own records, under ``core/``."""

@@ -1,0 +1,57 @@
+"""The URL at which people and applications reach the server. It is stored with the data, so snapshots include it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import field
+from ipaddress import ip_address
+from typing import Final
+from urllib.parse import urlsplit
+
+from ...framework.errors import InvalidRequest
+from ...framework.records import dataclass
+from ...framework.stored_record import StoredRecord
+
+ADDRESS_KEY: Final = "core/address"
+_MAX_URL_LENGTH: Final = 512
+# The URL is copied into certificates, links and shell commands, so it has no character that would need escaping.
+_URL: Final = r"https?://(?:\[(?P<ip>[^\]:]*:[^\]]*)\]|(?P<name>[^/:]+))(?::(?P<port>\d+))?(?:/[\w~-][\w.~-]*)*"
+_HOST_NAME: Final = r"(?=.{1,253}$)([\w-]{1,63}\.)*(?!\d+$)[\w-]{1,63}"
+
+
+@dataclass(frozen=True, slots=True)
+class PublicAddress(StoredRecord):
+    """``url`` has no trailing slash, and is empty if no address is set."""
+
+    url: str = ""
+    other_names: tuple[str, ...] = ()
+    metadata: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """The host names and IP addresses that the server's certificate needs."""
+        return (urlsplit(self.url).hostname or "", *self.other_names) if self.url else ()
+
+
+def parse_url(text: str) -> str:
+    """Return a public address without trailing slashes. Raises InvalidRequest.
+
+    Its spelling is otherwise kept, because applications compare the OIDC issuer character by character.
+    """
+    url = text.strip().rstrip("/")
+    match = re.fullmatch(_URL, url, re.ASCII) if len(url) <= _MAX_URL_LENGTH else None
+    if not match or not is_host(match["ip"] or match["name"]) or not 0 < int(match["port"] or 1) < 1 << 16:
+        raise InvalidRequest(
+            "the address must be an ASCII URL without credentials or a query, such as https://vault.example.com:8200"
+        )
+    return url
+
+
+def is_host(name: str) -> bool:
+    """Return whether ``name`` is an ASCII host name, or an IP address without a zone."""
+    try:
+        ip_address(name)
+    except ValueError:
+        return re.fullmatch(_HOST_NAME, name, re.ASCII) is not None
+    return "%" not in name

@@ -1,0 +1,87 @@
+"""``sys/config/address``: the server's public address."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import field
+from typing import Annotated, Any, Final, Protocol
+
+from ...framework import Field, NoParams, Params, Response, delete, read, update
+from ...framework.errors import InvalidRequest, NotFound
+from ...framework.toolkit.intact_reads import IntactView
+from ..access.requests.request import CoreRequest
+from ..config.public_address import ADDRESS_KEY, PublicAddress, is_host, parse_url
+from .base import CommonDependencies, SystemRoutes
+
+_MAX_OTHER_NAMES: Final = 100
+_MAX_RECORD_BYTES: Final = 64 << 10
+
+
+class AddressParams(Params):
+    address: Annotated[str, Field("URL at which users reach the server, such as https://vault.example.com:8200.")] = ""
+    other_names: Annotated[tuple[str, ...], Field(
+        "Additional host names and IP addresses for a listener certificate that a PKI mount issues. "
+        "Defaults to the current ones, and the host of the previous address."
+    )] = ()  # fmt: skip
+    metadata: Annotated[
+        Mapping[str, str], Field("Notes that the server ignores. caveau setup keeps what it needs for a restore here.")
+    ] = field(default_factory=dict)
+
+
+class Dependencies(CommonDependencies, Protocol):
+    public_address: PublicAddress
+    on_public_address: Callable[[], None]
+
+
+class AddressRoutes(SystemRoutes):
+    server: Dependencies
+
+    @read("internal/ui/address", auth=False, in_namespaces=True, node="any")
+    async def ui_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """Read the public address for use in links. It is empty if none is set."""
+        return {"address": self.server.public_address.url}
+
+    @read("config/address", sudo=True, node="any")
+    async def read_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """Read the public address and its settings."""
+        address = self.server.public_address
+        if not address.url:
+            raise NotFound
+        return {"address": address.url, "other_names": address.other_names, "metadata": address.metadata}
+
+    @update("config/address", sudo=True)
+    async def write_address(self, req: CoreRequest, p: AddressParams) -> Response | None:
+        """Set the public address. Omitted settings keep their values.
+
+        It is the default for OIDC issuers, the origin of passkeys, and the ACME and CRL URLs of PKI mounts. Links use
+        it, and a listener certificate from a PKI mount includes its host.
+        """
+        raw = await IntactView(req.root).get(ADDRESS_KEY)
+        old = PublicAddress.load(raw) if raw else PublicAddress()
+        url = parse_url(p.address if "address" in p.given else old.url)
+        if len(p.other_names) > _MAX_OTHER_NAMES or not all(map(is_host, p.other_names)):
+            raise InvalidRequest(f"other_names must be at most {_MAX_OTHER_NAMES} host names or IP addresses")
+        names = dict.fromkeys(map(str.lower, p.other_names if "other_names" in p.given else old.names))
+        names.pop(PublicAddress(url).names[0], None)
+        metadata = dict(p.metadata) if "metadata" in p.given else old.metadata
+        address = PublicAddress(url, tuple(names)[:_MAX_OTHER_NAMES], metadata)
+        if len(address.dump()) > _MAX_RECORD_BYTES:
+            raise InvalidRequest(f"metadata is too large: these settings are limited to {_MAX_RECORD_BYTES} bytes")
+        req.root.put(ADDRESS_KEY, address.dump())
+        req.on_commit(lambda: self._use_address(address))
+        if (previous := old.url or self.server.config.api_addr.rstrip("/")) in ("", url):
+            return None
+        return Response(warnings=[
+            f"Update the OIDC applications and ACME clients that use {previous}. "
+            "Passkeys work only in the domain in which they were created."
+        ])  # fmt: skip
+
+    @delete("config/address", sudo=True)
+    async def delete_address(self, req: CoreRequest, p: NoParams) -> None:
+        """Delete the public address. OIDC issuers then follow api_addr, and passkeys and ACME need their own URLs."""
+        req.root.delete(ADDRESS_KEY)
+        req.on_commit(lambda: self._use_address(PublicAddress()))
+
+    def _use_address(self, address: PublicAddress) -> None:
+        self.server.public_address = address
+        self.server.on_public_address()
