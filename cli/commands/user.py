@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
-from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote
 
 from .. import mfa_prompt, terminal
-from ..client import ClientError
 from ..client import ClientError
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError

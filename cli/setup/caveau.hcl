@@ -11,11 +11,10 @@ seal "static" {
 }
 
 listener "tcp" {
-  address               = "0.0.0.0:$port"
-  tls_acme_domains      = [$names]
-  tls_acme_ca_directory = "pki"
-}
+$listener}
 
+# The address of this node. Links, OIDC and passkeys use the public address, which is stored with the data.
+# To change both, run "caveau setup -new-name=NAME".
 api_addr = "$address"
 ui       = true
 
@@ -104,6 +103,15 @@ initialize "setup" {
       # Name constraints: devices trust the CA only for these names, their subdomains, and these addresses.
       permitted_dns_domains = [$domains]
       permitted_ip_ranges   = [$networks]
+    }
+  }
+  request "address" {
+    operation = "update"
+    path      = "sys/config/address"
+    data = {
+      address     = "$address"
+      other_names = [$names]
+      metadata    = { $metadata }
     }
   }
   request "snapshots" {

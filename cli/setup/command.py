@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import sys
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from ... import __version__
 from ...framework.host.files import write_private
@@ -15,11 +15,23 @@ from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from . import configuration, damaged_data, installation, plan, recovery, report
+from . import (
+    address_change,
+    certificate_sync,
+    configuration,
+    damaged_data,
+    installation,
+    own_ca,
+    plan,
+    recovery,
+    report,
+)
+from .address_change import AddressChange
+from .endpoint import Endpoint, check_flags
 from .first_login import LocalServer
-from .new_name import plan_name_change
 from .service import Service, select_service
-from .site import Site, check_name
+from .site import Site, is_port_in_use
+from .snapshot import inspect as inspect_snapshot
 from .undo import undo
 
 _FLAGS = (
@@ -37,8 +49,8 @@ _FLAGS = (
     Flag(
         "new-name",
         "string",
-        "Change the address of an existing server to this host name or IP address. The name is added to the server's "
-        "certificate, and replaces the host in api_addr, and therefore in the OIDC issuer.",
+        "Change the public address of an existing server to this host name or IP address. The server's own "
+        "certificate, the OIDC issuer, passkeys and links follow it. The command lists what you must update yourself.",
         placeholder="name",
     ),
     Flag(
@@ -48,6 +60,14 @@ _FLAGS = (
         "revokes that user's tokens. Use this flag if nobody can log in.",
     ),
     Flag("port", "int", "Port on which the server listens. The default is 8200.", default=8200),
+    Flag("private-ca", "bool", "Return to a certificate from the server's own CA, after -proxy or -tls-cert-file."),
+    Flag(
+        "proxy",
+        "string",
+        "Run behind a reverse proxy on this machine that terminates TLS at this URL, such as "
+        "https://caveau.example.com. The server then listens only on 127.0.0.1, and trusts X-Forwarded-For.",
+        placeholder="url",
+    ),
     Flag(
         "restore",
         "string",
@@ -63,6 +83,19 @@ _FLAGS = (
         "printing them. Only you can read the file.",
         placeholder="file",
     ),
+    Flag(
+        "sync-certificate",
+        "bool",
+        "Only update the system service's copy of -tls-cert-file. systemd runs this after each renewal.",
+    ),
+    Flag(
+        "tls-cert-file",
+        "string",
+        "Serve this PEM certificate chain, which a tool such as lego or certbot renews, instead of a certificate from "
+        "the server's own CA. The server takes its host name from it, and loads renewals without a restart.",
+        placeholder="file",
+    ),
+    Flag("tls-key-file", "string", "Private key of -tls-cert-file.", placeholder="file"),
     Flag(
         "undo",
         "bool",
@@ -83,6 +116,11 @@ def setup(run: Invocation) -> int:
             raise CommandError("-delete-data needs -undo", 1)
         if run.flags.get_bool("allow-incomplete") and not run.flags.get_string("restore"):
             raise CommandError("-allow-incomplete needs -restore", 1)
+        check_flags(run.flags)
+        if run.flags.get_bool("sync-certificate"):
+            if not run.flags.get_bool("dry-run"):
+                certificate_sync.sync(site)
+            return 0
         return _setup(run, site)
     except OSError as error:
         raise CommandError(f"{error.filename or 'setup'}: {error.strerror}") from None
@@ -104,7 +142,6 @@ def _setup(run: Invocation, site: Site) -> int:
 
     This is idempotent: running it again resumes an interrupted setup or upgrades the server.
     """
-    runner = select_service(site)
     if site.system:
         os.umask(0o022)  # the service and other users read most files; those with keys have modes of their own
     plan.check_preconditions(site)
@@ -117,13 +154,16 @@ def _setup(run: Invocation, site: Site) -> int:
     replaces_data = complete and snapshot is not None and not data_lost
     if snapshot and not snapshot.is_file():
         raise CommandError(f"-restore: file not found: {snapshot}", 1)
-    new_name = run.flags.get_string("new-name").lower()
-    name_change = plan_name_change(site, runner, check_name("new-name", new_name)) if new_name else None
+    endpoint, change = _choose_endpoint(run, site, complete=complete)
+    site = site._replace(port=endpoint.port)
+    runner = select_service(site)
+    if change or run.flags.get_bool("new-password"):
+        plan.check_can_restart(site, runner)
     # flush so that the plan precedes messages on standard error
-    print(plan.describe(site, runner, snapshot), flush=True)
-    if name_change:
-        print(name_change.describe(), flush=True)
-    elif complete and run.flags.get_strings("name"):
+    print(plan.describe(site, runner, endpoint, snapshot), flush=True)
+    if change:
+        print(change.describe(), flush=True)
+    if complete and run.flags.get_strings("name"):
         print("\n-name applies only to a new server. To change the address of this one, use -new-name.", flush=True)
     if replaces_data:
         print("\nThis stops the server. If its data is damaged, it is moved aside and replaced with the snapshot.\n"
@@ -138,23 +178,87 @@ def _setup(run: Invocation, site: Site) -> int:
     if not site.unseal_key.exists() and (snapshot or site.config_file.exists()):
         _ask_unseal_key(run, site)
     changed = installation.install() if site.system else False
-    configuration.write_missing_files(site)
-    if snapshot and replaces_data:
-        _verify_snapshot(run, site, snapshot)
+    if site.system and not site.config_file.exists():
+        certificate_sync.set_source(site, endpoint.certificate)
+    configuration.write_missing_files(site, endpoint)
+    if snapshot:
+        change = _prepare_restore(run, site, snapshot, change, keeps_config=complete)
+    if replaces_data:
         damaged_data.stop_if_damaged(site, runner)
         print(f"\nThe damaged data was moved to {damaged_data.move_aside(site)}")
         data_lost = True
-    if data_lost:  # the configuration and the key were restored from a backup
+    # If the data is lost, the configuration and the key were kept or restored from a backup.
+    if data_lost or run.flags.get_bool("new-password"):
         configuration.write_secret(site, site.password_file, configuration.generate_password())
-    if snapshot and site.password_file.exists():
-        _verify_snapshot(run, site, snapshot)
-    if run.flags.get_bool("new-password"):
-        configuration.write_secret(site, site.password_file, configuration.generate_password())
-    if name_change:
-        configuration.write_secret(site, site.config_file, name_change.config)
-    local_server = LocalServer(site)
+    if change:
+        _write_endpoint(site, change.new)
+    _start(run, site, snapshot, change, restart=changed or data_lost or bool(change or snapshot))
+    return 0
+
+
+def _choose_endpoint(run: Invocation, site: Site, *, complete: bool) -> tuple[Endpoint, AddressChange | None]:
+    """Return the endpoint of the configuration file, which may not exist yet, and the change that the flags request."""
+    is_restore = bool(run.flags.get_string("restore"))
+    if not configuration.is_generated(site):
+        default = Endpoint(site.address, site.port)
+        if is_restore:  # the flags apply to the snapshot's address, which cannot be read yet
+            return default, None
+        if run.flags.get_string("new-name"):
+            raise CommandError(
+                f"-new-name needs a server that is already set up, and there is none in {site.config}: use sudo if "
+                "you did so for the setup, or use -name for a new server",
+                1,
+            )
+        return default.with_flags(run.flags, is_new=True), None
+    endpoint, local_server = Endpoint.from_config(site), LocalServer(site)
+    if is_port_in_use(endpoint.port) and local_server.fetch_address():
+        endpoint = endpoint._replace(url=local_server.address)
+    change = None if is_restore and not complete else address_change.plan_change(site, endpoint, run.flags)
+    if change:
+        configuration.with_endpoint(site, change.new)  # fails before anything is changed
+    return endpoint, change
+
+
+def _prepare_restore(
+    run: Invocation, site: Site, snapshot: Path, change: AddressChange | None, *, keeps_config: bool
+) -> AddressChange | None:
+    """Check the snapshot, and configure a new machine like the old one. Returns what to store after the restore."""
+    saved = inspect_snapshot(site, snapshot, allow_incomplete=run.flags.get_bool("allow-incomplete"))
+    current = Endpoint.from_config(site)
+    if keeps_config:
+        # The snapshot may be older than a change of the listener. Only the server's own CA can follow its name.
+        old = saved.endpoint if saved and saved.is_stored else current
+        is_outdated = current != (old._replace(url=current.url) if current.uses_own_ca else old)
+        return change or (AddressChange(current, current) if is_outdated else None)
+    if saved is None:
+        return AddressChange(current, current.with_flags(run.flags, is_new=True))
+    change = address_change.plan_restore(saved, run.flags)
+    print(f"\nThe restored server runs at {change.new.describe()}.", flush=True)
+    if change.new.port != current.port:
+        plan.check_ports(site._replace(port=change.new.port))
+    _write_endpoint(site, change.new)
+    return None if saved.is_stored and change.new == change.old else change
+
+
+def _write_endpoint(site: Site, endpoint: Endpoint) -> None:
+    """Edit the configuration, in an order in which an interruption never leaves it without its certificate."""
+    text = configuration.with_endpoint(site, endpoint)
+    uses_copy = site.system and endpoint.certificate is not None and str(site.certificate_copy) in text
+    if uses_copy:
+        certificate_sync.set_source(site, endpoint.certificate)
+    configuration.write_secret(site, site.config_file, text)
+    if not uses_copy:
+        certificate_sync.set_source(site, None)
+
+
+def _start(run: Invocation, site: Site, snapshot: Path | None, change: AddressChange | None, *, restart: bool) -> None:
+    """Start the configured server, perform the steps that need its API, and print the closing message."""
+    site = site._replace(port=Endpoint.from_config(site).port)
+    runner, local_server, tasks = select_service(site), LocalServer(site), list[str]()
+    if site.system:
+        certificate_sync.install_units(site)
     print("\nStarting the server ...", file=sys.stderr)
-    runner.start(restart=changed or data_lost or name_change is not None)
+    runner.start(restart=restart)
     try:
         local_server.wait_until_ready(runner)
         if local_server.version() != __version__:  # upgraded in place while the server was running
@@ -162,22 +266,36 @@ def _setup(run: Invocation, site: Site) -> int:
             local_server.wait_until_ready(runner)
         if site.system:
             installation.remove_old_copies()
+        if not change:
+            local_server.fetch_address()
         if site.password_file.exists():
             _first_login(run, site, local_server, runner, snapshot)
-        certificate = local_server.fetch_ca_certificate()
-        if certificate is not None or not site.ca_file.exists():  # clients need the file to reach a damaged server
-            write_private(site.ca_file, certificate or b"", 0o644)
-            local_server.wait_until_ready(runner, site.ca_file, new_name)
+        if change:
+            with recovery.root_access(site, local_server, runner):
+                tasks = change.store(local_server.client)
+        host = (urlsplit(local_server.address).hostname or "") if local_server.fetch_address() else ""
+        tasks += _save_ca_certificate(site, local_server, runner, host)
     finally:
         runner.finish()
     if site.system:
         report.PROFILE_PATH.write_text(f"{report.shell_exports(site, local_server)}\n")
-    if name_change:
-        print(f"{runner.status_message()}\n\nPoint {new_name} to this machine in your network's DNS, and log in at "
-              f"{name_change.address}/ui/#/account to turn on passkeys.")  # fmt: skip
+    if change or snapshot:
+        print(report.address_steps(site, local_server, runner, tasks))
     else:
         print(report.next_steps(site, local_server, runner))
-    return 0
+
+
+def _save_ca_certificate(site: Site, local_server: LocalServer, runner: Service, host: str) -> list[str]:
+    """Save the CA's certificate, and wait until the server's own is valid for ``host``, or return why it cannot be."""
+    certificate = local_server.fetch_ca_certificate()
+    if certificate is None and site.ca_file.exists():  # clients need the file to reach a damaged server
+        return []
+    write_private(site.ca_file, certificate or b"", 0o644)
+    if not local_server.has_own_certificate:
+        return []
+    problem = host and own_ca.name_problem(site, host)
+    local_server.wait_until_ready(runner, site.ca_file, "" if problem or not certificate else host)
+    return [problem] if problem else []
 
 
 def _ask_unseal_key(run: Invocation, site: Site) -> None:
@@ -193,33 +311,6 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
             1,
         )
     configuration.write_secret(site, site.unseal_key, key)
-
-
-def _verify_snapshot(run: Invocation, site: Site, snapshot: Path) -> None:
-    """Raise CommandError if the unseal key does not open the snapshot, or if the server would reject it as incomplete.
-
-    This must happen before any data is moved aside. It must also happen before the server first starts, because the
-    server cannot switch to another key afterwards.
-    """
-    from ...framework.errors import CaveauError
-    from ...server.config import load
-    from ...server.maintenance.snapshots.reader import open_snapshot
-    from ...server.process.parts import make_seal
-    from ...storage.snapshots.archive import incomplete_reason
-
-    async def read() -> str:
-        async with open_snapshot(snapshot) as opened_snapshot:
-            await opened_snapshot.unseal(await asyncio.to_thread(lambda: make_seal(load([str(site.config_file)]))), ())
-            return incomplete_reason(opened_snapshot.meta)
-
-    try:
-        incomplete = asyncio.run(read())
-    except CaveauError as error:
-        if not site.data.exists():
-            site.unseal_key.unlink()  # the next setup asks for it again
-        raise CommandError(f"{snapshot} cannot be decrypted with this unseal key: {error}", 1) from None
-    if incomplete and not run.flags.get_bool("allow-incomplete"):
-        raise CommandError(f"{snapshot}: {incomplete}. Restore a complete snapshot, or add -allow-incomplete.", 1)
 
 
 def _first_login(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import pwd
+import re
 import secrets
 import shutil
 from collections.abc import Iterable
@@ -14,8 +15,11 @@ from string import Template
 
 from ...framework.formats.public_suffixes import registrable_domain
 from ...framework.host.files import write_private
+from ..errors import CommandError
+from .endpoint import Endpoint
+from .external_certificate import served_files
 from .service import run_tool
-from .site import SERVICE_USER, Site
+from .site import LOCAL_NAMES, SERVICE_USER, Site
 
 _TEMPLATE = Path(__file__).with_name("caveau.hcl")
 _GENERATED_MARKER = "# Written by caveau setup."
@@ -23,6 +27,11 @@ _HOME_DOMAINS = ("fritz.box", "home", "home.arpa", "internal", "lan", "local", "
 _HOME_NETWORKS = ("10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16",
                   "::1/128", "fc00::/7", "fe80::/10")  # fmt: skip
 _PASSWORD_ALPHABET = "abcdefghijkmnpqrstuvwxyz23456789"  # without look-alike characters
+_LISTENER = re.compile(r'(?ms)^listener "tcp" \{\n(.*?)^\}')
+_API_ADDR = re.compile(r'(?m)^([ \t]*api_addr\s*=\s*)"[^"\n]*"')
+_DIRECTIVE = r"(?m)^[ \t]*(?:%s)[ \t]*=[ \t]*(?:\[[^\]]*\])?.*\n"
+_TLS_DIRECTIVES = r"tls_acme_\w+|tls_cert_file|tls_key_file|tls_disable"
+_PROXY_DIRECTIVES = "x_forwarded_for_authorized_addrs|x_forwarded_for_reject_not_present"
 
 
 def is_generated(site: Site) -> bool:
@@ -30,7 +39,7 @@ def is_generated(site: Site) -> bool:
     return site.config_file.exists() and site.config_file.read_text(errors="replace").startswith(_GENERATED_MARKER)
 
 
-def write_missing_files(site: Site) -> None:
+def write_missing_files(site: Site, endpoint: Endpoint) -> None:
     """Write the missing files: the unseal key, the initial password, and last the configuration.
 
     The configuration marks the others as complete. If it already exists, only its and the key's permissions are fixed
@@ -38,14 +47,15 @@ def write_missing_files(site: Site) -> None:
     """
     if site.config_file.exists():
         if site.system:
-            for file in (site.config_file, site.unseal_key):  # root may have restored them from a backup
+            # Root may have restored them from a backup.
+            for file in filter(Path.exists, (site.config_file, site.unseal_key, site.certificate_copy)):
                 os.chown(file, -1, _ensure_service_group())
                 file.chmod(file.stat().st_mode | 0o040)
         return
     if not site.unseal_key.exists():
         write_secret(site, site.unseal_key, secrets.token_hex(32))
     write_secret(site, site.password_file, generate_password())
-    write_secret(site, site.config_file, render(site))
+    write_secret(site, site.config_file, render(site, endpoint))
 
 
 def write_secret(site: Site, path: Path, content: str) -> None:
@@ -95,21 +105,69 @@ def name_constraints(names: Iterable[str]) -> tuple[list[str], list[str]]:
     return domains, networks
 
 
-def render(site: Site) -> str:
+def render(site: Site, endpoint: Endpoint) -> str:
     """Render the configuration file from its template."""
-    domains, networks = name_constraints(site.names)
+    domains, networks = name_constraints((endpoint.host, *site.names))
     return Template(_TEMPLATE.read_text()).substitute(
         data=_quote_hcl(site.data),
         key=_quote_hcl(f"file://{site.unseal_key}"),
-        port=site.port,
-        names=", ".join(map(_quote_hcl, ("localhost", "127.0.0.1", *site.names))),
+        listener=_format_directives(_address_directives(endpoint) | _tls_directives(site, endpoint)),
+        metadata=", ".join(f"{name} = {_quote_hcl(value)}" for name, value in endpoint.metadata.items()),
+        names=", ".join(map(_quote_hcl, site.names)),
         domains=", ".join(map(_quote_hcl, domains)),
         networks=", ".join(map(_quote_hcl, networks)),
-        address=site.address,
+        address=endpoint.url,
         password=_quote_hcl(site.password_file),
         snapshots=_quote_hcl(site.snapshots),
         restart=f"{site.systemctl} restart caveau",
     )
+
+
+def with_endpoint(site: Site, new: Endpoint) -> str:
+    """Return the text of the configuration file for another endpoint. Directives that need not change are kept.
+
+    Raises CommandError if the file was edited so that its first listener cannot be found.
+    """
+    old, text = Endpoint.from_config(site), site.config_file.read_text()
+    text = _API_ADDR.sub(lambda match: match[1] + _quote_hcl(new.url), text)
+    if old._replace(url=new.url) == new:
+        return text
+    listener = _LISTENER.search(text)
+    if listener is None or re.search(r"(?m)^\s*listener\b", text[: listener.start()]):
+        raise CommandError(
+            f'Cannot edit the first listener in {site.config_file}: put listener "tcp" {{ and its closing brace on '
+            "lines of their own, without indentation",
+            1,
+        )
+    replaced, directives = _TLS_DIRECTIVES, _tls_directives(site, new)
+    if (old.port, old.behind_proxy) != (new.port, new.behind_proxy):
+        replaced, directives = f"{replaced}|address|{_PROXY_DIRECTIVES}", _address_directives(new) | directives
+    kept = re.sub(_DIRECTIVE % replaced, "", listener[1])
+    return text[: listener.start(1)] + kept + _format_directives(directives) + text[listener.end(1) :]
+
+
+def _address_directives(endpoint: Endpoint) -> dict[str, str]:
+    if not endpoint.behind_proxy:
+        return {"address": f'"0.0.0.0:{endpoint.port}"'}
+    return {
+        "address": f'"127.0.0.1:{endpoint.port}"',
+        "x_forwarded_for_authorized_addrs": '"127.0.0.1"',
+        "x_forwarded_for_reject_not_present": "false",  # the CLI on this machine bypasses the proxy
+    }
+
+
+def _tls_directives(site: Site, endpoint: Endpoint) -> dict[str, str]:
+    if endpoint.behind_proxy:
+        return {"tls_disable": "true"}
+    if endpoint.certificate:
+        return {name: _quote_hcl(path) for name, path in served_files(site, endpoint.certificate)._asdict().items()}
+    names = ", ".join(map(_quote_hcl, dict.fromkeys((*LOCAL_NAMES, *site.names))))
+    return {"tls_acme_domains": f"[{names}]", "tls_acme_ca_directory": '"pki"'}
+
+
+def _format_directives(directives: dict[str, str]) -> str:
+    width = max(map(len, directives))
+    return "".join(f"  {name:<{width}} = {value}\n" for name, value in directives.items())
 
 
 def _quote_hcl(value: Path | str) -> str:

@@ -11,8 +11,9 @@ from typing import Any
 from ..client import APIError, Client, ClientError, Settings
 from ..errors import CommandError
 from ..transport import TLS, parse_address
+from .external_certificate import certified_names
 from .service import Service
-from .site import Site
+from .site import Site, load_config
 
 _START_TIMEOUT_SECONDS = 180.0  # long enough for the first start on a slow machine
 
@@ -24,19 +25,35 @@ class LocalServer:
     """
 
     def __init__(self, site: Site) -> None:
-        from ...server.config import ConfigError, check, load
-
-        try:
-            config = check(load([str(site.config_file)]))
-        except ConfigError as error:
-            raise CommandError(str(error), 1) from None
+        config = load_config(site)
         listener = config.listeners[0]
-        scheme = "http" if listener.tls_disable else "https"
-        local = f"{scheme}://127.0.0.1:{listener.address.rpartition(':')[2]}"
-        # Root can read the server's own certificate. Pinning it prevents another process from impersonating the server.
-        self._client = Client(Settings(parse_address(local), TLS(ca_cert=listener.tls_cert_file)))
-        self.local, self.address = local, config.api_addr
+        self.local = f"{listener.scheme}://127.0.0.1:{listener.address.rpartition(':')[2]}"
+        self.has_own_certificate = bool(listener.tls_acme_domains) and "://" not in listener.tls_acme_ca_directory
+        self.address = config.api_addr
+        """The public address, once ``fetch_address`` has been called."""
         self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
+        self._directory = listener.tls_acme_ca_directory
+        name = ""
+        if not self.has_own_certificate and Path(listener.tls_cert_file).is_file():  # public CAs omit 127.0.0.1
+            name = next(iter(certified_names(Path(listener.tls_cert_file).read_bytes())), "").replace("*", "caveau")
+        # Root can read the server's own certificate. Pinning it prevents another process from impersonating the server.
+        self._client = Client(
+            Settings(parse_address(self.local), TLS(ca_cert=listener.tls_cert_file, server_name=name))
+        )
+
+    @property
+    def client(self) -> Client:
+        """The client with the current token."""
+        return self._client
+
+    def fetch_address(self) -> bool:
+        """Update ``address``, and return whether the server reports a stored one."""
+        try:
+            stored = self._request("GET", "sys/internal/ui/address")["address"]
+        except ClientError:  # stopped, or an older version
+            return False
+        self.address = stored or self.address
+        return bool(stored)
 
     def wait_until_ready(self, service: Service, ca_file: Path | None = None, name: str = "") -> None:
         """Wait until the server is unsealed, self-initialized and has its final certificate.
@@ -53,7 +70,7 @@ class LocalServer:
         while True:
             pair = CertificatePair.read(self._certificate) if self._certificate else None
             problem = "it has no certificate yet"
-            if pair and name and not pair.renewal_time([name], "pki"):
+            if pair and name and not pair.renewal_time([name], self._directory):
                 problem = f"it has no certificate for {name} yet"
             elif not (pair and pair.is_temporary):
                 try:

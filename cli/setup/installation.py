@@ -61,6 +61,12 @@ def install() -> bool:
     return True
 
 
+def is_current() -> bool:
+    """Return whether ``install`` would change nothing."""
+    target = executable_path() if is_usable() else _copy_directory(dict(_files_to_copy())) / "bin" / "caveau"
+    return LINK_PATH.resolve() == target.resolve()
+
+
 def is_usable() -> bool:
     """Return whether the service can use this installation in place, without a copy."""
     locations = Path(sys.prefix).resolve(), _PACKAGE
@@ -102,14 +108,18 @@ def _is_writable_by_others(path: Path) -> bool:
     return any(status.st_uid or status.st_mode & 0o002 for status in map(os.stat, (path, *path.parents)))
 
 
+def _copy_directory(files: dict[Path, Path]) -> Path:
+    state = [(str(name), source.stat().st_size, source.stat().st_mtime_ns) for name, source in sorted(files.items())]
+    return COPIES_DIRECTORY / hashlib.sha256(repr([sys.version, __version__, state]).encode()).hexdigest()[:12]
+
+
 def _copy_installation() -> Path:
     """Copy this installation to a root-owned virtual environment, and return the path of its executable.
 
     The directory is named after a fingerprint of the files, so an existing identical copy is reused.
     """
     files = dict(_files_to_copy())
-    state = [(str(name), source.stat().st_size, source.stat().st_mtime_ns) for name, source in sorted(files.items())]
-    destination = COPIES_DIRECTORY / hashlib.sha256(repr([sys.version, __version__, state]).encode()).hexdigest()[:12]
+    destination = _copy_directory(files)
     if not destination.exists():
         staging = destination.with_name(f"{destination.name}.new")
         shutil.rmtree(staging, ignore_errors=True)

@@ -6,9 +6,13 @@ import contextlib
 import sys
 from pathlib import Path
 
+from ... import __version__
+from ..client import ClientError
 from ..errors import CommandError
 from . import configuration, installation
-from .service import Service
+from .endpoint import Endpoint
+from .first_login import LocalServer
+from .service import ChildProcessService, Service
 from .site import Site, is_port_in_use
 
 
@@ -30,6 +34,11 @@ def check_preconditions(site: Site) -> None:
             "restore the configuration and its key, or move the data elsewhere",
             1,
         )
+    check_ports(site)
+
+
+def check_ports(site: Site) -> None:
+    """Raise CommandError if a new server could not listen."""
     for port in (site.port, site.port + 1):  # the second is the cluster port
         if is_port_in_use(port):
             raise CommandError(
@@ -55,14 +64,36 @@ def _describe_listener(port: int) -> str:
     return "another process"
 
 
-def describe(site: Site, runner: Service, snapshot: Path | None) -> str:
+def check_can_restart(site: Site, runner: Service) -> None:
+    """Raise CommandError if the server was started manually, so that the setup cannot restart it."""
+    if isinstance(runner, ChildProcessService) and is_port_in_use(site.port):
+        raise CommandError("The server is running without systemd: stop it, and run this command again", 1)
+
+
+def _describe_upgrade(site: Site, runner: Service) -> str:
+    """Name the running version and the new one, and say whether the server restarts."""
+    if not is_port_in_use(site.port):
+        return f"{__version__}; the server is stopped, and starts with this version"
+    try:
+        running = LocalServer(site).version() or "an older version"
+    except ClientError:
+        running = "an unknown version"
+    if running == __version__ and (not site.system or installation.is_current()):
+        return f"{__version__}, which is already running"
+    change = f"from {running} to {'another build of ' * (running == __version__)}{__version__}"
+    if isinstance(runner, ChildProcessService):
+        return f"{change}, when you restart the server"
+    return f"{change}; the server restarts, and is briefly unavailable"
+
+
+def describe(site: Site, runner: Service, endpoint: Endpoint, snapshot: Path | None) -> str:
     """Return the summary of what the setup will install, which is shown before the confirmation."""
     rows = [
         ("Configuration", f"{site.config_file}"),
         ("Unseal key", f"{site.unseal_key}, used for auto-unseal"),
         ("Data", f"{site.state}, with daily snapshots" + (f"; restored from {snapshot}" if snapshot else "")),
         ("Service", runner.description),
-        ("Address", f"{site.address}, with a self-issued certificate"),
+        ("Address", "as in the snapshot, unless a flag changes it" if snapshot else endpoint.describe()),
         ("Administrator", "admin, with a password that is shown at the end" if not snapshot else "as in the snapshot"),
     ]
     if site.system:
@@ -71,7 +102,7 @@ def describe(site: Site, runner: Service, snapshot: Path | None) -> str:
         )
         rows.insert(0, ("Program", f"{installation.LINK_PATH}{copied}"))
     if configuration.is_generated(site):
-        rows[-2:] = []
+        rows[-2:] = [("Version", _describe_upgrade(site, runner))]
         heading = "Caveau is already set up on this machine. Missing parts will be added, and nothing will be deleted:"
     else:
         heading = "This sets up a server:"

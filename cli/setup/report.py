@@ -6,15 +6,17 @@ import os
 import shlex
 import shutil
 import sys
+from ipaddress import ip_address
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from ...framework.host.files import write_private
 from .. import terminal
 from ..invocation import Invocation
-from . import installation
+from . import installation, own_ca
 from .first_login import LocalServer
 from .service import Service
-from .site import Site
+from .site import LOCAL_NAMES, Site, machine_names
 
 PROFILE_PATH = Path("/etc/profile.d/caveau.sh")
 """The shell profile script that sets the server's address and CA certificate for new login shells."""
@@ -53,29 +55,70 @@ def deliver_credentials(
 
 
 def shell_exports(site: Site, local_server: LocalServer) -> str:
-    """Return the shell command that exports VAULT_ADDR and VAULT_CACERT for clients on this machine."""
-    return f"export VAULT_ADDR={local_server.local} VAULT_CACERT={site.ca_file}"
+    """Return the shell command that sets VAULT_ADDR and VAULT_CACERT for clients on this machine."""
+    if local_server.has_own_certificate:
+        return f"export VAULT_ADDR={local_server.local} VAULT_CACERT={site.ca_file}"
+    address = local_server.local if local_server.local.startswith("http:") else local_server.address
+    return f"unset VAULT_CACERT; export VAULT_ADDR={shlex.quote(address)}"
+
+
+def _tls_advice(site: Site, local_server: LocalServer) -> str:
+    """Return what it takes for other devices to connect without a certificate warning."""
+    if local_server.local.startswith("http:"):
+        url = urlsplit(local_server.address)
+        directive = f"reverse_proxy {urlsplit(local_server.local).netloc}"
+        if url.path:
+            directive = f"handle_path {url.path}/* {{\n      {directive}\n    }}"
+        return (
+            f"Your reverse proxy must forward to {local_server.local}, and set X-Forwarded-For. In a Caddyfile:\n\n"
+            f"  {url.netloc} {{\n    {directive}\n  }}"
+        )
+    if not local_server.has_own_certificate:
+        return "When the certificate is renewed, the server loads it within a minute, without a restart."
+    advice = f"Other machines must trust the CA certificate {site.ca_file}."
+    if fingerprint := own_ca.fingerprint(site):
+        advice += (
+            f" Its SHA-256 fingerprint is:\n\n  {fingerprint}\n\n"
+            "On a phone, open this link for instructions. Expect a certificate warning until the CA is trusted:\n\n"
+            f"{_url_with_qr_code(f'{local_server.address}/ui/#/trust/pki')}"
+        )
+    return advice
+
+
+def _dns_advice(local_server: LocalServer) -> str:
+    """Return a paragraph on making the public address lead to this machine, or "" if it is the machine's own."""
+    host = urlsplit(local_server.address).hostname or ""
+    if host in (*LOCAL_NAMES, *machine_names()):
+        return ""
+    try:
+        ip_address(host)
+    except ValueError:
+        return f"Make sure that {host} points to this machine in your network's DNS.\n\n"
+    return f"Make sure that this machine has the IP address {host}, or choose another address with -new-name.\n\n"
+
+
+def address_steps(site: Site, local_server: LocalServer, runner: Service, tasks: list[str]) -> str:
+    """Return the closing message after a restore or a change of the address."""
+    remaining = "".join(f"\n  - {task}" for task in tasks)
+    return (
+        f"{runner.status_message()}\n\n{_dns_advice(local_server)}"
+        f"Log in at {local_server.address}/ui/, or use the CLI on this machine after:\n\n"
+        f"  {shell_exports(site, local_server)}\n\n{_tls_advice(site, local_server)}"
+    ) + (remaining and f"\n\nWhat this command cannot fix:\n{remaining}")
 
 
 def next_steps(site: Site, local_server: LocalServer, runner: Service) -> str:
     """Return the closing message: how to log in, trust the CA, and back up the snapshots."""
-    trust_advice = f"Other machines must trust the CA certificate {site.ca_file}."
-    if site.ca_file.read_bytes():
-        trust_advice += (
-            " On a phone, open this link for instructions.\n"
-            "Expect a certificate warning, because the phone does not trust the CA yet:\n\n"
-            f"{_url_with_qr_code(f'{local_server.address}/ui/#/trust/pki')}"
-        )
     caveau = "caveau" if site.system or shutil.which("caveau") else shlex.quote(str(installation.executable_path()))
     return (
-        f"{runner.status_message()}\n\n"
+        f"{runner.status_message()}\n\n{_dns_advice(local_server)}"
         f"Log in and save a secret, with the CLI or at {local_server.address}/ui/:\n\n"
         f"  {shell_exports(site, local_server)}\n"
         f"  {caveau} login -method=userpass username=admin\n"
         f"  {caveau} kv put -mount=secret wifi password=hunter2\n\n"
         f"Then set up passkeys and two-factor authentication at {local_server.address}/ui/#/account\n"
         "Do this before you add users and applications, because passkeys may need another address.\n\n"
-        f"{trust_advice}\n\n"
+        f"{_tls_advice(site, local_server)}\n\n"
         f"Copy {site.snapshots} to another machine regularly, and store the unseal key separately.\n"
         "Anyone who has both can read every secret. Without the key, a snapshot cannot be restored."
     )

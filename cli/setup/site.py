@@ -7,12 +7,16 @@ import os
 import re
 import socket
 from pathlib import Path
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from ..errors import CommandError
 from ..flags import Flags
 
+if TYPE_CHECKING:
+    from ...server.config import ServerConfig
+
 SERVICE_USER = "caveau"
+LOCAL_NAMES = ("localhost", "127.0.0.1")
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?|[0-9a-fA-F:]*:[0-9a-fA-F:.]*")
 
 
@@ -41,7 +45,7 @@ class Site(NamedTuple):
         port = flags.get_int("port") or 8200
         if not 1024 <= port < 65535:
             raise CommandError("-port must be from 1024 to 65534", 1)
-        names = list(dict.fromkeys([*names, *_machine_names()]))
+        names = list(dict.fromkeys([*names, *machine_names()]))
         if os.geteuid() == 0 and Path("/run/systemd/system").is_dir():
             return cls(Path("/etc/caveau"), Path("/var/lib/caveau"), True, tuple(names), port)
         config = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
@@ -69,6 +73,16 @@ class Site(NamedTuple):
         return self.config / "ca.pem"
 
     @property
+    def certificate_copy(self) -> Path:
+        """The system service's copy of an external certificate and its key."""
+        return self.config / "tls-copy.pem"
+
+    @property
+    def certificate_source(self) -> Path:
+        """The file that names the originals of ``certificate_copy``."""
+        return self.config / "tls-source.json"
+
+    @property
     def data(self) -> Path:
         return self.state / "data"
 
@@ -81,24 +95,39 @@ class Site(NamedTuple):
         return "systemctl" if self.system else "systemctl --user"
 
     @property
-    def local_address(self) -> str:
-        """The address for clients on this machine."""
-        return f"https://127.0.0.1:{self.port}"
-
-    @property
     def address(self) -> str:
-        """The address for clients on other machines."""
-        host = self.names[0] if self.names else "127.0.0.1"
-        return f"https://{f'[{host}]' if ':' in host else host}:{self.port}"
+        """The default public address."""
+        return f"https://{authority(self.names[0].lower() if self.names else '127.0.0.1', self.port)}"
+
+
+def authority(host: str, port: int | None) -> str:
+    """Return a host and an optional port as they appear in a URL."""
+    return (f"[{host}]" if ":" in host else host) + (f":{port}" if port else "")
+
+
+def load_config(site: Site) -> ServerConfig:
+    """Read the configuration file. Raises CommandError if it is invalid."""
+    from ...server.config import ConfigError, check, load
+
+    try:
+        return check(load([str(site.config_file)]))
+    except ConfigError as error:
+        raise CommandError(str(error), 1) from None
 
 
 def check_name(flag: str, name: str) -> str:
     """Return the value of a flag. Raises CommandError unless it is a host name or an IP address."""
-    if not _NAME.fullmatch(name):
+    if not _is_name(name):
         raise CommandError(
             f"-{flag} must be a host name or an IP address, such as vault.home or 192.168.1.5: {name}", 1
         )
     return name
+
+
+def _is_name(name: str) -> bool:
+    from ...server.config.public_address import is_host
+
+    return bool(_NAME.fullmatch(name)) and is_host(name)
 
 
 def is_port_in_use(port: int) -> bool:
@@ -114,10 +143,10 @@ def is_port_in_use(port: int) -> bool:
     return False
 
 
-def _machine_names() -> list[str]:
+def machine_names() -> list[str]:
     """Return this machine's host names and IP addresses, with the most suitable for clients first."""
     host = socket.gethostname()
-    if not _NAME.fullmatch(host) or host == "localhost":
+    if not _is_name(host) or host == "localhost":
         host = ""
     names = [host] if "." in host else []
     if host and not names and Path("/run/avahi-daemon/pid").exists():  # Avahi publishes this name with mDNS

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from ..errors import CommandError
 from ..invocation import Invocation
-from . import configuration, installation, report
+from . import certificate_sync, configuration, installation, report
 from .service import run_tool, select_service
 from .site import SERVICE_USER, Site
 
@@ -27,9 +27,10 @@ def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> 
     run.echo(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if delete_data else f"{kept} are kept.")
     if run.flags.get_bool("dry-run") or not confirm(run):
         return 0
-    runner.remove()
     if site.system:
+        certificate_sync.remove_units()
         report.PROFILE_PATH.unlink(missing_ok=True)
+    runner.remove()
     if delete_data:
         _delete_data(site)
     if site.system:

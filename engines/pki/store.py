@@ -103,7 +103,7 @@ class Store(Engine):
         urls = issuer_urls
         if urls is None:
             raw = await storage.get(URLS)
-            default = _PUBLIC_URLS if issuer_id and self.public_url() else _NO_URLS
+            default = _PUBLIC_URLS if self.public_url() else _NO_URLS
             urls = default if raw is None else self._urls("", raw)
         return _expand_url_templates(urls, issuer_id, await self.cluster(storage)) if urls.templates else urls
 

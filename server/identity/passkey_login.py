@@ -27,8 +27,11 @@ _MAX_ORIGINS: Final = 20
 
 class ConfigParams(Params):
     origins: Annotated[
-        tuple[str, ...], Field("Addresses at which users open the web UI, such as https://vault.example.com. "
- "If empty, passkeys follow the server's public address.")
+        tuple[str, ...],
+        Field(
+            "Addresses at which users open the web UI, such as https://vault.example.com. "
+            "If empty, passkeys follow the server's public address."
+        ),
     ] = ()
     rp_id: Annotated[str, Field(
         "Relying party ID: the host name of every origin, or a parent domain that is not a public suffix such as "

@@ -9,6 +9,7 @@ from typing import Annotated, Any, Final, Protocol
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.toolkit.intact_reads import IntactView
+from ...framework.wire import PAIRS
 from ..access.requests.request import CoreRequest
 from ..config.public_address import ADDRESS_KEY, PublicAddress, is_host, parse_url
 from .base import CommonDependencies, SystemRoutes
@@ -24,7 +25,8 @@ class AddressParams(Params):
         "Defaults to the current ones, and the host of the previous address."
     )] = ()  # fmt: skip
     metadata: Annotated[
-        Mapping[str, str], Field("Notes that the server ignores. caveau setup keeps what it needs for a restore here.")
+        Mapping[str, str],
+        Field("Notes that the server ignores. caveau setup keeps what it needs for a restore here.", PAIRS),
     ] = field(default_factory=dict)
 
 

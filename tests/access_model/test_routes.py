@@ -13,6 +13,7 @@ from caveau.tests.access_model.run import Run
 
 _IN_SCOPE = re.compile(
     r"identity/|auth/(token|userpass)/|sys/(grants|mfa|move|copy|remount|deletions|auth|mounts|events/webhooks)"
+    r"|sys/config/address"
 )
 _METHODS = {"post": "update", "patch": "patch", "delete": "delete"}
 _MAX_RUNS = 300
@@ -35,6 +36,7 @@ EXERCISED = (
     r"(update|patch|delete) sys/grants/(entity|group)/id/{id}",
     r"update sys/grants/convert/(entity|group)/id/{id}",
     r"update sys/(move|copy|remount|mfa/validate|deletions/{id}/restore|mounts/{path}/tune)",
+    r"(update|delete) sys/config/address",
     r"delete sys/(auth|mounts)/{path}",
     r"(update|delete) sys/events/webhooks/{name}",
 )

@@ -243,15 +243,25 @@ def _without_netlink(directory: Path) -> list[str]:
     return ["env", f"LD_PRELOAD={library}"]
 
 
+def _trust(home: Path, certificate: str) -> None:
+    """Add a CA to the database in which Chromium looks for a user's CAs."""
+    (database := home / ".pki/nssdb").mkdir(parents=True)
+    certutil = ["certutil", "-d", f"sql:{database}"]
+    subprocess.run([*certutil, "-N", "--empty-password"], check=True)
+    subprocess.run([*certutil, "-A", "-a", "-t", "C,,", "-n", "test"], input=certificate, text=True, check=True)
+
+
 @contextlib.contextmanager
-def browser(**preferences: str) -> Iterator[Browser]:
+def browser(trusted_ca: str = "", **preferences: str) -> Iterator[Browser]:
     """Start the Chromium headless shell, which needs half the CPU time of the full browser, and yield a session.
 
-    ``preferences`` are command-line flags, such as ``window_size="400,800"``.
+    ``trusted_ca`` is a PEM certificate. ``preferences`` are command-line flags, such as ``window_size="400,800"``.
     """
     chromium, driver = find("chromium-headless-shell"), find("chromedriver")
     with _temporary_home() as name, contextlib.ExitStack() as stack:
         home, port, debugger = Path(name), free_port(), free_port()
+        if trusted_ca:
+            _trust(home, trusted_ca)
         arguments = [
             "--no-sandbox", "--in-process-gpu", "--disable-background-networking", "--force-prefers-reduced-motion",
             "--host-resolver-rules=MAP *.home.arpa 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",

@@ -7,17 +7,20 @@ import json
 import os
 import re
 import shutil
+import socket
 import ssl
 import subprocess
 import sys
-import urllib.request
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from caveau.cli.client import Client, ClientError
+from caveau.cli.setup.first_login import LocalServer
+from caveau.cli.setup.site import Site
 from caveau.tests.clients.conftest import run
 from caveau.tests.databases import run_process
 from caveau.tests.forked import Forked
-from caveau.tests.peers import clean_environment, free_port, wait_for_start
+from caveau.tests.peers import clean_environment, wait_for_start
 from caveau.tests.tools import require, require_success
 
 HOST_NAME = "caveau.home.arpa"
@@ -26,7 +29,8 @@ CA_FILE = "caveau-ca.pem"
 _UNSHARE = ["unshare", *(["--map-root-user"] if os.geteuid() else []), "--mount"]
 # The setup's temporary server listens on all addresses, so it gets its own network. An empty /run hides systemd, in
 # which the setup would otherwise install a service.
-_ISOLATED = [*_UNSHARE, "--net", "sh", "-ec", 'mount -t tmpfs none /run; ip link set lo up; exec "$@"', "sh"]
+_PREPARE = 'mount -t tmpfs none /run; ip link set lo up; hostname "$0"; exec "$@"'
+_ISOLATED = [*_UNSHARE, "--net", "--uts", "sh", "-ec", _PREPARE]
 
 _GITEA_CONFIG = """
 I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = true
@@ -49,39 +53,63 @@ ENABLED = false
 
 
 class HomeServer:
-    """A server that was set up at an IP address. Without a service manager, it runs only inside ``running``."""
+    """A machine whose host name is the name of ``home``. Its server runs only inside ``running``."""
 
-    def __init__(self, home: Path) -> None:
+    def __init__(self, home: Path, program: Sequence[str] = (sys.executable, "-P", "-m", "caveau")) -> None:
         require("ip")
-        require_success(*_ISOLATED, "true")
+        require_success(*_ISOLATED, home.name, "true")
         home.mkdir()
-        self._home, self.port = home, free_port()
+        self._home, self.program = home, program
         self._environment = {name: value for name, value in clean_environment(home).items() if "XDG_" not in name}
-        self._config = home / ".config/caveau/caveau.hcl"
-        output = self.set_up("-name=127.0.0.1", f"-port={self.port}")
-        self.shown = dict(re.findall(r"^(Address|User|Password) +(\S+)$", output, re.M))
-        self._config.write_text(self._config.read_text().replace('"0.0.0.0:', '"127.0.0.1:'))
+        self.config = home / ".config/caveau/caveau.hcl"
+        self.ca_file = self.config.with_name("ca.pem")
+        self.shown: dict[str, str] = {}
 
-    def set_up(self, *flags: str) -> str:
+    def set_up(self, *flags: str, text: str = "") -> str:
         """Run ``caveau setup``, and return its output."""
-        command = [*_ISOLATED, sys.executable, "-P", "-m", "caveau", "setup", "-yes", *flags]
-        result = subprocess.run(command, env=self._environment, input="", capture_output=True, text=True, check=False)
+        command = [*_ISOLATED, self._home.name, *self.program, "setup", "-yes", *flags]
+        result = subprocess.run(command, env=self._environment, input=text, capture_output=True, text=True, check=False)
         assert not result.returncode, result.stdout + result.stderr
+        self.shown |= dict(re.findall(r"^(Address|User|Password|Unseal key) +(\S+)$", result.stdout, re.M))
+        self.config.write_text(self.config.read_text().replace('"0.0.0.0:', '"127.0.0.1:'))
         return result.stdout
+
+    def restore(self, old: HomeServer, snapshot: bytes, *flags: str) -> str:
+        """Set up this machine with only a snapshot and the key of ``old``."""
+        (self._home / "saved.snap").write_bytes(snapshot)
+        self.shown = dict(old.shown)
+        return self.set_up(f"-restore={self._home / 'saved.snap'}", *flags, text=old.shown["Unseal key"])
+
+    def admin(self) -> Client:
+        """Log in as the administrator on the machine itself."""
+        local = self._local()
+        assert local.log_in(self.shown["Password"])
+        return local.client
+
+    def snapshot(self) -> bytes:
+        return self.admin().request("GET", "sys/storage/raft/snapshot").body
+
+    def _local(self) -> LocalServer:
+        return LocalServer(Site(self.config.parent, self._home, False, (), 0))
 
     @contextlib.contextmanager
     def running(self) -> Iterator[None]:
         log = self._home / "server.log"
         log.write_bytes(b"")
-        process = Forked(["server", f"-config={self._config}"], log, log, self._home, self._environment)
-        trust = ssl.create_default_context(cafile=self._config.with_name("ca.pem"))
-        health = f"https://127.0.0.1:{self.port}/v1/sys/health"
+        process = Forked(["server", f"-config={self.config}"], log, log, self._home, self._environment)
         try:
-            wait_for_start(process, log, lambda: urllib.request.urlopen(health, context=trust).close() is None)
+            wait_for_start(process, log, self._local().version, ClientError)
             yield
         finally:
             process.terminate()
             process.wait()
+
+
+def served_certificate(port: int, ca_certificate: str, name: str = HOST_NAME) -> bytes:
+    """Return the certificate at a local port, in DER. Raises SSLError unless it is valid for ``name``."""
+    context = ssl.create_default_context(cadata=ca_certificate)
+    with socket.create_connection(("127.0.0.1", port)) as raw, context.wrap_socket(raw, server_hostname=name) as tls:
+        return tls.getpeercert(binary_form=True)
 
 
 def _with_host_name(home: Path) -> list[str]:
@@ -110,7 +138,8 @@ def oauth2_proxy(home: Path, port: int, ca_certificate: str, config: str) -> con
     (home / "oauth2-proxy.cfg").write_text(config)
     (home / CA_FILE).write_text(ca_certificate)
     flags = ["--config=oauth2-proxy.cfg", f"--http-address=127.0.0.1:{port}", "--cookie-refresh=1s"]
-    return run_process([*_with_host_name(home), "oauth2-proxy", *flags], home, port)
+    trust = [] if CA_FILE in config else ["env", f"SSL_CERT_FILE={home / CA_FILE}"]  # as one of the system's CAs
+    return run_process([*_with_host_name(home), *trust, "oauth2-proxy", *flags], home, port)
 
 
 def browser_client(home: Path, port: int, node: Path, **settings: str) -> contextlib.AbstractContextManager[None]:

@@ -1,18 +1,31 @@
 """From ``caveau setup`` to a family member's logins to real applications, and to their offboarding.
 
-The administrator and the user each have a browser. They use only the web UI and the commands that it shows.
+The administrator and the user each have a browser that verifies certificates. They use only the web UI and the commands
+that it shows. Along the way, the server is restored on another machine.
 """
 
 from __future__ import annotations
 
 import contextlib
+import hashlib
 import json
 import shlex
+import ssl
+import subprocess
 from types import SimpleNamespace
 
 import pytest
 from caveau.tests.clients.browser import browser
-from caveau.tests.clients.home_network import CA_FILE, HOST_NAME, HomeServer, browser_client, gitea, oauth2_proxy
+from caveau.tests.clients.home_network import (
+    CA_FILE,
+    HOST_NAME,
+    HomeServer,
+    browser_client,
+    gitea,
+    oauth2_proxy,
+    served_certificate,
+)
+from caveau.tests.clients.home_tls import Lego, start_caddy
 from caveau.tests.clients.passkeys import log_in_with_passkey
 from caveau.tests.clients.test_page_applications import copy
 from caveau.tests.peers import free_port
@@ -28,34 +41,82 @@ def stack():
         yield opened
 
 
-@pytest.fixture
-def admin(chromium):
-    with chromium.accepting_any_certificate(), chromium.virtual_authenticator(), chromium.using_keyboard():
-        yield chromium
+def open_browser(stack, ca_certificate, window_size="1280,900"):
+    page = stack.enter_context(browser(ca_certificate, window_size=window_size))
+    stack.enter_context(page.using_keyboard())
+    return page
 
 
-@pytest.fixture
-def ada(chromium):  # That fixture skips the test if there is no browser.
-    with browser(window_size="500,900") as phone, phone.accepting_any_certificate(), phone.using_keyboard():
-        yield phone
+# Each of these sets up the server, and starts it in ``running``. It returns the administrator's browser at the login
+# for the account page, and the certificate of the public CA, if there is one.
 
 
-def test_a_family_from_the_setup_to_offboarding(admin, ada, node, stack, tmp_path):
-    require("gitea", "oauth2-proxy")
-    server = HomeServer(tmp_path / "caveau")
+def with_private_ca(server, running, stack, tmp_path):
+    output = server.set_up("-name=127.0.0.1", f"-port={free_port()}")
+    ca_certificate = server.ca_file.read_text()
+    assert hashlib.sha256(ssl.PEM_cert_to_DER_cert(ca_certificate)).digest().hex(":").upper() in output
+    admin = open_browser(stack, ca_certificate)
     with server.running():
+        with pytest.raises(AssertionError, match="ERR_CERT_COMMON_NAME_INVALID"):
+            admin.open(server.shown["Address"].replace("127.0.0.1", HOST_NAME))
         admin.open(server.shown["Address"])
         log_in_with_password(admin, server)
         flags, account_page = choose_host_name(admin)
     server.set_up(*flags)
-    stack.enter_context(server.running())
+    running.enter_context(server.running())
     admin.open(account_page)
+    return admin, ""
+
+
+def with_lego(server, running, stack, tmp_path):
+    lego, port = Lego(tmp_path / "lego", stack), free_port()
+    lego.run("run")
+    server.set_up(f"-port={port}", *lego.flags)
+    running.enter_context(server.running())
+    first = served_certificate(port, lego.root)
+    lego.run("renew", "--days=9999", "--no-random-sleep")
+    until(lambda: served_certificate(port, lego.root) != first)
+    admin = open_browser(stack, lego.root)
+    admin.open(f"{server.shown['Address']}#/account")
+    return admin, lego.root
+
+
+def behind_caddy(server, running, stack, tmp_path):
+    port, audit_log = free_port(), tmp_path / "audit.log"
+    address = f"https://{HOST_NAME}:{port}"
+    output = server.set_up(f"-port={free_port()}", f"-proxy={address}")
+    root = start_caddy(tmp_path / "caddy", stack, port, output.split("Caddyfile:\n\n")[1].split("\n\n")[0])
+    running.enter_context(server.running())
+    until(lambda: served_certificate(port, root), ignoring=OSError)
+
+    server.admin().write("sys/audit/file", {"type": "file", "options": {"file_path": str(audit_log)}})
+    (tmp_path / "root.pem").write_text(root)
+    subprocess.run(
+        ["curl", "-sS", "--noproxy", "*", "--cacert", tmp_path / "root.pem", "--interface", "127.0.0.9", "--resolve",
+         f"{HOST_NAME}:{port}:127.0.0.1", "-H", "X-Forwarded-For: 192.0.2.1", f"{address}/v1/sys/mounts"], check=True,
+    )  # fmt: skip
+    assert json.loads(audit_log.read_text().splitlines()[-1])["request"]["remote_address"] == "127.0.0.9"
+
+    admin = open_browser(stack, root)
+    admin.open(f"{server.shown['Address']}#/account")
+    return admin, root
+
+
+@pytest.mark.parametrize(
+    "set_up", [with_private_ca, *(pytest.param(other, marks=pytest.mark.long) for other in (with_lego, behind_caddy))]
+)
+def test_a_family_from_the_setup_to_offboarding(set_up, node, stack, tmp_path):
+    require("gitea", "oauth2-proxy")
+    server, running = HomeServer(tmp_path / "old-machine"), stack.enter_context(contextlib.ExitStack())
+    admin, public_ca = set_up(server, running, stack, tmp_path)
+    ada = open_browser(stack, public_ca or server.ca_file.read_text(), "500,900")
+    stack.enter_context(admin.virtual_authenticator())
     log_in_with_password(admin, server)
     add_passkey(admin, server)
 
     invitation = invite_ada(admin)
-    git = add_gitea(admin, stack, tmp_path / "gitea")
-    proxy = add_oauth2_proxy(admin, stack, tmp_path / "proxy")
+    git = add_gitea(admin, stack, tmp_path / "gitea", public_ca)
+    proxy = add_oauth2_proxy(admin, stack, tmp_path / "proxy", public_ca)
     notes = add_browser_client(admin, stack, tmp_path / "notes", node)
 
     with ada.virtual_authenticator():
@@ -68,9 +129,14 @@ def test_a_family_from_the_setup_to_offboarding(admin, ada, node, stack, tmp_pat
         ada.click("Log out of Notes")
         ada.wait_for_text("Nobody is logged in.")
         wait_until_the_proxy_cannot_refresh(ada, proxy)
+
+        snapshot, replacement = server.snapshot(), HomeServer(tmp_path / "new-machine")
+        running.close()
+        assert f"Make sure that {HOST_NAME} points to this machine" in replacement.restore(server, snapshot)
+        running.enter_context(replacement.running())
         open_gitea_login(ada, git)
         log_in_with_passkey(ada)
-        gitea_account(ada, git)
+        assert gitea_account(ada, git)[0] == "ada"
         log_in_to_proxy_and_notes(ada, proxy, notes)
 
         invitation = report_lost_phone(admin)
@@ -151,7 +217,7 @@ def admit_family(admin):
     admin.click("Add application")
 
 
-def add_gitea(admin, stack, home):
+def add_gitea(admin, stack, home, public_ca):
     port, address = start_guide(admin, "Gitea or Forgejo")
     admin.click("Continue")
     admin.click("New group")
@@ -165,7 +231,8 @@ def add_gitea(admin, stack, home):
     admin.fill("Email address", "admin@home.example")
     admin.click("Save")
     until(lambda: "Needs an email address" not in admin.text)
-    snippets = [copy(admin, label) for label in (CA_FILE, "app.ini", "Gitea command")]
+    snippets = [public_ca or copy(admin, CA_FILE), copy(admin, "app.ini"), copy(admin, "Gitea command")]
+    assert not (public_ca and CA_FILE in admin.text)
     assert "BEGIN CERTIFICATE" not in admin.text
     stack.enter_context(gitea(home, port, *snippets))
     guide = admin.run("return location.href")
@@ -175,12 +242,12 @@ def add_gitea(admin, stack, home):
     return address
 
 
-def add_oauth2_proxy(admin, stack, home):
+def add_oauth2_proxy(admin, stack, home, public_ca):
     port, address = start_guide(admin, "oauth2-proxy")
     admit_family(admin)
     admin.fill("Upstream", "static://200")
     admin.wait_for_text("static://200")
-    stack.enter_context(oauth2_proxy(home, port, copy(admin, CA_FILE), copy(admin, "oauth2-proxy.cfg")))
+    stack.enter_context(oauth2_proxy(home, port, public_ca or copy(admin, CA_FILE), copy(admin, "oauth2-proxy.cfg")))
     return SimpleNamespace(address=address, log=home / "log")
 
 

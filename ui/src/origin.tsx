@@ -15,8 +15,16 @@ export const publicOrigin = (pageOrigin: string, apiAddr = ""): string =>
     ? new URL(apiAddr).origin + new URL(apiAddr).pathname.replace(/\/+$/, "")
     : pageOrigin;
 
-/** Return the server's URL for shared links. The server's `api_addr` is fetched only if the page is on loopback. */
+/** Fetch the public address that is stored on the server, or "" if there is none. */
+export async function fetchPublicAddress(): Promise<string> {
+  const response = await nullOnClientError(apiRequest<{ address: string }>("GET", "sys/internal/ui/address"));
+  return response?.data.address ?? "";
+}
+
+/** Return the server's URL for shared links: its public address, or else the page's, unless that is loopback. */
 async function fetchPublicOrigin(): Promise<string> {
+  const address = await fetchPublicAddress();
+  if (address && !isLoopbackUrl(address)) return address;
   const pageOrigin = BASE_URL;
   if (!isLoopbackUrl(pageOrigin)) return pageOrigin;
   const options = { namespace: "" };

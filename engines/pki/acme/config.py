@@ -26,7 +26,9 @@ _EAB_POLICIES = (NOT_REQUIRED, "new-account-required", ALWAYS_REQUIRED)
 
 @dataclass(frozen=True, slots=True)
 class AcmeSettings(Settings):
-    enabled: Annotated[bool, Field("Serve ACME clients. This needs a public address, or path in config/cluster.")] = False
+    enabled: Annotated[bool, Field("Serve ACME clients. This needs a public address, or path in config/cluster.")] = (
+        False
+    )
     allowed_issuers: Annotated[
         tuple[str, ...], Field("Names or ids of the issuers that ACME clients may use. * allows all.")
     ] = (ANY,)

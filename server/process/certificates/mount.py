@@ -24,7 +24,7 @@ from .pair import CertificatePair, CertificateRequest
 
 _CERTIFICATE_TTL_SECONDS = 30 * 86400  # requested lifetime, if the issuer's certificate is valid that long
 _TOKEN_TTL_SECONDS = 60
-_STORAGE_PREFIX = f"{ROOT.prefix}sys/certificate/"
+STORAGE_PREFIX = f"{ROOT.prefix}sys/certificate/"
 
 
 async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> CertificatePair:
@@ -34,7 +34,7 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Cert
     """
     if tenant is None:
         raise Unavailable("the server is sealed")
-    key = _STORAGE_PREFIX + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
+    key = STORAGE_PREFIX + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
     if (shared := await tenant.store.get(key)) is not None:
         pair = CertificatePair(shared)
         if pair.renewal_time(names, path) > tenant.clock.time() and not await is_rejected_by_clients(

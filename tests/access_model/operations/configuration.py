@@ -43,6 +43,24 @@ def apply_grant(step):
         step.relocated = {}
 
 
+def change_address(step):
+    """Set or delete the public address. It decides where invitation links lead, so that needs sudo."""
+    path, client = "sys/config/address", step.world.client
+
+    def published():
+        return client.send("", "read", "sys/internal/ui/address").data
+
+    if not (before := published()):  # an earlier release
+        return
+    caller, address = step.actor(), step.choose("address", ["https://moved.example", "https://10.0.0.1:8200", ""])
+    reply = step.post(path, address=address) if address else step.send("delete", path)
+    if reply and "sudo" not in policies.verdict(step.world.rules_of(caller.policies), path).allowed:
+        step.violate("Public address", "it is changed without sudo", caller.name)
+    if published() != ({"address": address} if reply else before):
+        step.violate("Public address", "the published address does not match the response", caller.name)
+    step.relocated = {}
+
+
 def write_back(step):
     """Write what was read from each object, as Terraform does when it updates one."""
     step.caller, client = step.world.actors["admin"], step.world.client

@@ -119,3 +119,11 @@ def test_user_lifecycle_in_a_household(run_as, monkeypatch):
     run_as(tom, "token lookup", code=2)
     log_in(run_as, "tom", "only tom knows", code=2)
     run_as("root", "user add tom")
+
+
+def test_an_invitation_links_to_the_public_address(run_as, monkeypatch):
+    with caveau_server() as server:
+        monkeypatch.setenv("VAULT_ADDR", server.address)
+        run_as(server.token, "auth enable userpass")
+        run_as(server.token, "write sys/config/address address=https://home.example/caveau")
+        assert link_in(run_as(server.token, "user add ada")).startswith("https://home.example/caveau/ui/#/")

@@ -61,7 +61,8 @@ def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
 @pytest.mark.slow
 def test_a_second_setup_changes_nothing(machine):
     before = machine.run(*PROCESS)
-    assert parse_credentials(machine.run(CAVEAU, "setup", "-yes")) == {}
+    output = machine.run(CAVEAU, "setup", "-yes")
+    assert (parse_credentials(output), "which is already running" in output) == ({}, True)
     assert machine.run(*PROCESS) == before
 
 
@@ -309,6 +310,7 @@ def test_a_new_name_reaches_the_certificate_and_the_oidc_issuer(manual_setup, ho
         until {CAVEAU} status; do sleep 0.1; done >&2
         {CAVEAU} read -tls-server-name=vault.home.arpa -format=raw "$DISCOVERY"
         {CAVEAU} setup -yes -new-name=other.lan 2>denied
+        {CAVEAU} setup -yes -new-password 2>>denied
         kill $! && wait
     """
     environment = manual_setup.environment | {
@@ -318,7 +320,8 @@ def test_a_new_name_reaches_the_certificate_and_the_oidc_issuer(manual_setup, ho
     }
     session = subprocess.run(["sh", "-c", script], env=environment, cwd=home, capture_output=True, text=True)
     assert f'"https://vault.home.arpa:{manual_setup.port}/v1/identity/oidc/' in session.stdout, session.stderr
-    assert "stop it" in (home / "denied").read_text()
+    assert (home / "denied").read_text().count("stop it") == 2
+    assert not config.with_name("admin.password").exists()
 
 
 @pytest.mark.slow

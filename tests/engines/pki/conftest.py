@@ -20,6 +20,9 @@ class System:
     def default_ttl(self):
         return 32 * 86400
 
+    def public_url(self):
+        return ""
+
     def max_ttl(self):
         return 10 * YEAR
 

@@ -53,7 +53,7 @@ function IssuerNotice({ issuer, onChanged }: { issuer: string; onChanged: () => 
         are using <code>{BASE_URL}</code> instead.{" "}
         {canChange ? null : (
           <>
-            To change the address for applications, set <code>api_addr</code> in the server's configuration.
+            To change the address for applications, set <code>sys/config/address</code>.
           </>
         )}
       </p>

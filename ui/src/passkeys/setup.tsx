@@ -12,7 +12,7 @@ import { Form } from "../components/form";
 import { Snippet } from "../components/snippet";
 import { showToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
-import { isLoopbackUrl } from "../origin";
+import { fetchPublicAddress, isLoopbackUrl } from "../origin";
 import { trustPageUrl } from "../pki/trust-instructions";
 import { addressProblem, hasIpAddress, type PasskeyStatus } from "./availability";
 
@@ -23,7 +23,7 @@ const HOST_NAME = /^([a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*$/;
 export const mayConfigurePasskeys = async (): Promise<boolean> =>
   (await fetchCapabilities(CONFIG_PATH))(CONFIG_PATH, "update");
 
-/** Fetch the origin of the OIDC issuer, which is `api_addr` by default. Without an issuer, it is the page's. */
+/** Fetch the origin of the OIDC issuer, by default the public address. Without an issuer, it is the page's. */
 const fetchServerOrigin = (): Promise<string> =>
   fetchDiscovery()
     .then(({ issuer }) => new URL(issuer).origin)
@@ -68,7 +68,9 @@ export function PasskeySetup({
   }
   // Only the page's own origin is offered, because it is known to work in a browser.
   const turnOn = async (): Promise<void> => {
-    await post(CONFIG_PATH, { origins: [location.origin] });
+    const address = await fetchPublicAddress();
+    const followsAddress = address && new URL(address).origin === location.origin;
+    await post(CONFIG_PATH, { origins: followsAddress ? [] : [location.origin] });
     showToast("Passkeys are on. Users can add them on their account page.");
     onChanged();
   };
@@ -115,7 +117,7 @@ function HostNameSteps({ serverOrigin, suggestion }: { serverOrigin: string; sug
               for applications.
               <Snippet label="Command" text={`sudo caveau setup -new-name=${name}`}>
                 If you ran the setup without <code>sudo</code>, omit it. If you wrote the configuration yourself, set{" "}
-                <code>api_addr</code> and a TLS certificate for this name instead.
+                <code>sys/config/address</code> and a TLS certificate for this name instead.
               </Snippet>
             </li>
           )}

@@ -26,11 +26,11 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
   const query = useQuery(async () => {
     const [settings, clusterConfig, roles, may] = await Promise.all([
       nullOnClientError(get<AcmeConfig>(encodePath(configPath))),
-      nullOnClientError(get<{ path?: string }>(encodePath(clusterPath))),
+      nullOnClientError(get<{ path?: string; default_path?: string }>(encodePath(clusterPath))),
       nullOnClientError(listKeys(`${encodePath(mount)}roles`)),
       fetchCapabilities(configPath, clusterPath),
     ]);
-    const path = clusterConfig?.path?.replace(/\/+$/, "") ?? "";
+    const path = (clusterConfig?.path || clusterConfig?.default_path)?.replace(/\/+$/, "") ?? "";
     return {
       settings,
       path,

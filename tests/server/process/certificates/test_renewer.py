@@ -333,3 +333,16 @@ async def test_the_audit_log_has_the_certificates_of_listeners(server):
     audited.memory.error = OSError("the disk is full")
     with pytest.raises(AuditFailed):
         await mount.obtain(server.tenant, "pki", ["b.example"])
+
+
+async def test_the_certificate_gets_the_names_of_the_public_address(server, tmp_path):
+    settings = config(tmp_path)
+    await asyncio.to_thread(load_or_create_pair, settings)
+    await generate_root(server)
+    async with serving(settings) as listener:
+        renewer = CertificateRenewer(server.core, listener, lambda: None, asyncio.Lock())
+        for name in ("old.lan", "new.lan"):
+            await server.call("update", "sys/config/address", {"address": f"https://{name}:8200"})
+            await renewer.renew_if_due()
+        names = (await served_certificate(listener)).extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    assert set(names.value.get_values_for_type(x509.DNSName)) == {"a.example", "old.lan", "new.lan"}

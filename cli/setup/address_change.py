@@ -1,0 +1,118 @@
+"""Gives an existing or restored server another address or source of TLS, and reports what cannot follow it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+from ..client import Client
+from ..errors import CommandError
+from ..flags import Flags
+from . import own_ca
+from .endpoint import Endpoint, selects_tls
+from .site import Site
+from .snapshot import SavedAddress
+
+_ADDRESS_PATH = "sys/config/address"
+_PASSKEY_PATH = "identity/passkey/config"
+
+
+class AddressChange(NamedTuple):
+    """``names`` are additional names for the server's own certificate."""
+
+    old: Endpoint
+    new: Endpoint
+    names: tuple[str, ...] = ()
+
+    def describe(self) -> str:
+        text = f"\nThis restarts the server at {self.new.describe()}."
+        if self.new.url != self.old.url:
+            text += "\nThe OIDC issuer changes: you must update each application that logs in through Caveau."
+        if self.new.host != self.old.host:
+            text += "\nExisting passkeys do not work in another domain: users without a password need a new invitation."
+        return text
+
+    def store(self, client: Client) -> list[str]:
+        """Store the new address with a root token, and return what the operator still has to do. Raises ClientError."""
+        stored, passkeys = _read(client, _ADDRESS_PATH), _read(client, _PASSKEY_PATH)
+        old, new = stored.get("address") or self.old.url, self.new.url
+        names = [urlsplit(old).hostname, *stored.get("other_names", ()), *self.names]
+        body = {"address": new, "other_names": [*dict.fromkeys(filter(None, names))], "metadata": self.new.metadata}
+        client.write(_ADDRESS_PATH, body)
+        tasks = [*_move_passkeys(client, passkeys, old, new), *_move_urls(client, old, new)]
+        if old != new:
+            if applications := _list(client, "identity/oidc/client"):
+                tasks.append(f"Replace {old} with {new} in these applications: {', '.join(applications)}.")
+            tasks.append(f"Update any agents, ACME clients, SOPS files and SSO redirect URIs that use {old}.")
+            tasks.append("Certificates that were already issued keep their CRL URL until they are renewed.")
+        return tasks
+
+
+def plan_change(site: Site, old: Endpoint, flags: Flags) -> AddressChange | None:
+    """Return the change that the flags request for an existing server. Raises CommandError if it would not work."""
+    if not flags.get_string("new-name") and not selects_tls(flags):
+        return None
+    new = old.with_flags(flags, is_new=False)
+    if new.uses_own_ca and (problem := own_ca.name_problem(site, new.host)):
+        raise CommandError(problem, 1)
+    return AddressChange(old, new)
+
+
+def plan_restore(saved: SavedAddress, flags: Flags) -> AddressChange:
+    """Return how a new machine serves the snapshot's address. Raises CommandError if the flags are unusable."""
+    endpoint = saved.endpoint
+    if endpoint.certificate and not selects_tls(flags):
+        try:
+            endpoint.certificate.read()
+        except CommandError as error:  # the credentials for getting a certificate may be in this very snapshot
+            print(f"\nThe old server's certificate is not usable on this machine. {error}\n"
+                  "The server uses its own CA until you set -tls-cert-file and -tls-key-file.")  # fmt: skip
+            endpoint = endpoint._replace(certificate=None)
+    return AddressChange(saved.endpoint, endpoint.with_flags(flags, is_new=True), saved.names)
+
+
+def _move_passkeys(client: Client, before: dict[str, Any], old: str, new: str) -> Iterator[str]:
+    """Let passkeys follow the public address if their only origin was the old one."""
+    from ...server.identity.passkeys.origins import with_public_address
+    from ...server.identity.passkeys.records import RelyingParty
+
+    if not before:
+        return
+    old_party, party = (with_public_address(RelyingParty(before["rp_id"], ()), url) for url in (old, new))
+    origins = tuple(before["origins"])
+    if party is None:
+        yield f"Passkeys do not work at {new}, because they need a host name."
+    elif not origins or (old_party and origins == old_party.origins):
+        client.write(_PASSKEY_PATH, {"origins": [], "rp_id": party.rp_id})
+        if party.rp_id != before["rp_id"]:
+            yield (f'The passkeys for {before["rp_id"]} no longer work. Under Users, select "Lost phone" and "Reset '
+                   'password" for each user who cannot log in. For admin, use -new-password.')  # fmt: skip
+    elif party.origins[0] not in origins:
+        yield f"Passkeys work only at {', '.join(origins)}: change origins in {_PASSKEY_PATH}."
+
+
+def _move_urls(client: Client, old: str, new: str) -> Iterator[str]:
+    """Clear the explicit URLs that only repeat the old address, so that they follow from now on. Report the others."""
+    settings = [("identity/oidc/config", "issuer", "")]
+    settings += [(f"identity/oidc/provider/{name}", "issuer", f"/v1/identity/oidc/provider/{name}")
+                 for name in _list(client, "identity/oidc/provider")]  # fmt: skip
+    for mount, entry in client.read_entries("sys/mounts").items():
+        if entry["type"] == "pki":
+            settings += [(f"{mount}config/cluster", field, f"/v1/{mount[:-1]}") for field in ("path", "aia_path")]
+            if old != new and f"{old}/" in str(_read(client, f"{mount}config/urls")):
+                yield f"{mount}config/urls still contains {old}."
+    for path, field, suffix in settings:
+        value = _read(client, path).get(field, "").rstrip("/")
+        if value == old + suffix:
+            client.write(path, {field: ""})
+        elif value not in ("", new + suffix):
+            yield f"{path} keeps its own {field}, {value}. Clear it to use the new address."
+
+
+def _read(client: Client, path: str) -> dict[str, Any]:
+    return dict((client.read(path) or {}).get("data") or {})
+
+
+def _list(client: Client, path: str) -> list[str]:
+    return list(((client.list(path) or {}).get("data") or {}).get("keys", ()))

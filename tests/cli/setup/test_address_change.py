@@ -1,0 +1,91 @@
+"""Renames, restores and external certificates, with real servers."""
+
+from __future__ import annotations
+
+import pytest
+from caveau.tests.cli.setup.machine import Machine
+from caveau.tests.cli.setup.test_setup import CAVEAU, PROCESS
+from caveau.tests.clients.home_network import HOST_NAME, HomeServer, served_certificate
+from caveau.tests.peers import free_port
+from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.waiting import until
+
+pytestmark = pytest.mark.long
+PROVIDER = "identity/oidc/provider/default"
+
+
+def test_a_rename_moves_what_repeated_the_old_address_and_reports_the_rest(tmp_path):
+    server, port = HomeServer(tmp_path / "machine"), free_port()
+    server.set_up("-name=old.lan", f"-port={port}")
+    old, new = f"https://old.lan:{port}", "https://caveau.example.com"
+    with server.running():
+        admin = server.admin()
+        admin.write("identity/passkey/config", {"origins": [old]})
+        admin.write(PROVIDER, {"issuer": old})
+        admin.write("identity/oidc/client/gitea", {})
+        admin.write("pki/config/cluster", {"path": f"{old}/v1/pki", "aia_path": "http://crl.lan"})
+    output = server.set_up(f"-proxy={new}")
+    for task in ("these applications: gitea", "passkeys for old.lan no longer work", "own aia_path, http://crl.lan"):
+        assert task in output
+    with server.running():
+        read = server.admin().read
+        assert read("identity/passkey/status")["data"]["origins"] == [new]
+        assert read(PROVIDER)["data"]["issuer"].startswith(new)
+        cluster = read("pki/config/cluster")["data"]
+        assert cluster == {"path": "", "aia_path": "http://crl.lan", "default_path": f"{new}/v1/pki"}
+    server.set_up("-private-ca", "-new-name=new.lan")
+    with server.running():
+        for name in ("old.lan", "new.lan"):
+            served_certificate(port, server.ca_file.read_text(), name)
+
+
+def test_a_restore_without_the_external_certificate_uses_the_private_ca(tmp_path):
+    pair, port = CertificateAuthority(tmp_path).issue("server", hosts=(HOST_NAME,)), free_port()
+    old, new = HomeServer(tmp_path / "old"), HomeServer(tmp_path / "new")
+    old.set_up(f"-name={HOST_NAME}", f"-port={port}", f"-tls-cert-file={pair.cert}", f"-tls-key-file={pair.key}")
+    with old.running():
+        snapshot = old.snapshot()
+    pair.cert.unlink()
+    assert "uses its own CA until" in new.restore(old, snapshot)
+    with new.running():
+        served_certificate(port, old.ca_file.read_text())
+
+
+def test_the_system_service_follows_renewals_of_files_that_only_root_can_read(tmp_path):
+    authority = CertificateAuthority(tmp_path)
+    first, second = (authority.issue(name, hosts=(HOST_NAME,)) for name in ("first", "second"))
+    live = "/root/my certs 100%/live"
+
+    def install(cert, key):
+        """Replace symbolic links, as certbot does."""
+        for file, link in ((cert, "fullchain.pem"), (key, "privkey.pem")):
+            script = 'umask 077; mkdir -p "$0"; cd "$0"; cat >"../$1"; ln -sf "../$1" "$2"'
+            machine.run("sh", "-ec", script, live, file.name, link, text=file.read_text())
+
+    def serves(pair):
+        return pair.cert.read_text() in machine.run("openssl", "s_client", "-connect", "127.0.0.1:8200", check=False)
+
+    with Machine(tmp_path / "certificates") as machine:
+        install(first.cert, first.key)
+        files = f"-tls-cert-file={live}/fullchain.pem", f"-tls-key-file={live}/privkey.pem"
+        machine.run(CAVEAU, "setup", "-yes", f"-name={HOST_NAME}", *files)
+        install(second.cert, first.key)  # an interrupted renewal
+        until(lambda: "failed" in machine.run("systemctl", "is-failed", "caveau-certificate", check=False))
+        machine.cut_power()
+        machine.boot()
+        until(lambda: serves(first))
+
+        process = machine.run(*PROCESS)
+        machine.run("systemctl", "stop", "caveau-certificate.timer")
+        install(second.cert, second.key)
+        until(lambda: serves(second))
+        assert machine.run(*PROCESS) == process
+        assert machine.run("stat", "-c", "%a %U:%G", "/etc/caveau/tls-copy.pem") == "640 root:caveau\n"
+
+        machine.run(CAVEAU, "setup", "-yes", "-private-ca")
+        assert not machine.created("tls-copy.pem") | machine.created("caveau-certificate*")
+        machine.run("sh", "-lc", f"caveau status -tls-server-name={HOST_NAME}")
+        machine.run(CAVEAU, "setup", "-yes", *files)
+        assert serves(second)
+        machine.run(CAVEAU, "setup", "-yes", "-undo")
+        assert not machine.created("caveau-certificate*")

@@ -1,0 +1,78 @@
+"""How the flags choose the address and the source of TLS, and the configuration that results."""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+from caveau.cli.errors import CommandError
+from caveau.cli.flags import parse
+from caveau.cli.setup import configuration
+from caveau.cli.setup.command import SETUP
+from caveau.cli.setup.endpoint import Endpoint, check_flags
+from caveau.cli.setup.external_certificate import CertificateFiles
+from caveau.cli.setup.site import Site, load_config
+from caveau.tests.server.conftest import CertificateAuthority
+
+OWN = Endpoint("https://vault.lan:8200", 8200)
+PROXIED = Endpoint("https://a.example.com/sub", 8200, behind_proxy=True)
+FILES = "-tls-cert-file={cert} -tls-key-file={key}"
+
+
+@pytest.fixture
+def choose(tmp_path):
+    authority = CertificateAuthority(tmp_path)
+    pair, other = authority.issue("one", hosts=("*.example.com",)), authority.issue("other")
+
+    def run(endpoint, line):
+        flags, _ = parse(SETUP.flags, line.format(cert=pair.cert, key=pair.key, other=other.key).split())
+        check_flags(flags)
+        return endpoint.with_flags(flags, is_new=False)
+
+    return run
+
+
+@pytest.mark.parametrize(("before", "flags", "url"), [
+    (OWN, "-new-name=fd00::1 -port=9000", "https://[fd00::1]:8200"),
+    (OWN, "-proxy=https://b.example.com/", "https://b.example.com"),
+    (OWN, f"{FILES} -new-name=B.example.com", "https://b.example.com:8200"),
+    (PROXIED, "-new-name=b.example.com", "https://b.example.com/sub"),
+    (PROXIED, "-private-ca", "https://a.example.com:8200"),
+    (PROXIED, FILES, "https://a.example.com:8200"),
+])  # fmt: skip
+def test_the_flags_choose_the_address(choose, before, flags, url):
+    after = choose(before, flags)
+    assert after.url == url
+    assert Endpoint.from_metadata(url, after.metadata, 9999) == after
+
+
+@pytest.mark.parametrize(("flags", "message"), [
+    ("-tls-cert-file={cert}", "set together"),
+    ("-tls-cert-file={cert} -tls-key-file={other}", "is not the key"),
+    ("-tls-cert-file={key} -tls-key-file={key}", "no PEM certificate"),
+    ("-tls-cert-file={cert} -tls-key-file={cert}", "no PEM private key"),
+    ("-tls-cert-file={cert}.missing -tls-key-file={key}", "not found"),
+    (f"{FILES} -new-name=a.b.example.com", "but not for a.b.example.com"),
+    ("-proxy=http://a.example.com", "HTTPS URL"),
+    ("-proxy=https://a.example.com -private-ca", "only one"),
+    ("-proxy=https://a.example.com -new-name=b", "omit -new-name"),
+    ("-new-name=a..lan", "must be a host name"),
+])  # fmt: skip
+def test_unusable_flags_are_explained(choose, flags, message):
+    with pytest.raises(CommandError, match=message):
+        choose(OWN, flags)
+
+
+def test_every_switch_keeps_other_settings_and_only_a_proxy_is_trusted(tmp_path):
+    site = Site(tmp_path, tmp_path, False, ("vault.lan",), 8200)
+    external = Endpoint("https://c.example.com:8300", 8300, CertificateFiles('/a "b"/${c}.crt', "/ä\\1.key"))
+    for old, new in itertools.permutations((OWN, PROXIED, external), 2):
+        text = configuration.render(site, old)
+        site.config_file.write_text(text.replace('"tcp" {\n', '"tcp" {\n  max_request_size = 12345\n'))
+        site.config_file.write_text(configuration.with_endpoint(site, new))
+        assert Endpoint.from_config(site) == new
+        (listener,) = load_config(site).listeners
+        assert listener.max_request_size == 12345
+        assert (
+            bool(listener.x_forwarded_for_authorized_addrs) == listener.address.startswith("127.") == (new is PROXIED)
+        )
