@@ -20,7 +20,7 @@ async def server():
 
 
 async def test_a_rename_is_stored_and_keeps_the_old_name(server):
-    assert not (await server.call("update", PATH, (await server.call("read", PATH)).data)).warnings
+    assert not (await server.call("update", PATH, {"other_names": []})).warnings
     assert ADDRESS in (await server.call("update", PATH, {"address": "https://[fd00::1]:8200"})).warnings[0]
     await server.seal()
     await server.unseal()

@@ -23,7 +23,7 @@ async def test_a_passkey_survives_a_move_within_its_domain(server):
     device = await server.add_passkey()
     await move(server, f"{ORIGIN}:443/sub")
     await server.call("update", CONFIG, {"origins": []})
-    await server.call("update", CONFIG, (await server.call("read", CONFIG)).data)
+    assert (await server.call("read", CONFIG)).data == {"origins": (), "rp_id": "vault.example.com"}
     assert (await server.passkey_login(device))["client_token"]
 
     moved = "https://new.vault.example.com:8200"
