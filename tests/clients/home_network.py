@@ -126,6 +126,8 @@ def gitea(home: Path, port: int, ca_certificate: str, settings: str, command: st
     (home / "custom/conf/app.ini").write_text(_GITEA_CONFIG.format(port=port) + settings)
     (home / CA_FILE).write_text(ca_certificate)
     prefix = [*_with_host_name(home), "env", f"GITEA_WORK_DIR={home}"]
+    if CA_FILE not in command:  # as one of the system's CAs
+        prefix.append(f"SSL_CERT_FILE={home / CA_FILE}")
     run(f"gitea migrate\n{command}", home, clean_environment(home), *prefix)
     with run_process([*prefix, f"SSL_CERT_FILE={home / CA_FILE}", "gitea", "web"], home, port):
         yield

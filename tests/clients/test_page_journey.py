@@ -57,8 +57,8 @@ def with_private_ca(server, running, stack, tmp_path):
     assert hashlib.sha256(ssl.PEM_cert_to_DER_cert(ca_certificate)).digest().hex(":").upper() in output
     admin = open_browser(stack, ca_certificate)
     with server.running():
-        with pytest.raises(AssertionError, match="ERR_CERT_COMMON_NAME_INVALID"):
-            admin.open(server.shown["Address"].replace("127.0.0.1", HOST_NAME))
+        admin.open(server.shown["Address"].replace("127.0.0.1", HOST_NAME))
+        assert admin.run("return location.protocol") == "chrome-error:", "the certificate lacks this name"
         admin.open(server.shown["Address"])
         log_in_with_password(admin, server)
         flags, account_page = choose_host_name(admin)

@@ -19,7 +19,11 @@ def test_an_upgrade_keeps_the_issuer_and_a_restore_finds_it(releases, tmp_path, 
     def issuer(server):
         return server.admin().request_data("GET", "identity/oidc/provider/default")["issuer"].partition("/v1/")[0]
 
-    old, new, port = HomeServer(tmp_path / "old", python(releases[V0_2])), HomeServer(tmp_path / "new"), free_port()
+    old, new, port = (
+        HomeServer(tmp_path / "old", [*python(releases[V0_2]), "-m", "caveau"]),
+        HomeServer(tmp_path / "new"),
+        free_port(),
+    )
     address = f"https://{HOST_NAME}:{port}"
     old.set_up(f"-name={HOST_NAME}", f"-port={port}")
     old.program = new.program
@@ -38,7 +42,7 @@ def test_an_upgrade_keeps_the_issuer_and_a_restore_finds_it(releases, tmp_path, 
 def test_the_plan_names_both_versions_and_the_restart(releases, tmp_path):
     if Path("/run/systemd/system").exists():
         pytest.skip("would change this machine's own services")
-    home = Home(tmp_path, python(releases[V0_2]))
+    home = Home(tmp_path, [*python(releases[V0_2]), "-m", "caveau"])
     with home.serving():
         home.program = CAVEAU
         assert f"from 0.2.0 to {__version__}, when you restart" in home.setup("-dry-run").stdout
