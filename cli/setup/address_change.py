@@ -11,7 +11,7 @@ from ..errors import CommandError
 from ..flags import Flags
 from . import own_ca
 from .endpoint import Endpoint, selects_tls
-from .site import Site
+from .site import Site, load_config
 from .snapshot import SavedAddress
 
 _ADDRESS_PATH = "sys/config/address"
@@ -54,7 +54,15 @@ def plan_change(site: Site, old: Endpoint, flags: Flags) -> AddressChange | None
     if not flags.get_string("new-name") and not selects_tls(flags):
         return None
     new = old.with_flags(flags, is_new=False)
-    if new.uses_own_ca and (problem := own_ca.name_problem(site, new.host)):
+    listener = load_config(site).listeners[0]
+    if new.uses_own_ca and old.uses_own_ca and listener.tls_acme_ca_directory.strip("/") != "pki":
+        if flags.get_bool("private-ca") or new.host not in listener.tls_acme_domains:
+            raise CommandError(
+                f"The listener in {site.config_file} was changed by hand: add {new.host} to its tls_acme_domains, or "
+                'set its tls_acme_ca_directory to "pki"',
+                1,
+            )
+    elif new.uses_own_ca and (problem := own_ca.name_problem(site, new.host)):
         raise CommandError(problem, 1)
     return AddressChange(old, new)
 

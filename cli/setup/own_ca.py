@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .site import Site
+from .site import Site, load_config
 
 
 def fingerprint(site: Site) -> str:
@@ -11,6 +11,14 @@ def fingerprint(site: Site) -> str:
 
     pair = CertificatePair.read(str(site.ca_file))
     return pair.fingerprint if pair else ""
+
+
+def has_issued_certificate(site: Site) -> bool:
+    """Return whether the listener's certificate names this CA as its issuer, even if it was installed by hand."""
+    from ...server.process.certificates.pair import CertificatePair
+
+    ca, served = map(CertificatePair.read, (str(site.ca_file), load_config(site).listeners[0].tls_cert_file))
+    return ca is not None and served is not None and served.certificate.issuer == ca.certificate.subject
 
 
 def name_problem(site: Site, name: str) -> str:

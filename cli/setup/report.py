@@ -56,7 +56,7 @@ def deliver_credentials(
 
 def shell_exports(site: Site, local_server: LocalServer) -> str:
     """Return the shell command that sets VAULT_ADDR and VAULT_CACERT for clients on this machine."""
-    if local_server.has_own_certificate:
+    if local_server.has_own_certificate or own_ca.has_issued_certificate(site):
         return f"export VAULT_ADDR={local_server.local} VAULT_CACERT={site.ca_file}"
     address = local_server.local if local_server.local.startswith("http:") else local_server.address
     return f"unset VAULT_CACERT; export VAULT_ADDR={shlex.quote(address)}"
@@ -73,7 +73,7 @@ def _tls_advice(site: Site, local_server: LocalServer) -> str:
             f"Your reverse proxy must forward to {local_server.local}, and set X-Forwarded-For. In a Caddyfile:\n\n"
             f"  {url.netloc} {{\n    {directive}\n  }}"
         )
-    if not local_server.has_own_certificate:
+    if not (local_server.has_own_certificate or own_ca.has_issued_certificate(site)):
         return "When the certificate is renewed, the server loads it within a minute, without a restart."
     advice = f"Other machines must trust the CA certificate {site.ca_file}."
     if fingerprint := own_ca.fingerprint(site):

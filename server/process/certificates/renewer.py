@@ -88,11 +88,12 @@ class CertificateRenewer:
         if not remote:
             async with self._lock:  # several listeners may use the same CA
                 await renew_root_if_due(tenant, directory)
-        wanted = config.tls_acme_domains
-        if tenant is not None and not remote:  # one name that fails its challenge would fail a whole ACME order
-            wanted = tuple(dict.fromkeys((*wanted, *tenant.current.public_address.names)))
+        # An ACME order has only the configured names, because one failed challenge would fail all of it.
+        public = () if tenant is None or remote else tenant.current.public_address.names
+        wanted = tuple(dict.fromkeys((*config.tls_acme_domains, *public)))
+        required = dict.fromkeys((*config.tls_acme_domains, *public[:1]))  # earlier hosts are kept only if possible
         names = wanted if remote else await mount.permitted_names(tenant, directory, wanted)
-        self._warn_excluded_names(", ".join(name for name in wanted if name not in names), directory)
+        self._warn_excluded_names(", ".join(name for name in required if name not in names), directory)
         seconds_until_renewal = 0.0 if pair is None else pair.renewal_time(names, directory) - self._server.clock.time()
         try:
             if (
