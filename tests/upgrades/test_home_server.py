@@ -45,4 +45,4 @@ def test_the_plan_names_both_versions_and_the_restart(releases, tmp_path):
     home = Home(tmp_path, [*python(releases[V0_2]), "-m", "caveau"])
     with home.serving():
         home.program = CAVEAU
-        assert f"from 0.2.0 to {__version__}, when you restart" in home.setup("-dry-run").stdout
+        assert f"from 0.2.0+g{V0_2} to {__version__}, when you restart" in home.setup("-dry-run").stdout
