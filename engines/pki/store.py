@@ -89,7 +89,8 @@ class Store(Engine):
     async def cluster(self, storage: ReadView) -> Cluster:
         """Return the mount's base URLs from ``config/cluster``, or else from the server's public address."""
         settings, default = await self.settings(storage, CLUSTER), self.public_url()
-        return Cluster(*((settings.get(name) or default).rstrip("/") for name in ("path", "aia_path")))
+        urls = {name: (settings.get(name) or default).rstrip("/") for name in ("path", "aia_path")}
+        return from_stored(Cluster, urls)
 
     async def role(self, storage: ReadView, name: str) -> RoleFields | None:
         """Return the stored role ``name``, or None if it does not exist."""

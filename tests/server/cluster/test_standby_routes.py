@@ -33,6 +33,7 @@ pytestmark = pytest.mark.simulated
 EXTRA_WRITES: Mapping[str, Mapping[str, Any]] = {
     "sys/applied": {"objects": {"a": {"b": 1}}},
     "sys/auth/userpass/tune": {"description": "people"},
+    "sys/config/address": {"address": "https://vault.example.com"},
     "sys/grants/entity/name/ann": {"grants": {"shop/db": "reader"}},
     "sys/grants/group/name/admins": {"grants": {"shop/": "editor"}},
     "sys/mounts/later": {"type": "kv"},

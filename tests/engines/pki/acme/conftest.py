@@ -25,6 +25,9 @@ class System:
         self.store, self.clock = store, clock
         self.scheduled, self.clients = [], []
 
+    def public_url(self):
+        return ""
+
     def default_ttl(self):
         return 32 * 86400
 
