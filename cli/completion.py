@@ -1,4 +1,4 @@
-"""Shell completion of commands and flags, for use with ``complete -C caveau caveau``.
+"""Shell completion of commands, flags, paths and policies, for use with ``complete -C caveau caveau``.
 
 The shell calls ``caveau`` with the line in ``COMP_LINE`` and the cursor position in ``COMP_POINT``. ``caveau
 -autocomplete-install`` adds the ``complete`` command to the shell startup files.
@@ -7,36 +7,96 @@ The shell calls ``caveau`` with the line in ``COMP_LINE`` and the cursor positio
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import shutil
 import sys
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from .command import Command, find_command
+from .flags import UsageError, parse
 from .help import accepted_flags
 from .tree import ROOT
 
+if TYPE_CHECKING:
+    from .server_names import Kind
 
-def completions(line: str, cursor: int) -> list[str]:
-    """Return the commands or flags that complete the word before the cursor.
+_ARGUMENT_KINDS: dict[str, dict[str, Kind]] = {
+    "kv": {"KEY": "kv-path", "PATH": "kv-path", "SOURCE": "kv-path", "DESTINATION": "kv-path"},
+    "who-can": {"PATH": "kv-path"},
+    "policy": {"NAME": "policy"},
+    **{name: {"PATH": "api-path"} for name in ("read", "write", "patch", "delete", "list", "scan")},
+}
+"""For each top-level command, what the placeholders in its usage lines stand for."""
 
-    Positional arguments have no completions, so that the shell can offer file names.
+_WORD = re.compile(r"""(?:[^\s\\'"]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")*(?:(?P<open_quote>['"]).*)?""", re.DOTALL)
+_SPECIAL_UNQUOTED = re.compile(r"[^\w/.,+%-]")
+_SPECIAL_IN_QUOTES = re.compile(r"""['"$`\\!]""")
+
+
+def print_completions() -> None:
+    """Respond to a shell's request for completions."""
+    words = completions(os.environ["COMP_LINE"], int(os.environ["COMP_POINT"]), *sys.argv[2:3])
+    if "COMP_CWORD" in os.environ:  # Only zsh exports this. It splits the output even at quoted spaces.
+        words = [encoded for word in words if " " not in (encoded := word.replace("\\ ", r"$'\x20'"))]
+    print(*words, sep="\n")
+
+
+def completions(line: str, cursor: int, replaced: str | None = None) -> list[str]:
+    """Return the completions of the word before the cursor, quoted for the shell. Without any, it offers file names.
+
+    ``replaced`` is the end of that word if the shell replaces only a part, as bash does after ``=``, ``:`` or a quote.
     """
-    *words, prefix = line[:cursor].split(" ")
-    node, _, rest = find_command(ROOT, [word for word in words[1:] if word])
-    if prefix.startswith("-"):
-        candidates = (
-            [f"-{flag.name}" for flag in accepted_flags(node) if not flag.hidden] if isinstance(node, Command) else []
-        )
-    else:
-        candidates = [] if rest else [child.name for child in node.children]
-    return sorted(name for name in candidates if name.startswith(prefix))
+    line = line[:cursor]
+    typed = next(word for word in _WORD.finditer(line) if word.end() == len(line))
+    quote = typed["open_quote"] or ""
+    try:
+        words, prefix = shlex.split(line[: typed.start()]), "".join(shlex.split(typed[0] + quote))
+        names = _candidates(words[1:], prefix)
+    except (ValueError, UsageError):
+        return []
+    # Other users choose the names of secrets, and the shell inserts a completion into the command line as it is.
+    endings = [
+        name.removeprefix(prefix) for name in sorted(set(names)) if name.startswith(prefix) and name.isprintable()
+    ]
+    start = typed[0] if replaced is None else replaced
+    if quote:
+        return [start + ending for ending in endings if not _SPECIAL_IN_QUOTES.search(ending)]
+    return [start + _SPECIAL_UNQUOTED.sub(r"\\\g<0>", ending) for ending in endings]
+
+
+def _candidates(words: list[str], prefix: str) -> list[str]:
+    """Return what can follow ``words``. Raises UsageError if they have invalid flags."""
+    node, command, rest = find_command(ROOT, words)
+    if isinstance(node, Command) and prefix.startswith("-") and "=" not in prefix:
+        return [f"-{flag.name}" for flag in accepted_flags(node) if not flag.hidden]
+    if node.children or not isinstance(node, Command):
+        return [] if rest else [child.name for child in node.children]
+    accepted = accepted_flags(node)
+    flags, arguments = parse(accepted, [*rest, prefix])
+    is_kv = command[0] == "kv" and any(flag.name == "mount" for flag in accepted)
+    start = mount = ""
+    if arguments:
+        placeholders = dict(enumerate(re.findall(r"[A-Z]+", node.usage), 1))
+        kind = _ARGUMENT_KINDS.get(command[0], {}).get(placeholders.get(len(arguments), ""))
+        mount = flags.get_string("mount") if is_kv else ""
+    else:  # The word is a flag's value, as in "-policy=a" or "-policy a".
+        start = prefix[: prefix.index("=") + 1] if prefix.startswith("-") else ""
+        flag_name = (start or rest[-1]).strip("-=")
+        kind = "policy" if flag_name == "policy" else "kv-mount" if flag_name == "mount" and is_kv else None
+    if kind is None or not node.http:
+        return []
+    from .server_names import matching_names  # Commands and flags are completed without loading the HTTP client.
+
+    names = matching_names(kind, prefix.removeprefix(start), flags, mount)
+    return [start + name for name in names if not name.startswith("-")]  # Such a name would be parsed as a flag.
 
 
 _FISH_SCRIPT = """function __complete_{name}
     set -lx COMP_LINE (commandline -cp)
     set -lx COMP_POINT (string length (commandline -cp))
-    {program}
+    {program} | string unescape
 end
 complete -f -c {name} -a "(__complete_{name})"
 """

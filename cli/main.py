@@ -25,9 +25,9 @@ def main(argv: list[str] | None = None) -> int:
     if argv is None:
         _configure_process()
         if "COMP_LINE" in os.environ:
-            from .completion import completions
+            from .completion import print_completions
 
-            print(*completions(os.environ["COMP_LINE"], int(os.environ["COMP_POINT"])), sep="\n")
+            print_completions()
             return 0
     arguments = list(sys.argv[1:] if argv is None else argv)
     try:

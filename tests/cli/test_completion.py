@@ -1,4 +1,4 @@
-"""Shell completion of commands and flags, as bash invokes it."""
+"""Shell completion of commands, flags, paths and policies, as bash invokes it."""
 
 from __future__ import annotations
 
@@ -6,9 +6,12 @@ import os
 import subprocess
 import sys
 from pathlib import Path
+from urllib.parse import quote
 
+import hvac
 import pytest
-from caveau.cli.completion import completions
+from caveau.cli.completion import completions, print_completions
+from caveau.tests.peers import caveau_server, free_port
 
 
 @pytest.mark.parametrize(
@@ -19,7 +22,9 @@ from caveau.cli.completion import completions
         ("caveau kv metadata ", ["delete", "get", "patch", "put"]),
         ("caveau kv get -m", ["-mfa", "-mount"]),
         ("caveau kv get -mount=secret -f", ["-field", "-format"]),
-        ("caveau kv get ", []),
+        ("caveau policy fmt ", []),
+        ("caveau kv get -unknown ", []),
+        ("caveau kv get a\\", []),
         ("caveau kv get secret/a ", []),
         ("caveau kv -", []),
         ("caveau logn ", []),
@@ -69,3 +74,79 @@ def test_completion_is_installed_for_each_shell_and_removed_again(tmp_path: Path
     assert (tmp_path / ".bashrc").read_text() == "alias ll='ls -l'\n"
     assert "caveau" not in (tmp_path / ".zshrc").read_text()
     assert not fish.exists()
+
+
+AWKWARD_NAME = """a b'c" $(echo d);`e` é:=*!"""
+
+
+@pytest.fixture(scope="module")
+def filled_server():
+    with caveau_server() as server:
+        client = hvac.Client(url=server.address, token=server.token)
+        for path in ("wifi", "web/db", "web/mail box", f"odd/{AWKWARD_NAME}", "-address=x"):
+            client.adapter.post(f"v1/secret/data/{quote(path)}", json={"data": {"a": "b"}})
+        client.sys.enable_secrets_engine("kv", path="team/old")
+        client.write("team/old/door", a="b")
+        client.adapter.close()
+        yield server
+
+
+@pytest.fixture
+def tab(filled_server, monkeypatch):
+    monkeypatch.setenv("VAULT_ADDR", filled_server.address)
+    monkeypatch.setenv("VAULT_TOKEN", filled_server.token)
+    monkeypatch.setattr("caveau.cli.server_names._TIMEOUT_SECONDS", 120)
+    return lambda line, *replaced: completions(f"caveau {line}", len(f"caveau {line}"), *replaced)
+
+
+@pytest.mark.parametrize(
+    ("line", "expected"),
+    [
+        ("kv get ", ["secret/", "team/old/"]),
+        ("kv get secret/w", ["secret/web/", "secret/wifi"]),
+        ("kv get secret/we", ["secret/web/", "secret/web/db", r"secret/web/mail\ box"]),
+        (r"kv get secret/web/mail\ ", [r"secret/web/mail\ box"]),
+        ("kv get 'secret/web/m", ["'secret/web/mail box"]),
+        ('kv get "secret/odd/', []),
+        ("kv get team/", ["team/old/", "team/old/door"]),
+        ("kv metadata get -mount secret ", ["odd/", "web/", "wifi"]),
+        ("kv get -wrap-ttl=1m -output-curl-string -mount=secret wi", ["wifi"]),
+        ("kv get -mount=s", ["-mount=secret"]),
+        ("kv move secret/web secret/wi", ["secret/wifi"]),
+        ("kv put secret/wifi s", []),
+        ("kv get missing/", []),
+        ("read secret/", ["secret/data/", "secret/metadata/"]),
+        ("read secret/data/wi", ["secret/data/wifi"]),
+        ("read sys/policies/acl/ro", ["sys/policies/acl/root"]),
+        ("policy read ro", ["root"]),
+        ("policy write app ro", []),
+        ("token create -policy ro", ["root"]),
+    ],
+)
+def test_paths_and_policies_are_completed(tab, line, expected):
+    assert tab(line) == expected
+
+
+def test_bash_gets_only_the_part_that_it_replaces(tab):
+    assert tab("token create -policy=ro", "ro") == ["root"]
+
+
+def test_a_completed_name_stays_text_in_the_shell(tab):
+    [word] = tab("kv get secret/odd/")
+    assert subprocess.check_output(["bash", "-c", f"printf %s {word}"], text=True) == f"secret/odd/{AWKWARD_NAME}"
+
+
+def test_zsh_gets_no_spaces(tab, monkeypatch, capsys):
+    for name, value in {"LINE": "caveau kv get secret/web/m", "POINT": "26", "CWORD": "3"}.items():
+        monkeypatch.setenv(f"COMP_{name}", value)
+    monkeypatch.setattr(sys, "argv", ["caveau"])
+    print_completions()
+    assert capsys.readouterr().out == "secret/web/mail$'\\x20'box\n"
+
+
+def test_errors_complete_nothing_and_print_nothing(tab, monkeypatch, capsys):
+    assert tab(f"kv get -address=http://127.0.0.1:{free_port()} secret/") == []
+    assert tab("kv get -address=ftp:// secret/") == []
+    monkeypatch.setenv("VAULT_TOKEN", "expired")
+    assert tab("kv get secret/") == tab("policy read ") == []
+    assert capsys.readouterr() == ("", "")
