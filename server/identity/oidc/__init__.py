@@ -4,7 +4,7 @@ Identity tokens are implemented in ``keys.py``, ``roles.py`` (including token an
 (including the issuer). The provider is configured in ``clients.py``, ``assignments.py``, ``scopes.py`` and
 ``providers.py``, and its flows are in ``authorize.py``, ``token.py`` (including userinfo), ``refresh.py`` and
 ``logout.py``. ``session.py`` finds the user's login. ``parameters.py``, ``signing.py`` and ``template.py`` do no I/O.
-``records.py`` defines the stored records.
+``applications.py`` lists a user's applications, and ``records.py`` defines the stored records.
 """
 
 from __future__ import annotations
@@ -17,6 +17,7 @@ from ....storage.store import Transaction
 from ...access.expiry.expiry import Expiry
 from ...access.expiry.expiry_index import ExpiryHandler
 from ...mounts.mounts import Router
+from .applications import ApplicationRoutes
 from .authorize import CODE_KIND
 from .keys import ROTATION_KIND
 from .logout import LogoutRoutes
@@ -24,7 +25,7 @@ from .roles import RoleRoutes
 from .token import TokenRoutes
 
 
-class OidcRoutes(LogoutRoutes, RoleRoutes, TokenRoutes):
+class OidcRoutes(LogoutRoutes, RoleRoutes, TokenRoutes, ApplicationRoutes):
     """All OIDC routes, as a base class for the identity engine."""
 
 

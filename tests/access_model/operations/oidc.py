@@ -15,9 +15,10 @@ def _request_tokens(world, **body):
     return world.client.post("", f"{_PROVIDER}/token", **world.application, **body)
 
 
-def _request_code(world, token):
+def _request_code(world, token, client_id=""):
     body = {"response_type": "code", "scope": "openid", "redirect_uri": REDIRECT_URI, "state": "x"}
-    reply = world.client.post(token, f"{_PROVIDER}/authorize", client_id=world.application["client_id"], **body)
+    body["client_id"] = client_id or world.application["client_id"]
+    reply = world.client.post(token, f"{_PROVIDER}/authorize", **body)
     return reply.data.get("code")
 
 
@@ -88,6 +89,20 @@ def log_in_to_application_with_role(step):
     if (token := login.auth.get("client_token")) and (code := _request_code(world, token)):
         reply = _request_tokens(world, grant_type="authorization_code", code=code, redirect_uri=REDIRECT_URI)
         _add_refresh_token(world, Credential("refresh token", "robot", login.auth["entity_id"], {("role",)}), reply)
+
+
+def list_applications(step):
+    """Assign an application to one user or group. Exactly the callers who can log in to it must see it."""
+    world, caller = step.world, step.member()
+    kind, _, id_ = step.holder(lambda path: path.endswith(caller.entity)).split("/")
+    assigned = {"entity_ids": [], "group_ids": [], f"{kind}_ids": [id_]}
+    world.client.root("update", "identity/oidc/assignment/photos", **assigned)
+    settings = {"redirect_uris": [REDIRECT_URI], "assignments": ["photos"], "key": "quick"}
+    world.client.root("update", "identity/oidc/client/photos", client_id="photos", **settings)
+    if reply := step.send("read", "identity/self/applications"):
+        is_listed = any(application["name"] == "photos" for application in reply.data["applications"])
+        if is_listed != bool(_request_code(world, caller.secret, "photos")):
+            step.violate("Applications", "the list differs from what the user can log in to", caller.name)
 
 
 def delete_role(step):

@@ -19,7 +19,7 @@ _ALSO_NEEDS = {
     r"sys/(grants/.*|remount|mounts/[^/]+/tune)": _GRANT,
 }
 """Paths that are always enough for the subrequests of a route. As in Vault, other routes need only their own path."""
-_DEFAULT_POLICY = r"auth/token/(renew|revoke)-self"
+_ALLOWED_BY_DEFAULT = r"auth/token/(renew|revoke)-self|identity/self/applications"
 _SELF_SERVICE = r"identity/mfa/self/generate"
 _NEEDS_PROOF = r"identity/mfa/(self/.*|method/totp/generate)"
 
@@ -42,7 +42,7 @@ def _is_allowed(world, caller, method, path):
         return False
     if caller.entity and path.endswith(caller.entity):  # The default policy's rule for reading it has priority.
         return False
-    if re.fullmatch(_DEFAULT_POLICY, path):
+    if re.fullmatch(_ALLOWED_BY_DEFAULT, path):
         return True
     if re.fullmatch(_SELF_SERVICE, path):
         return caller.direct and not caller.has_deleted_account
