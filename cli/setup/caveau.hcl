@@ -114,6 +114,11 @@ initialize "setup" {
       metadata    = { $metadata }
     }
   }
+  request "tidy" {
+    operation = "update"
+    path      = "pki/config/auto-tidy"
+    data      = { enabled = true, tidy_cert_store = true, tidy_revoked_certs = true, safety_buffer = "720h" }
+  }
   request "snapshots" {
     operation = "update"
     path      = "sys/storage/raft/snapshot-auto/config/daily"
