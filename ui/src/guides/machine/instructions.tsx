@@ -1,6 +1,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { nullOnClientError } from "../../api";
+import { type Data, encodePath, get, nullOnClientError } from "../../api";
+import { Button } from "../../components/button";
 import { QueryResult } from "../../components/query-result";
 import { Select } from "../../components/select";
 import { Snippet } from "../../components/snippet";
@@ -10,6 +11,7 @@ import { useUnsavedChangesWarning } from "../../router";
 import type { KvMount } from "../../secrets/kv";
 import { searchSecrets } from "../../secrets/search-api";
 import { CA_FILE, type ServerAccess, useServerAccess } from "../server-access";
+import { ComposeService } from "./compose";
 import type { MachineRole } from "./login-form";
 import { type AppRoleCredentials, ciMount, machineEntity } from "./machine-api";
 import { agentConfig, agentTestCommands, type ExampleSecret, githubWorkflow, gitlabJob } from "./snippets";
@@ -68,11 +70,14 @@ export function Instructions({ role, grants, kvs }: Props): JSX.Element {
                 onValueChange={setSelected}
               />
             ) : (
-              <p class="quiet">No secret was found for the role to read, so this configuration only logs in.</p>
+              <p class="quiet">
+                No secret was found for the role to read, so this configuration only logs in. Store one in another tab,
+                and then <Button label="Search again" onClick={query.reload} />
+              </p>
             )}
             {serverOptions}
             {"appRole" in role ? (
-              <AgentFiles server={server} credentials={role.appRole} secret={secret} />
+              <MachineFiles key={path} roleName={role.name} server={server} credentials={role.appRole} secret={secret} />
             ) : role.ci.platform === "github" ? (
               <Snippet
                 label="secrets.yml"
@@ -101,12 +106,56 @@ interface AgentFilesProps {
   secret: ExampleSecret | undefined;
 }
 
+async function listFields({ apiPath, versioned }: ExampleSecret): Promise<string[]> {
+  const response = await get<Data>(encodePath(apiPath));
+  return Object.entries(versioned ? (response.data as Data) : response).flatMap(([name, value]) =>
+    typeof value === "object" ? [] : [name],
+  );
+}
+
+/** Shows the agent's files, followed by a Docker Compose service unless the user prefers a JSON file. */
+function MachineFiles({ roleName, secret, ...agent }: AgentFilesProps & { roleName: string }): JSX.Element {
+  const [format, setFormat] = useState("compose");
+  const query = useQuery(async () => (secret ? listFields(secret).catch((): string[] => []) : []), []);
+  if (!secret) return <AgentFiles {...agent} secret={secret} />;
+  const isCompose = format === "compose";
+  return (
+    <QueryResult query={query}>
+      {(fields) => (
+        <>
+          <Select
+            label="Use the secret in"
+            value={format}
+            options={[
+              ["compose", "A Docker Compose service"],
+              ["json", "A JSON file"],
+            ]}
+            onValueChange={setFormat}
+          />
+          {isCompose && !fields.length ? (
+            <p class="quiet">The secret's fields could not be read, so agent.hcl uses “password” as an example.</p>
+          ) : null}
+          <AgentFiles
+            {...agent}
+            secret={isCompose ? { ...secret, envFields: fields.length ? fields : ["password"] } : secret}
+          />
+          {isCompose ? <ComposeService roleName={roleName} /> : null}
+        </>
+      )}
+    </QueryResult>
+  );
+}
+
 /** Shows the files that an agent needs, and the commands that test them. */
 export function AgentFiles({ server, credentials: { roleId, secretId }, secret }: AgentFilesProps): JSX.Element {
   useUnsavedChangesWarning(true, "Leave this page? The secret ID will not be shown again.");
   return (
     <>
-      <p>Save these files in one directory on the machine.</p>
+      <p>
+        Install Caveau on the machine, and save these files in{" "}
+        {secret?.envFields ? "the directory of your Compose project" : "one directory"}. Keep them and the agent's
+        output out of version control.
+      </p>
       <Snippet label="role-id" text={roleId} />
       <Snippet label="secret-id" text={secretId} secrets={[secretId]}>
         The secret ID is the machine's password. It is shown only once, and it does not expire.
