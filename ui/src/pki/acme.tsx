@@ -11,10 +11,15 @@ import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
+import { SaveForm } from "../components/save-form";
+import { Snippet } from "../components/snippet";
+import { CA_FILE, useServerAccess } from "../guides/server-access";
 import { session } from "../session";
+import { useAllowedAddresses } from "./acme-addresses";
 
 interface AcmeConfig {
   enabled: boolean;
+  allowed_addresses: string[];
   default_directory_policy: string;
 }
 
@@ -42,14 +47,19 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
     await post(encodePath(configPath), settings);
     query.reload();
   };
-  const enableAcme = async (role: string): Promise<void> => {
+  const enableAcme = async (role: string, addresses: string[]): Promise<void> => {
     if (!query.value?.path) {
       const namespace = session.namespace && `${session.namespace.replace(/\/$/, "")}/`;
       await post(encodePath(clusterPath), {
         path: `${BASE_URL}/v1/${encodePath(namespace + mount).replace(/\/$/, "")}`,
       });
     }
-    await saveConfig({ enabled: true, allowed_roles: [role], default_directory_policy: ROLE_POLICY_PREFIX + role });
+    await saveConfig({
+      enabled: true,
+      allowed_roles: [role],
+      default_directory_policy: ROLE_POLICY_PREFIX + role,
+      allowed_addresses: addresses,
+    });
   };
   return (
     <QueryResult query={query}>
@@ -72,22 +82,26 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
               token. Instead, they prove that they control the domain name.
             </p>
             {settings.enabled ? (
-              <DescriptionList
-                items={[
-                  ["ACME", <Badge kind="good">on</Badge>],
-                  ["ACME directory URL", <code>{`${path}/acme/directory`}</code>],
-                  [
-                    "Role",
-                    settings.default_directory_policy.startsWith(ROLE_POLICY_PREFIX)
-                      ? settings.default_directory_policy.slice(ROLE_POLICY_PREFIX.length)
-                      : null,
-                  ],
-                ]}
-              />
+              <>
+                <DescriptionList
+                  items={[
+                    ["ACME", <Badge kind="good">on</Badge>],
+                    ["ACME directory URL", <code>{`${path}/acme/directory`}</code>],
+                    [
+                      "Role",
+                      settings.default_directory_policy.startsWith(ROLE_POLICY_PREFIX)
+                        ? settings.default_directory_policy.slice(ROLE_POLICY_PREFIX.length)
+                        : null,
+                    ],
+                  ]}
+                />
+                <CaddyFiles directory={`${path}/acme/directory`} />
+                {mayChange ? <AddressesForm saved={settings.allowed_addresses} action={saveConfig} /> : null}
+              </>
             ) : !mayChange ? (
               <p class="quiet">ACME is disabled.</p>
             ) : roles.length ? (
-              <EnableAcmeForm roles={roles} action={enableAcme} />
+              <EnableAcmeForm roles={roles} saved={settings.allowed_addresses} action={enableAcme} />
             ) : (
               <p class="quiet">Create a role first. The role defines which names ACME clients can request.</p>
             )}
@@ -98,11 +112,43 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
   );
 }
 
-function EnableAcmeForm({ roles, action }: { roles: string[]; action: (role: string) => Promise<void> }): JSX.Element {
+function CaddyFiles({ directory }: { directory: string }): JSX.Element {
+  const [{ caCertificate }, serverOptions] = useServerAccess();
+  const trust = caCertificate && `\tacme_ca_root /etc/caddy/${CA_FILE}\n`;
+  return (
+    <>
+      {serverOptions}
+      <Snippet label="Caddyfile" text={`{\n\tacme_ca ${JSON.stringify(directory)}\n${trust}}\n`}>
+        For Caddy, add these lines at the top of the Caddyfile. Each site's name must resolve to Caddy's machine.
+      </Snippet>
+      {caCertificate ? (
+        <Snippet label={CA_FILE} fileName={CA_FILE} text={caCertificate} hideText>
+          Save this file in <code>/etc/caddy/</code>.
+        </Snippet>
+      ) : null}
+    </>
+  );
+}
+
+function AddressesForm({ saved, action }: { saved: string[]; action: (settings: Data) => Promise<void> }): JSX.Element {
+  const [addresses, fields] = useAllowedAddresses(saved);
+  return <SaveForm action={() => action({ allowed_addresses: addresses })}>{fields}</SaveForm>;
+}
+
+interface EnableProps {
+  roles: string[];
+  /** The stored `allowed_addresses`. */
+  saved: string[];
+  action: (role: string, addresses: string[]) => Promise<void>;
+}
+
+function EnableAcmeForm({ roles, saved, action }: EnableProps): JSX.Element {
+  const [addresses, fields] = useAllowedAddresses(saved);
   const [role, setRole] = useState(roles[0] ?? "");
   return (
-    <Form submitLabel="Enable ACME" secondary action={() => action(role)}>
+    <Form submitLabel="Enable ACME" secondary action={() => action(role, addresses)}>
       <Select label="Role" value={role} options={roles.map((name) => [name, name])} onValueChange={setRole} />
+      {fields}
     </Form>
   );
 }

@@ -1,24 +1,42 @@
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { encodePath } from "../api";
 import { BASE_URL } from "../base-url";
 import { Collapsible } from "../components/collapsible";
 import { DescriptionList } from "../components/description-list";
 import { QrCode } from "../components/qr-code";
+import { Snippet } from "../components/snippet";
 import { LoopbackWarning, usePublicOrigin } from "../origin";
 import { routeHref } from "../router";
 import { session } from "../session";
+import { CaFingerprint } from "./fingerprint";
 
 /** The page with CA installation instructions is `#/trust/MOUNT`. */
 export const TRUST_ROUTE = "trust";
 
 export const trustPageUrl = (origin: string, mount: string): string => `${origin}/ui/${routeHref(TRUST_ROUTE, mount)}`;
 
+// Newer versions keep the database in ~/.local/share, but only while ~/.pki/nssdb does not exist. Creating that
+// directory would hide the user's other certificates.
+const CHROMIUM_COMMANDS = `db=~/.pki/nssdb
+[ -d "$db" ] || db=~/.local/share/pki/nssdb
+certutil -d "sql:$db" -A -t C,, -n Caveau -i ca.pem`;
+
 /** How to add a CA certificate to each system's trust store. */
-export const INSTALL_STEPS_BY_SYSTEM: [string, string][] = [
+export const INSTALL_STEPS_BY_SYSTEM: [string, ComponentChildren][] = [
   ["Windows", "Run as administrator: certutil -addstore Root ca.pem"],
   ["macOS", "Open the file in Keychain Access, and set it to Always Trust."],
   ["Debian, Ubuntu", "Copy it to /usr/local/share/ca-certificates/home.crt, and run update-ca-certificates."],
   ["Fedora", "Copy it to /etc/pki/ca-trust/source/anchors/, and run update-ca-trust."],
+  [
+    "Chrome or Chromium on Linux",
+    <>
+      These browsers ignore the system's certificates. Open <code>chrome://certificate-manager</code>, and import the
+      file as a trusted certificate. Or run these commands without sudo, and restart the browser.
+      <Snippet label="Commands" text={CHROMIUM_COMMANDS}>
+        Run them in the download folder. certutil is in the package libnss3-tools or nss-tools.
+      </Snippet>
+    </>,
+  ],
   ["Firefox", "Settings, Privacy & Security, View Certificates, Authorities, Import."],
 ];
 
@@ -43,6 +61,9 @@ export function TrustInstructions({ mount }: { mount: string }): JSX.Element {
           Download the CA certificate
         </a>
       </p>
+      <CaFingerprint mount={namespace + mount}>
+        The device must show this SHA-256 fingerprint for the certificate:
+      </CaFingerprint>
       <Collapsible label="Install it on a computer">
         <DescriptionList items={INSTALL_STEPS_BY_SYSTEM} />
       </Collapsible>

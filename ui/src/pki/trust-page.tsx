@@ -4,6 +4,7 @@ import { BASE_URL } from "../base-url";
 import { Brand } from "../components/brand";
 import { DescriptionList } from "../components/description-list";
 import { PageTitle } from "../components/page-title";
+import { CaFingerprint } from "./fingerprint";
 import { INSTALL_STEPS_BY_SYSTEM } from "./trust-instructions";
 
 interface InstallGuide {
@@ -74,6 +75,12 @@ export function TrustCaPage({ mount }: { mount: string }): JSX.Element {
           <a class="button" href={`${BASE_URL}/v1/${encodePath(mount.replace(/\/*$/, "/"))}${file}`} download={name}>
             Download the CA certificate
           </a>
+        </li>
+        <li>
+          <CaFingerprint mount={mount}>
+            Ask the person who runs this server to confirm this SHA-256 fingerprint. Your device must show the same one
+            in the certificate's details.
+          </CaFingerprint>
         </li>
         {instructions}
         <li>
