@@ -9,6 +9,7 @@ import base64
 import io
 import tempfile
 from contextlib import closing
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -50,6 +51,21 @@ def write_sample_secrets(server: Server) -> None:
         for name, days in (("GitHub", 24), ("Router", 3)):
             expires = (datetime.now(UTC) + timedelta(days=days)).date().isoformat()
             client.write_data(f"home/metadata/{name}", data={"custom_metadata": {"expires": expires}})
+
+
+def add_family_member(server: Server) -> Server:
+    """Create a user with applications and shared secrets, and return the server with her token."""
+    client = hvac.Client(url=server.address, token=server.token)
+    with closing(client.adapter):
+        for name in ("photos", "nextcloud"):
+            settings = {"redirect_uris": f"https://{name}.home.lan/callback", "assignments": "allow_all"}
+            client.write_data(f"identity/oidc/client/{name}", data=settings)
+        client.sys.enable_auth_method("userpass")
+        client.write_data("auth/userpass/users/mia", data={"password": "correct horse"})
+        login = client.auth.userpass.login("mia", "correct horse", use_token=False)["auth"]
+        grants = dict.fromkeys(("home/Garage/", "home/Library", "home/Printer"), "reader")
+        client.write_data(f"sys/grants/entity/id/{login['entity_id']}", data={"grants": grants})
+        return replace(server, token=login["client_token"])
 
 
 def take_screenshot(page: Browser, route: str, expected_text: str, theme: str = "light") -> Image.Image:
@@ -113,9 +129,10 @@ def main() -> None:
             save(take_screenshot(page, "certificates", "Create a role"), "web-certificates.png")
             save(screenshot_election(page, Path(directory)), "experiments.png")
             save(screenshot_figure_8(page, Path(directory)), "experiments-figure8.png")
-            log_in(page, server)
+            log_in(page, add_family_member(server))
             with page.as_phone():
-                start = take_screenshot(page, "start", "Recently changed")
+                start = take_screenshot(page, "start", "Shared with you")
+                log_in(page, server)
                 secret = take_screenshot(page, "secrets/home/GitHub", "Version 3", "dark")
                 both = Image.new("RGB", (2 * PHONE[0] + GAP, PHONE[1]), "white")
                 both.paste(start, (0, 0))

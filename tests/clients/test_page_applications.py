@@ -214,3 +214,24 @@ def test_the_openid_client_library(page, accessible, server, client, ada, node, 
     page.wait_for_text("Delete my-wiki?")
     page.click("Delete application")
     page.wait_for_text("No applications yet")
+
+
+def test_an_application_moves_to_another_address(page, accessible, server, client):
+    client.write("identity/group/name/family", policies=[])
+    log_in(page, server)
+    add_application(page, "Grafana", {"Address": "http://grafna.lan"})
+    before = client.read("identity/oidc/client/grafana")["data"]
+    page.open(f"{server.address}/ui/#/applications/grafana")
+    page.click("Change address")
+    page.fill("Address", "nas.lan")
+    page.click("Save")
+    page.wait_for_text("Enter the application's address")
+    address = "https://nas.lan/grafana"
+    page.fill("Address", f"{address}/")
+    accessible()
+    page.click("Save")
+    page.wait_for_text(f"root_url = {address}/")
+    assert client.read("identity/oidc/client/grafana")["data"] == before | {
+        "redirect_uris": [f"{address}/login/generic_oauth"],
+        "post_logout_redirect_uris": [address, f"{address}/", f"{address}/login"],
+    }

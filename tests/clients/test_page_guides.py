@@ -105,8 +105,10 @@ def test_an_agent_reads_only_the_chosen_folders(page, accessible, client, page_s
         page.fill("Name", "nas")
         page.click("Create role")
         page.wait_for_text("The role nas is ready.")
+        page.wait_for_text("Start the service at boot")
         accessible()
         assert fits_the_screen(page)
+    page.choose("A JSON file")
     for name in ("role-id", "secret-id", "agent.hcl"):
         (tmp_path / name).write_text(copy(page, name))
     assert (tmp_path / "secret-id").read_text() not in page.text
@@ -122,8 +124,44 @@ def test_an_agent_reads_only_the_chosen_folders(page, accessible, client, page_s
     machine.adapter.close()
     page.run("window.confirm = () => true")
     page.click("Users")
+    assert "machine-nas" in page.run("return document.querySelector('[aria-label=Machines]').innerText")
+    assert page.text.count("machine-nas") == 1
+    accessible()
     page.click("machine-nas")
     page.wait_for_text("reports")
+
+
+def test_a_compose_service_gets_its_secrets_from_the_unit(page, accessible, client, shell, tmp_path):
+    """Compose only resolves the service's environment, because starting it would need a Docker engine."""
+    require("docker-compose", "systemd-analyze")
+    path, password = f"blog/{AWKWARD_NAME}", f"{AWKWARD_NAME}\nB=$HOME é \\n \\"
+    choose_folder(page, "blog")
+    page.fill("Name", "blog")
+    page.click("Create role")
+    page.wait_for_text("No secret was found")
+    store_secret(client, path, DB_PASSWORD="old", **{"db-port": 1})
+    page.click("Search again")
+    page.wait_for_text("Start the service at boot")
+    accessible()
+    for name in ("role-id", "secret-id", "agent.hcl", "compose.yaml"):
+        (tmp_path / name).write_text(copy(page, name))
+    run(f"{copy(page, 'Unit command')}\nsystemd-analyze verify ./compose-blog.service", tmp_path, shell)
+    page.run("window.confirm = () => true")
+    page.click("Done")
+    unit = dict(line.partition("=")[::2] for line in (tmp_path / "compose-blog.service").read_text().splitlines())
+
+    def environment_after_boot():
+        script = f"{unit['ExecStartPre']}\ndocker-compose config --format=json"
+        output = run(script, Path(unit["WorkingDirectory"]), shell)
+        return json.loads(output.replace("$$", "$"))["services"]["app"]["environment"]  # The output is escaped again.
+
+    assert environment_after_boot() == {"DB_PASSWORD": "old", "db_port": "1"}
+    store_secret(client, path, DB_PASSWORD=password, LD_PRELOAD="added later", **{"db-port": 12345678})
+    assert environment_after_boot() == {"DB_PASSWORD": password, "db_port": "12345678"}
+    assert (tmp_path / "secrets.env").stat().st_mode & 0o777 == 0o600
+    store_secret(client, path, **{"db-port": 1})
+    with pytest.raises(AssertionError, match="a field is missing from the secret"):
+        environment_after_boot()
 
 
 def test_a_failed_setup_leaves_nothing_behind_and_overwrites_nothing(page, client):
@@ -427,9 +465,9 @@ def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_s
     assert insert_order().stdout == "INSERT 0 1\n"
     machine_token = (tmp_path / "token").read_text()
     assert client.sys.get_capabilities("database/creds/shop-write", token=machine_token)["capabilities"] == ["deny"]
-    page.toggle("machine-shop")
+    page.toggle("machine-shop (machine)")
     page.click("Give access")
-    page.wait_for_text("Access given to machine-shop.")
+    page.wait_for_text("Access given to machine-shop (machine).")
     assert client.sys.get_capabilities("database/creds/shop-write", token=machine_token)["capabilities"] == ["read"]
     assert client.read("database/config/shop")["data"]["allowed_roles"] == ["shop-read", "shop-write"]
     client.sys.disable_secrets_engine("database")  # revokes the leases

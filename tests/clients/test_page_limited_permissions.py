@@ -341,7 +341,7 @@ def test_new_permissions_appear_automatically(chromium, accessible, page_server,
     client.sys.create_or_update_policy("flat-guest", 'path "unknown" { capabilities = ["read"] }')
     token = client.auth.token.create(policies=["flat-guest"])["auth"]["client_token"]
     log_in(chromium, replace(page_server, token=token))
-    chromium.wait_for_text("You do not have access to any secrets")
+    chromium.wait_for_text("Nothing has been shared with you here yet")
     accessible()
     client.sys.create_or_update_policy("flat-guest", 'path "flat/*" { capabilities = ["read", "list"] }')
     chromium.click("wifi")

@@ -25,9 +25,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
 @pytest.fixture(scope="module")
 def home(tmp_path_factory):
     """A server from ``caveau setup``, with its CA file and the administrator's token and client."""
-    directory = tmp_path_factory.mktemp("home") / "caveau"
-    server = HomeServer(directory)
-    address, ca_file = f"https://127.0.0.1:{server.port}", directory / ".config/caveau/ca.pem"
+    server, port = HomeServer(tmp_path_factory.mktemp("home") / "caveau"), free_port()
+    server.set_up("-name=127.0.0.1", f"-port={port}")
+    address, ca_file = f"https://127.0.0.1:{port}", server.ca_file
     client = hvac.Client(url=address, verify=str(ca_file))
     with server.running(), contextlib.closing(client.adapter):
         client.auth.userpass.login("admin", server.shown["Password"])

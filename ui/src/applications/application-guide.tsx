@@ -11,11 +11,12 @@ import { Steps } from "../components/steps";
 import { useQuery } from "../components/use-query";
 import { NAME_FIELD, requireAbsent, useChanges } from "../guides/changes";
 import { DoneButton } from "../guides/done-button";
+import { parseAddress } from "./address";
 import { AudienceFields } from "./audience-fields";
 import { type Audience, type Client, clientPath, createApplication, type NewApplication } from "./clients-api";
 import { Instructions } from "./instructions";
 import { MissingClaims } from "./missing-claims";
-import { ADDRESS_PATTERN, OTHER, type Preset, PRESETS, redirectUris } from "./presets";
+import { OTHER, type Preset, PRESETS, redirectUris } from "./presets";
 
 const STEPS = [
   ["Application", "Choose the application, and enter its address."],
@@ -63,13 +64,6 @@ export function ApplicationGuide(): JSX.Element {
       )}
     </>
   );
-}
-
-/** Return the address as a browser would send it, without a trailing slash. Throws if it is not a plain URL. */
-function parseAddress(text: string, example: string): string {
-  const address = text.trim().replace(/\/+$/, "");
-  if (!ADDRESS_PATTERN.test(address)) throw new Error(`Enter the application's address, such as ${example}.`);
-  return new URL(address).href.replace(/\/$/, ""); // lowercases the host and drops a default port
 }
 
 function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => void }): JSX.Element {

@@ -1,4 +1,4 @@
-import { AppWindow } from "lucide-preact";
+import { AppWindow, Pencil } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { get, listWithInfo, nullOnClientError } from "../api";
@@ -6,6 +6,7 @@ import { fetchCapabilities } from "../capabilities";
 import { Breadcrumbs } from "../components/breadcrumbs";
 import { Card } from "../components/card";
 import { ConfirmButton } from "../components/confirm-button";
+import { DialogButton } from "../components/dialog-button";
 import { EmptyState } from "../components/empty-state";
 import { ListItem } from "../components/list-item";
 import { PageTitle } from "../components/page-title";
@@ -15,6 +16,8 @@ import { useQuery } from "../components/use-query";
 import { useChanges } from "../guides/changes";
 import { GUIDES_ROUTE } from "../guides/guide";
 import { navigate, routeHref } from "../router";
+import { addressOf } from "./address";
+import { AddressForm } from "./address-form";
 import { AudienceFields } from "./audience-fields";
 import {
   APPLICATIONS_ROUTE,
@@ -77,10 +80,17 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
     const access = await nullOnClientError(fetchAudience(name, client).then((audience) => ({ audience })));
     return { client, audience: access?.audience, may: await fetchCapabilities(path) };
   }, []);
+  const loaded = query.value;
   return (
     <>
       <Breadcrumbs links={[[routeHref(APPLICATIONS_ROUTE), "OIDC applications"]]} />
-      <PageTitle text={name} />
+      <PageTitle text={name} description={loaded && addressOf(loaded.client)}>
+        {loaded?.may(path, "update") ? (
+          <DialogButton label="Change address" icon={Pencil}>
+            {(close) => <AddressForm name={name} client={loaded.client} onSaved={query.reload} onClose={close} />}
+          </DialogButton>
+        ) : null}
+      </PageTitle>
       <QueryResult query={query}>
         {({ client, audience, may }) => (
           <>

@@ -2,6 +2,7 @@
 
 import { ApiError, encodePath, get, nullOnClientError, post, remove } from "../api";
 import type { Changes } from "../guides/changes";
+import type { ClientUris } from "./address";
 import { type Preset, SCOPES } from "./presets";
 
 export const APPLICATIONS_ROUTE = "applications";
@@ -9,11 +10,10 @@ export const CLIENTS_PATH = "identity/oidc/client";
 export const PROVIDER_PATH = "identity/oidc/provider/default";
 const EVERYONE = "allow_all";
 
-export interface Client {
+export interface Client extends ClientUris {
   client_id: string;
   /** Missing for public clients and in list responses. */
   client_secret?: string;
-  redirect_uris: string[];
   assignments: string[];
   standard_scopes: boolean;
 }

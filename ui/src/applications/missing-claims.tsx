@@ -6,16 +6,10 @@ import { DialogButton } from "../components/dialog-button";
 import { ListItem } from "../components/list-item";
 import { MAX_ROWS } from "../components/truncation-notice";
 import { useQuery } from "../components/use-query";
-import { type Entity, entityDisplayName, isGeneratedEntityName } from "../identity/model";
+import { type Entity, entityDisplayName, isGeneratedEntityName, isMachine } from "../identity/model";
 import { ProfileCard } from "../identity/profile";
 import type { Audience, Client } from "./clients-api";
 import { detectPreset, type Preset } from "./presets";
-
-/** The auth methods for machines and CI jobs, which do not log in to applications. */
-const MACHINE_METHODS = ["approle", "aws", "azure", "gcp", "jwt", "kubernetes"];
-
-const isMachine = ({ aliases }: Entity): boolean =>
-  Boolean(aliases?.length && aliases.every((alias) => MACHINE_METHODS.includes(alias.mount_type)));
 
 /** Return the users who may log in, among the first MAX_ROWS. Each needs a request, because lists omit metadata. */
 async function fetchUsers(audience: Audience): Promise<{ users: Entity[]; isComplete: boolean }> {

@@ -33,7 +33,7 @@ export function VirtualList<T>({ label, items, children, initialIndex = 0, onRan
     const top = Math.floor(-bounds.top / rowHeight.current);
     const next = [
       Math.max(0, top - OVERSCAN_ROWS),
-      top + Math.ceil(innerHeight / rowHeight.current) + OVERSCAN_ROWS,
+      Math.max(0, top + Math.ceil(innerHeight / rowHeight.current)) + OVERSCAN_ROWS, // the list may be far below
     ] as const;
     setRange((previous) =>
       Math.abs(previous[0] - next[0]) + Math.abs(previous[1] - next[1]) < 4 ? previous : [...next],

@@ -1,37 +1,77 @@
 import type { JSX } from "preact";
+import { fetchCapabilities } from "../capabilities";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { AddSecretButton } from "../secrets/add-secret";
 import { listKvMounts, toKvMount } from "../secrets/kv";
 import { SecretSearch } from "../secrets/search";
+import { ApplicationTiles, listOwnApplications } from "./application-tiles";
+import "./dashboard.css";
 import { ExpiringCard } from "./expiring";
 import { FavouritesCard } from "./favourites";
+import { fetchFirstSteps, FirstStepsCard } from "./first-steps";
 import { HealthCard } from "./health";
-import { MfaPromptCard } from "./mfa-prompt";
 import { RecentSecretsCard } from "./recent-secrets";
 
-/** Renders the start page: search, favourites, recent secrets, upcoming expiries and server health. */
+const POLICY_PATH = "sys/policies/acl/new";
+
+/** Besides administrators, a user who may read one of these paths sees the server's health. */
+const OPERATOR_PATHS = [
+  "sys/applied/status",
+  "sys/audit",
+  "sys/problems",
+  "sys/storage/raft/autopilot/state",
+  "sys/storage/raft/snapshot-auto/status/daily",
+  "sys/storage/verify",
+];
+
+/** Renders the start page: the user's applications and secrets and, for operators, the state of the server. */
 export function DashboardPage(): JSX.Element {
-  const kvs = useQuery(async () => (await listKvMounts()).map(toKvMount), []);
-  const mountsKey = kvs.value?.map(({ path }) => path).join(); // remounts the children when a mount becomes accessible
+  const query = useQuery(async () => {
+    const [mounts, applications, may] = await Promise.all([
+      listKvMounts(),
+      listOwnApplications(),
+      fetchCapabilities(POLICY_PATH, ...OPERATOR_PATHS),
+    ]);
+    const isAdministrator = may(POLICY_PATH, "update");
+    const isOperator = isAdministrator || OPERATOR_PATHS.some((path) => may(path, "read"));
+    // These are loaded here, because their card would otherwise push the page down just as the user clicks.
+    const steps = isAdministrator ? await fetchFirstSteps() : [];
+    return { kvs: mounts.map(toKvMount), steps, applications, isAdministrator, isOperator };
+  }, []);
+  const mountsKey = query.value?.kvs.map(({ path }) => path).join(); // remounts the children for a new mount
   return (
     <>
       <PageTitle text="Dashboard">
-        {kvs.value ? <AddSecretButton key={mountsKey} kvs={kvs.value} primary /> : null}
+        {query.value ? <AddSecretButton key={mountsKey} kvs={query.value.kvs} primary /> : null}
       </PageTitle>
-      <QueryResult query={kvs}>
-        {(kvMounts) => (
-          <SecretSearch key={mountsKey} placeholder="Search all secrets">
-            <FavouritesCard kvs={kvMounts} />
-            <div class="cards tall-first">
-              <RecentSecretsCard kvs={kvMounts} />
-              <ExpiringCard />
-              <MfaPromptCard />
-              <HealthCard />
-            </div>
-          </SecretSearch>
-        )}
+      <QueryResult query={query}>
+        {({ kvs, steps, applications, isAdministrator, isOperator }) => {
+          const content = (
+            <>
+              <FirstStepsCard steps={steps} onSkipped={query.reload} />
+              <ApplicationTiles applications={applications} />
+              <FavouritesCard kvs={kvs} />
+              <div class="cards dashboard">
+                <RecentSecretsCard
+                  kvs={kvs}
+                  isShared={!isAdministrator}
+                  hideIfEmpty={!isAdministrator && applications.length > 0}
+                />
+                <ExpiringCard />
+                {isOperator ? <HealthCard /> : null}
+              </div>
+            </>
+          );
+          return kvs.length ? (
+            <SecretSearch key={mountsKey} placeholder="Search all secrets">
+              {content}
+            </SecretSearch>
+          ) : (
+            content
+          );
+        }}
       </QueryResult>
     </>
   );

@@ -69,8 +69,8 @@ async function expiringSecrets(): Promise<ExpiringItem[]> {
   }));
 }
 
-/** Lists the certificates, secrets and token that expire soonest. */
-export function ExpiringCard(): JSX.Element {
+/** Lists the certificates, secrets and token that expire soonest, if there are any. */
+export function ExpiringCard(): JSX.Element | null {
   const query = useQuery(async () => {
     const items = (await Promise.all([expiringCertificates(), expiringSecrets(), expiringToken()])).flat();
     return items
@@ -78,34 +78,31 @@ export function ExpiringCard(): JSX.Element {
       .sort((a, b) => a.expiresAt.localeCompare(b.expiresAt))
       .slice(0, MAX_ITEMS);
   }, []);
+  if (!query.error && !query.value?.length) return null;
   return (
     <Card title="Expiring soon">
       <QueryResult query={query}>
-        {(items) =>
-          items.length ? (
-            <ul class="list">
-              {items.map(({ name, kind, expiresAt, href }) => (
-                <ListItem
-                  key={kind + name + expiresAt}
-                  icon={ICONS[kind] ?? Ticket}
-                  name={name}
-                  subtitle={`${kind}, ${formatDateTime(expiresAt)}`}
-                  href={href}
-                >
-                  {secondsUntil(expiresAt) > 0 ? (
-                    <Badge kind={secondsUntil(expiresAt) < WEEK_SECONDS ? "soon" : undefined}>
-                      {formatDuration(secondsUntil(expiresAt))}
-                    </Badge>
-                  ) : (
-                    <Badge kind="bad">expired</Badge>
-                  )}
-                </ListItem>
-              ))}
-            </ul>
-          ) : (
-            <p class="quiet">No certificates or secrets expire soon.</p>
-          )
-        }
+        {(items) => (
+          <ul class="list">
+            {items.map(({ name, kind, expiresAt, href }) => (
+              <ListItem
+                key={kind + name + expiresAt}
+                icon={ICONS[kind] ?? Ticket}
+                name={name}
+                subtitle={`${kind}, ${formatDateTime(expiresAt)}`}
+                href={href}
+              >
+                {secondsUntil(expiresAt) > 0 ? (
+                  <Badge kind={secondsUntil(expiresAt) < WEEK_SECONDS ? "soon" : undefined}>
+                    {formatDuration(secondsUntil(expiresAt))}
+                  </Badge>
+                ) : (
+                  <Badge kind="bad">expired</Badge>
+                )}
+              </ListItem>
+            ))}
+          </ul>
+        )}
       </QueryResult>
     </Card>
   );

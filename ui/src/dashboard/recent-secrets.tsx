@@ -52,20 +52,43 @@ async function fetchChanges(kv: KvMount, paths: string[]): Promise<SecretChange[
   return byFolder.flatMap((entries) => entries ?? []);
 }
 
+interface Props {
+  kvs: KvMount[];
+  /** Whether the user sees only what an administrator has shared. */
+  isShared: boolean;
+  hideIfEmpty: boolean;
+}
+
 /** Lists the most recently changed secrets. */
-export function RecentSecretsCard({ kvs }: { kvs: KvMount[] }): JSX.Element {
+export function RecentSecretsCard({ kvs, isShared, hideIfEmpty }: Props): JSX.Element | null {
   const query = useQuery(async () => {
     const secrets = await Promise.all(kvs.map((kv) => searchSecrets({ folder: kv.path })));
     const paths = secrets.map((entries) => entries.map(({ path }) => path));
     const changes = (await Promise.all(kvs.map((kv, index) => fetchChanges(kv, paths[index] ?? [])))).flat();
-    const recent = changes.sort((a, b) => b.time.localeCompare(a.time)).slice(0, MAX_ITEMS);
-    // Many policies deny reading metadata, so fall back to secrets without timestamps.
-    return recent.length
-      ? { recent, isNew: true }
-      : { recent: paths.flat().slice(0, MAX_ITEMS).map(withoutTimestamp), isNew: false };
+    changes.sort((a, b) => b.time.localeCompare(a.time));
+    // Many policies deny reading metadata, so the secrets without timestamps follow.
+    const dated = new Set(changes.map(({ path }) => path));
+    const all = [
+      ...changes,
+      ...paths
+        .flat()
+        .filter((path) => !dated.has(path))
+        .map(withoutTimestamp),
+    ];
+    return { recent: all.slice(0, MAX_ITEMS), isNew: changes.length > 0, hasMore: all.length > MAX_ITEMS };
   }, []);
+  if (hideIfEmpty && !query.error && !query.value?.recent.length) return null;
+  if (isShared && query.value?.recent.length === 0)
+    return (
+      <div>
+        <NoSecrets kvs={kvs} />
+      </div>
+    );
   return (
-    <Card title={query.value?.isNew === false ? "Secrets" : "Recently changed"}>
+    <Card
+      title={isShared ? "Shared with you" : query.value?.isNew === false ? "Secrets" : "Recently changed"}
+      actions={query.value?.hasMore ? <a href={routeHref("secrets")}>All secrets</a> : null}
+    >
       <QueryResult query={query}>
         {({ recent }) =>
           recent.length ? (

@@ -39,6 +39,7 @@ export function GrantAccessButton(props: Props): JSX.Element | null {
       label={`Manage access to ${isSecretPath(props.path) ? "this secret" : "this folder"}`}
       icon={Users}
       iconOnly
+      caption={isSecretPath(props.path) ? "Access" : undefined}
       kind={isSecretPath(props.path) ? undefined : "bare"}
     >
       {(close) => <GrantAccessForm {...props} onClose={close} />}

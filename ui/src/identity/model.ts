@@ -51,5 +51,12 @@ export const describeLogin = (alias: Alias): string =>
  */
 export function entityChoiceName(entity: Pick<Entity, "name" | "aliases">): string {
   const alias = isGeneratedEntityName(entity.name) ? entity.aliases?.[0] : undefined;
-  return alias?.mount_path && alias.mount_type !== "userpass" ? describeAlias(alias) : entityDisplayName(entity);
+  if (alias?.mount_path && alias.mount_type !== "userpass") return describeAlias(alias);
+  return entityDisplayName(entity) + (isMachine(entity) ? " (machine)" : "");
 }
+
+const MACHINE_METHODS = ["approle", "aws", "azure", "gcp", "jwt", "kubernetes"];
+
+/** Check whether an entity logs in only through auth methods for machines and CI jobs. */
+export const isMachine = ({ aliases }: Pick<Entity, "aliases">): boolean =>
+  Boolean(aliases?.length && aliases.every((alias) => MACHINE_METHODS.includes(alias.mount_type)));

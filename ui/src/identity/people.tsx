@@ -1,4 +1,4 @@
-import { Plus, UserPlus, Users } from "lucide-preact";
+import { Plus, Server, UserPlus, Users } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { listMfaStatuses } from "../account/mfa-api";
@@ -16,7 +16,7 @@ import { PasskeySettingsCard } from "../passkeys/settings";
 import { routeHref } from "../router";
 import { AdministratorBadge, useAdministratorCheck } from "./administrators";
 import { MfaBadge, RequireMfaCard } from "./mfa";
-import { describeLogin, type Entity, entityDisplayName, type Group } from "./model";
+import { describeLogin, type Entity, entityDisplayName, type Group, isMachine } from "./model";
 import { NewIdentityDialog } from "./new-identity";
 import { NewUserDialog } from "./new-user";
 import { CREATE_USER_PATH } from "./users-api";
@@ -29,7 +29,15 @@ const CREATE_USER_REQUIRED_PATHS = [
   "sys/policies/acl/new",
 ];
 
-/** Lists the entities and groups, with buttons to create them and the MFA requirement for each auth method. */
+function describeLogins(entity: Entity): string {
+  if (!entity.aliases?.length) return "Cannot log in";
+  // The name of a machine's alias is usually a random ID.
+  return isMachine(entity)
+    ? `Logs in at ${entity.aliases.map((alias) => alias.mount_path).join(", ")}`
+    : `Logs in as ${entity.aliases.map(describeLogin).join(", ")}`;
+}
+
+/** Lists the users, groups and machines, and the settings for passkeys and MFA. */
 export function PeoplePage(): JSX.Element {
   const [adding, setAdding] = useState<"" | "person" | "entity" | "group">("");
   const query = useQuery(async () => {
@@ -39,12 +47,16 @@ export function PeoplePage(): JSX.Element {
       fetchCapabilities(...CREATE_USER_REQUIRED_PATHS),
       listMfaStatuses(),
     ]);
-    const displayName = (id: string): string => {
-      const entity = entities.key_info?.[id];
-      return entity ? entityDisplayName(entity) : id;
+    const sorted = Object.entries(entities.key_info ?? {})
+      .map(([id, entity]) => ({ ...entity, id }))
+      .sort((a, b) => entityDisplayName(a).localeCompare(entityDisplayName(b)));
+    return {
+      users: sorted.filter((entity) => !isMachine(entity)),
+      machines: sorted.filter(isMachine),
+      groups,
+      may,
+      twoFactor,
     };
-    entities.keys.sort((a, b) => displayName(a).localeCompare(displayName(b)));
-    return { entities, groups, may, twoFactor };
   }, []);
   const isAdministrator = useAdministratorCheck();
   const close = (): void => setAdding("");
@@ -52,42 +64,36 @@ export function PeoplePage(): JSX.Element {
   const addButton = may && CREATE_USER_REQUIRED_PATHS.every((path) => may(path, "update")) && (
     <Button label="Add user" icon={UserPlus} kind="main" onClick={() => setAdding("person")} />
   );
+  const renderEntity = (entity: Entity, attributes: JSX.HTMLAttributes<HTMLLIElement>): JSX.Element => (
+    <ListItem
+      {...attributes}
+      icon={isMachine(entity) ? Server : undefined}
+      name={entityDisplayName(entity)}
+      subtitle={describeLogins(entity)}
+      href={routeHref("entity", entity.id)}
+    >
+      {isAdministrator(entity) ? <AdministratorBadge /> : null}
+      {entity.aliases?.length && !isMachine(entity) ? <MfaBadge status={query.value?.twoFactor[entity.id]} /> : null}
+      {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
+    </ListItem>
+  );
   return (
     <>
       <PageTitle text="Users" description="Manage the users and machines that can log in, and what they can access.">
         {may?.("identity/entity", "update") ? (
           <Button label="New entity" icon={Plus} onClick={() => setAdding("entity")} />
         ) : null}
-        {query.value?.entities.keys.length ? addButton : null}
+        {query.value?.users.length ? addButton : null}
       </PageTitle>
       <QueryResult query={query}>
-        {({ entities, groups, may, twoFactor }) => (
+        {({ users, machines, groups, may }) => (
           <>
-            {entities.keys.length ? (
-              <VirtualList label="Users" items={entities.keys}>
-                {(id, attributes) => {
-                  const entity = entities.key_info?.[id];
-                  const logins = entity?.aliases?.map(describeLogin).join(", ");
-                  return (
-                    <ListItem
-                      {...attributes}
-                      name={entity ? entityDisplayName(entity) : id}
-                      subtitle={logins ? `Logs in as ${logins}` : "Cannot log in"}
-                      href={routeHref("entity", id)}
-                    >
-                      {entity && isAdministrator(entity) ? <AdministratorBadge /> : null}
-                      {logins ? <MfaBadge status={twoFactor[id]} /> : null}
-                      {entity?.disabled ? <Badge kind="bad">disabled</Badge> : null}
-                    </ListItem>
-                  );
-                }}
+            {users.length ? (
+              <VirtualList label="Users" items={users}>
+                {renderEntity}
               </VirtualList>
             ) : (
-              <EmptyState
-                icon={Users}
-                title="No users yet"
-                text="Users and machines appear here after their first login."
-              >
+              <EmptyState icon={Users} title="No users yet" text="Users appear here after their first login.">
                 {addButton}
               </EmptyState>
             )}
@@ -118,6 +124,16 @@ export function PeoplePage(): JSX.Element {
                 <p class="quiet">No groups yet. Use a group to give several users the same permissions.</p>
               )}
             </section>
+            {machines.length ? (
+              <section>
+                <div class="page-head">
+                  <h2>Machines</h2>
+                </div>
+                <VirtualList label="Machines" items={machines}>
+                  {renderEntity}
+                </VirtualList>
+              </section>
+            ) : null}
             <PasskeySettingsCard />
             <RequireMfaCard onChanged={query.reload} />
           </>

@@ -22,7 +22,7 @@ interface Props {
 /** Renders a button that edits a secret's custom metadata ("notes") and expiry date. */
 export function EditMetadataButton(props: Props): JSX.Element {
   return (
-    <DialogButton label="Notes and expiry" icon={CalendarClock} iconOnly>
+    <DialogButton label="Notes and expiry" icon={CalendarClock} iconOnly caption="Notes">
       {(close) => <MetadataForm {...props} onClose={close} />}
     </DialogButton>
   );

@@ -27,6 +27,7 @@ export function FavouriteButton({ path, bare, onChanged }: Props): JSX.Element |
       label={isFavourite ? `Remove ${name} from favourites` : `Add ${name} to favourites`}
       icon={Star}
       iconOnly
+      caption={bare ? undefined : "Favourites"}
       kind={bare ? "bare" : undefined}
       data-on={isFavourite || undefined}
       onClick={() => void toggle()}

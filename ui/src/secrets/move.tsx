@@ -40,6 +40,7 @@ export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JS
       heading={actionLabel}
       icon={mayRemove ? FolderInput : CopyPlus}
       iconOnly
+      caption={path.endsWith("/") ? undefined : mayRemove ? "Move" : "Copy"}
     >
       {(close) => (
         <MoveForm path={path} suggested={suggested} mayMove={mayRemove} onChanged={onChanged} onClose={close} />

@@ -25,8 +25,8 @@ export function NoAccess(): JSX.Element {
   return (
     <EmptyState
       icon={KeyRound}
-      title="You do not have access to any secrets"
-      text="You do not need any to log in to applications. To see secrets here, ask an administrator to grant access on your page under Users."
+      title="Nothing has been shared with you here yet"
+      text="Ask an administrator for the passwords or applications that you need."
     >
       <OtherNamespaceButtons />
     </EmptyState>

@@ -103,12 +103,13 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                 <FavouriteButton path={kv.path + name} />
                 {secret.data && secret.may.share ? (
                   <a
-                    class="button icon-only"
+                    class="button"
                     href={routeHref("share", kv.path + name)}
                     aria-label={`Share ${title}`}
                     title={`Share ${title}`}
                   >
                     <Share2 />
+                    Share
                   </a>
                 ) : null}
                 {secret.latestVersion ? <GrantAccessButton kv={kv} path={name} /> : null}

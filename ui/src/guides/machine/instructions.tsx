@@ -77,7 +77,13 @@ export function Instructions({ role, grants, kvs }: Props): JSX.Element {
             )}
             {serverOptions}
             {"appRole" in role ? (
-              <MachineFiles key={path} roleName={role.name} server={server} credentials={role.appRole} secret={secret} />
+              <MachineFiles
+                key={path}
+                roleName={role.name}
+                server={server}
+                credentials={role.appRole}
+                secret={secret}
+              />
             ) : role.ci.platform === "github" ? (
               <Snippet
                 label="secrets.yml"
