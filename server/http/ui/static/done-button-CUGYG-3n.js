@@ -1,1 +1,0 @@
-import{b as r,r as n,G as e}from"./index-DsRGgMbD.js";function t(){return r("p",{children:r("a",{class:"button main",href:n(e),children:"Done"})})}export{t as D};
