@@ -138,3 +138,6 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "apply": ProblemKind("Configuration files could not be applied", "Correct the files. The server reads them again."),
 }
+
+LOGGED_AS_ERRORS: Final = frozenset({"mount", "plugin", "reload", "revocation", "standby", "worker"})
+"""The other kinds are logged as warnings, unless their cause is an unexpected exception."""

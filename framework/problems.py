@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from .clock import system_time
 from .errors import CaveauError, forget_traceback
-from .problem_kinds import KINDS
+from .problem_kinds import KINDS, LOGGED_AS_ERRORS
 
 _log = logging.getLogger("caveau.server.problems")
 
@@ -71,7 +71,8 @@ class Problems:
         problems = self._by_kind.setdefault(kind, {})
         known, cause, advice = problems.get(subject), cause[:_MAX_CAUSE_LENGTH], advice or KINDS[kind].advice
         if log and (known is None or known.cause != cause):
-            _log.warning("%s", cause, exc_info=traceback)
+            level = logging.ERROR if traceback or kind in LOGGED_AS_ERRORS else logging.WARNING
+            _log.log(level, "%s", cause, exc_info=traceback)
         if known is not None:
             problems[subject] = known._replace(cause=cause, advice=advice)
         elif len(problems) < MAX_PROBLEMS_PER_KIND:
