@@ -18,13 +18,18 @@ LEVEL_NAMES: Final = {number: name for name, number in LEVELS.items()} | {loggin
 _LEVEL_SYNONYMS = {"": "info", "notice": "info", "warning": "warn", "err": "error"}
 _ROOT = logging.getLogger("caveau")
 _PREFIXES = ("caveau.server.", "caveau.")
+_REPLACED_BY_PROBLEMS: Final = (
+    "clients.counter", "clouds.rotated_secret", "cluster.cluster", "cluster.following", "cluster.standby_reloader",
+    "engines.aws.static_roles", "engines.azure.static_roles", "framework.tasks", "namespaces", "plugins.engine",
+    "storage.health", "telemetry.usage", "token_trees",
+)  # fmt: skip
 _ALIASES: Final = {
+    **dict.fromkeys(_REPLACED_BY_PROBLEMS, "server.problems"),
     "engines.accounts.changes": "engines.accounts.rotation",
     "engines.pki.status": "engines.pki.crl_store",
     "engines.pki.verifier": "engines.pki.csr_parser",
     "plugins.guest": "plugins.instance",
     "certificates.keeper": "server.certificates.renewer",
-    "cluster.following": "server.cluster.standby_reloader",
     "workers.team": "server.workers.pool",
     "storage.checkpoint": "storage.checkpoint_scheduler",
     "storage.raft.durable": "storage.raft.node_storage",

@@ -63,6 +63,7 @@ async def test_an_unreachable_seal_is_left_out_and_reported(caplog):
     wrapped = await degraded.wrap(ROOT)
     assert "seal b is currently unable to unseal this server: unreachable" in caplog.messages
     assert await degraded.check_health(wrapped) == SealHealth(True, {"b": "unreachable"})
+    assert degraded.renewal_errors() == {}  # these seals have no credentials to renew
     assert await group("ab").check_health(wrapped) == SealHealth(False, {})
 
 
