@@ -47,7 +47,7 @@ _IGNORED_IN_PROXIES: IgnoredDirectives = dict.fromkeys(
     ("enforce_consistency", "when_inconsistent"), ("debug", "the server handles read consistency")
 )
 _IGNORED_IN_TEMPLATES: IgnoredDirectives = {
-    "error_fatal": ("debug", "use exit_on_retry_failure in template_config"),
+    "error_fatal": ("warn", "use exit_on_retry_failure in template_config"),
 }
 _IGNORED: IgnoredDirectives = {
     "disable_mlock": ("debug", "memory is not locked; encrypt or disable swap"),

@@ -20,7 +20,7 @@ _log = logging.getLogger("caveau.framework.second_look")  # Users may have confi
 
 _RECHECK_PREFIX = "look/"
 _PROPAGATION_SECONDS = 180.0  # All new objects are assumed to be visible after this time.
-_RETRY_INTERVAL_SECONDS, _MAX_RETRY_SECONDS = 600.0, 86400.0
+_MAX_RETRY_SECONDS = 86400.0
 
 
 class EventuallyConsistent(Engine):
@@ -67,7 +67,7 @@ class EventuallyConsistent(Engine):
                 self.context.job(id).fail(
                     f"{self.context.mount_point} failed to clean up after an interrupted request and will retry", error
                 )
-                self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
+                self.retry_later(storage, id)
                 return
             _log.error("%s gave up cleaning up after an interrupted request: %s", self.context.mount_point, error)
         storage.delete(id)

@@ -15,13 +15,13 @@ from typing import Any, ClassVar, TypeVar
 import orjson
 
 from ..framework.errors import CaveauError, InvalidRequest
-from ..framework.messages import Intent
+from ..framework.messages import Intent, Request, Trial
 from ..framework.storage import ReadView, View
 from ..framework.toolkit.schedules import AutomatedRotation
 from ..framework.toolkit.stored_config import KEY, StoredConfig
 
 _ROTATION_TIMER, _PENDING_KEY = "rotation", "pending"  # Timer IDs, which the server passes to ``due``.
-_RETRY_SECONDS = 60.0  # Delay before a new secret is first tried, and between retries.
+_PROPAGATION_SECONDS = 60.0  # Delay before a new secret is first tried.
 
 S = TypeVar("S", bound=AutomatedRotation)
 
@@ -43,6 +43,14 @@ class RotatedSecret(StoredConfig[S]):
         """
 
     @abstractmethod
+    async def prepare_rotation(self, config: S) -> object:
+        """Look up what a rotation needs, without changing anything. Raises CaveauError if it cannot succeed."""
+
+    @abstractmethod
+    def rotation_addresses(self, config: S) -> tuple[str, ...]:
+        """Return the URLs that ``prepare_rotation`` contacts. See ``Trial``."""
+
+    @abstractmethod
     def with_new_secret(self, config: S, pending: Mapping[str, Any]) -> S | None:
         """Return the configuration with the new secret, or None if it no longer has either the old or the new one."""
 
@@ -55,10 +63,13 @@ class RotatedSecret(StoredConfig[S]):
 
     async def config_for_rotation(self, view: View) -> S:
         """Return the configuration. Raises InvalidRequest if it has no secret or a rotation is already pending."""
-        config = await self.config(view)
+        config = self._require_secret(await self.config(view))
+        await self.check_no_rotation(view)
+        return config
+
+    def _require_secret(self, config: S | None) -> S:
         if config is None or not all(getattr(config, name) for name in self.secret):
             raise InvalidRequest(f"there is nothing to rotate: set {' and '.join(self.secret)} first")
-        await self.check_no_rotation(view)
         return config
 
     async def check_no_rotation(self, storage: ReadView) -> None:
@@ -80,9 +91,19 @@ class RotatedSecret(StoredConfig[S]):
                 raise InvalidRequest(f"{self.secret[-1]} has changed during its rotation: try again")
             self.store_config(view, config, self._advance_schedule(config))
             view.put(_PENDING_KEY, orjson.dumps(pending))
-            self.system.schedule(view, self.clock.time() + _RETRY_SECONDS, _PENDING_KEY)
+            self.system.schedule(view, self.clock.time() + _PROPAGATION_SECONDS, _PENDING_KEY)
 
         await self.system.transact(store, settles=intent)
+
+    def save_config(self, req: Request, old: S, new: S) -> None:
+        """Store the configuration of a request, and test its credentials if their rotation is scheduled."""
+
+        async def attempt() -> None:
+            await self.prepare_rotation(self._require_secret(new))
+
+        self.store_config(req.storage, old, new)
+        if new.due:
+            req.try_setting(Trial("the test of the scheduled rotation", attempt, self.rotation_addresses(new)))
 
     def store_config(self, storage: View, old: S, new: S) -> None:
         """Store a configuration, and reschedule the next rotation if its time has changed."""
@@ -115,7 +136,7 @@ class RotatedSecret(StoredConfig[S]):
             self.context.job(_ROTATION_TIMER).fail(
                 f"{self.context.mount_point} could not rotate its root credentials", error
             )
-            self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, _ROTATION_TIMER)
+            self.retry_later(storage, _ROTATION_TIMER)
 
     async def _is_due(self, view: View) -> bool:
         """Return whether a scheduled rotation should run now. If its window was missed, schedule the next one
@@ -147,7 +168,7 @@ class RotatedSecret(StoredConfig[S]):
                 await self.delete_old_secret(changed, pending)
             except InvalidRequest as error:
                 self.context.job(id).fail(f"{self.context.mount_point} still uses its old root credentials", error)
-                self.system.schedule(storage, self.clock.time() + _RETRY_SECONDS, id)
+                self.retry_later(storage, id)
                 return
             storage.put(KEY, changed.dump())
         storage.delete(id)

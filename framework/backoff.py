@@ -34,6 +34,10 @@ class Backoff(NamedTuple):
         seconds = min(self.first * self.factor ** min(failures - 1, _MAX_EXPONENT), max(self.first, self.longest))
         return max(seconds * (1 - _JITTER_FRACTION * (1 - jitter)), retry_after_seconds(retry_after) or 0.0)
 
+    def delay_after(self, failing_seconds: float) -> float:
+        """Return the delay for work that knows how long it has been failing, but not how often."""
+        return self._replace(first=min(self.first + max(failing_seconds, 0) * (self.factor - 1), self.longest)).delay(1)
+
 
 def retry_after_seconds(header: str) -> float | None:
     """Convert a ``Retry-After`` header (RFC 9110, section 10.2.3) to seconds from now, or None if it is invalid."""

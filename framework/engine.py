@@ -18,6 +18,7 @@ from dataclasses import field
 from typing import Any, ClassVar, Protocol, TypeVar
 
 from .adoption import NewMount, OldMount, find_adopt_function
+from .backoff import Backoff
 from .clock import Clock, SystemClock, as_clock
 from .errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
 from .external_keys import ExternalKey
@@ -187,6 +188,9 @@ class Context:
         return self.problems.job(kind, f"{self.namespace}{self.mount_point}{name}")
 
 
+_JOB_BACKOFF = Backoff(60.0, 600.0)  # leaves several attempts in the shortest rotation window
+
+
 class Engine:
     """Base class of secrets engines and auth methods."""
 
@@ -236,6 +240,11 @@ class Engine:
 
     async def due(self, storage: View, id: str) -> None:
         """Perform the work that was scheduled under ``id`` with ``System.schedule``."""
+
+    def retry_later(self, storage: View, id: str) -> None:
+        """Schedule ``due`` again, after reporting its failure to ``context.job(id)``. The delay grows each time."""
+        now, problem = self.clock.time(), self.context.job(id).problem
+        self.system.schedule(storage, now + _JOB_BACKOFF.delay_after(now - problem.since if problem else 0.0), id)
 
     async def renew(self, req: Request, lease: Lease, increment: int) -> Lease:
         """Return the renewed lease, using the ``@renew`` method of its kind."""

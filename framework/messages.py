@@ -84,6 +84,19 @@ class Client(Protocol):
         """Name of the token's private storage; empty for a batch token, which has none."""
 
 
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """A cheap and harmless test of saved settings.
+
+    ``subject`` names the test, such as "connecting to url". ``attempt`` raises CaveauError with the reason for a
+    failure, which must contain no secret. ``addresses`` are the URLs that it contacts, with "" for a cloud's default.
+    """
+
+    subject: str
+    attempt: Callable[[], Awaitable[object]]
+    addresses: Sequence[str]
+
+
 @old_members(further="subrequests")
 @dataclass(slots=True)
 class Request:
@@ -139,6 +152,9 @@ class Request:
         another path of the mount than that of the request, ``data_path`` is that path. A subscriber gets the event if
         its policies allow this for the path. If nothing was changed, ``modified`` is ``false``.
         """
+
+    def try_setting(self, trial: Trial) -> None:
+        """Run ``trial`` after this write has been committed, and add a warning to the response if it fails."""
 
     def subrequests(self) -> Caller:
         """Return a ``Caller`` for subrequests to other paths of the mount, on behalf of the same client.

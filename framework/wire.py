@@ -294,9 +294,16 @@ def _normalize_decimal(text: str) -> str:
         return text
 
 
+def strip_pasted(text: str) -> str:
+    """Remove what files and web pages add around a value: white space, a byte order mark and zero-width spaces."""
+    return text.strip(" \t\r\n\u00a0\u200b\ufeff")
+
+
 STRING = Wire("string", {"type": "string"}, _parse_string, str)
 LINE = Wire("string", {"type": "string"}, lambda raw: _parse_string(raw).rstrip("\r\n"), str)
 """A secret of one line, without the line end of the file that it may have been read from."""
+PASTED = Wire("string", {"type": "string"}, lambda raw: strip_pasted(_parse_string(raw)), str)
+"""An address, ID or generated key. Unlike a password, it never begins or ends with white space."""
 COMMA_TEXT = Wire("string", {"type": "string"}, _parse_string, str, splits=True)
 """A text with commas, which the engine splits."""
 ANY_CASE = Wire("string", {"type": "string"}, _parse_string, str, ignores_case=True)

@@ -85,7 +85,7 @@ def free_port() -> int:
 def clean_environment(home: Path) -> dict[str, str]:
     """Return the environment without Vault, OpenBao and Caveau variables, and with HOME set to ``home``."""
     environment = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_"))}
-    return environment | {"HOME": str(home)}
+    return environment | {"HOME": str(home), "CAVEAU_TRY_SETTINGS": "loopback"}
 
 
 def wait_for_start(

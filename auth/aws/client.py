@@ -54,7 +54,7 @@ class ConfiguredClient(AwsRoot[Client]):
         """Configure the AWS credentials and endpoints. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Client()
         config = old.apply_update(p, self.clock.time())
-        self.store_config(req.storage, old, config)
+        self.save_config(req, old, config)
         warnings = config.update_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 

@@ -73,7 +73,7 @@ class ConfigRoutes(RotatedApplication[Config]):
         old = await self.config(req.storage) or Config()
         config = old.apply_update(p, self.clock.time())
         config.with_defaults()
-        self.store_config(req.storage, old, config)
+        self.save_config(req, old, config)
         warnings = config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 

@@ -78,7 +78,7 @@ class ConfigRoutes(GoogleRotation[Config]):
         """
         old = await self.config_or_default(req.storage)
         config = old.changed(p)
-        self.store_config(req.storage, old, config.with_next_rotation(old, self.clock.time()))
+        self.save_config(req, old, config.with_next_rotation(old, self.clock.time()))
         warnings = config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None
 

@@ -13,7 +13,7 @@ from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.stored_record import later_field
 from ...framework.tls.trust import client_context, public_keys
-from ...framework.wire import LIMITS, LINE, LIST, LOWER_NAME, OBJECT
+from ...framework.wire import LIMITS, LINE, LIST, LOWER_NAME, OBJECT, PASTED
 from .products import redact_provider_config
 
 ALGORITHMS = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512", "EdDSA")
@@ -26,11 +26,13 @@ _JWKS_PAIR_FIELDS = {"jwks_url", "jwks_ca_pem"}
 class Config(Settings):
     """The stored configuration."""
 
-    oidc_discovery_url: Annotated[str, Field("OIDC discovery URL of the issuer, without the .well-known part.")] = ""
+    oidc_discovery_url: Annotated[
+        str, Field("OIDC discovery URL of the issuer, without the .well-known part.", PASTED)
+    ] = ""
     oidc_discovery_ca_pem: Annotated[
         str, Field("PEM-encoded CA certificates for the discovery URL. Defaults to the system CAs.")
     ] = ""
-    jwks_url: Annotated[str, Field("URL of a JSON Web Key Set.")] = ""
+    jwks_url: Annotated[str, Field("URL of a JSON Web Key Set.", PASTED)] = ""
     jwks_ca_pem: Annotated[str, Field("PEM-encoded CA certificates for the JWKS URL. Defaults to the system CAs.")] = ""
     jwks_pairs: Annotated[
         tuple[Mapping[str, str], ...],
@@ -46,7 +48,7 @@ class Config(Settings):
         tuple[str, ...],
         Field("Name to expect in the key server's TLS certificate, if it differs from the host in the URL."),
     ] = ()
-    oidc_client_id: Annotated[str, Field("OAuth client ID at the OIDC provider.")] = ""
+    oidc_client_id: Annotated[str, Field("OAuth client ID at the OIDC provider.", PASTED)] = ""
     oidc_client_secret: Annotated[
         str, Field("OAuth client secret. Omit it for a public client.", LINE, sensitive=True)
     ] = field(default="", repr=False)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from dataclasses import field
+from functools import partial
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Request, Response, update
 from ...framework.clients.kubernetes_api import Cluster
+from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest
 from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
+from ...framework.messages import Trial
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.tls.trust import certificates_in, public_keys
@@ -78,4 +81,7 @@ class ConfigRoutes(ReadableConfig[Config]):
         warnings = [_ISSUER_WARNING] if config.issuer and config.disable_iss_validation else []
         if config.kubernetes_ca_cert and not certificates_in(config.kubernetes_ca_cert):
             warnings.append("kubernetes_ca_cert contains no valid certificates, so HTTPS connections will fail")
+        elif config.kubernetes_ca_cert:
+            attempt = partial(probe, config.url, trusted=config.kubernetes_ca_cert)
+            req.try_setting(Trial("connecting to kubernetes_host", attempt, (config.url,)))
         return Response(warnings=warnings) if warnings else None

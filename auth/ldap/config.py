@@ -11,6 +11,7 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Request, Response, read, update
 from ...framework.clients.ldap import settings as shared
 from ...framework.clients.ldap.settings import DirectorySettings, split_urls
+from ...framework.clients.ldap.trial import CONNECTION_FIELDS, directory_trial
 from ...framework.errors import InvalidRequest
 from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
@@ -241,4 +242,6 @@ class ConfigRoutes(StoredConfig[Config]):
         if "bindpass" in p.given:
             config = replace(config, next_bindpass="", previous_bindpass="")
         self.store_config(req.storage, old, config.scheduled(old, self.clock.time()))
+        if p.given & CONNECTION_FIELDS:
+            req.try_setting(directory_trial(config, config.binddn, config.bindpass if "bindpass" in p.given else ""))
         return Response(warnings=warnings) if warnings else None

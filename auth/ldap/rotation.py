@@ -17,7 +17,6 @@ from .login import LoginRoutes
 _log = logging.getLogger(__name__)
 _PASSWORD_BYTES = 32
 _COMPLEXITY_SUFFIX = "-aA1"  # Satisfies Active Directory's complexity requirements.
-_RETRY_INTERVAL_SECONDS = 60.0
 
 
 class LdapLogins(LoginRoutes):
@@ -42,7 +41,7 @@ class LdapLogins(LoginRoutes):
             self.context.job(id).fail(
                 f"{self.context.mount_point}: rotating bindpass failed and will be retried", error
             )
-            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, ROTATION_TASK_ID)
+            self.retry_later(storage, ROTATION_TASK_ID)
 
     async def _is_due(self, storage: View) -> bool:
         """Return whether a scheduled rotation should run now. If its window was missed, schedule the next one

@@ -11,7 +11,7 @@ from ...framework.errors import InvalidRequest, existing
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings
-from ...framework.wire import LINE
+from ...framework.wire import LINE, PASTED
 from ..roles import StoredRole
 
 _DEFAULT_DOMAIN, PREVIEW_DOMAIN = "okta.com", "oktapreview.com"
@@ -25,7 +25,8 @@ class Config(StoredRole):
     """The stored configuration."""
 
     org_name: Annotated[
-        str, Field("Name of the organization: acme, if users log in at acme.okta.com.", aliases=("organization",))
+        str,
+        Field("Name of the organization: acme, if users log in at acme.okta.com.", PASTED, aliases=("organization",)),
     ] = ""
     api_token: Annotated[
         str,
@@ -37,7 +38,7 @@ class Config(StoredRole):
             aliases=("token",),
         ),
     ] = field(default="", repr=False)
-    base_url: Annotated[str, Field("Domain of Okta, if it is not okta.com.")] = ""
+    base_url: Annotated[str, Field("Domain of Okta, if it is not okta.com.", PASTED)] = ""
     bypass_okta_mfa: Annotated[bool, Field("If true, skip Okta MFA.")] = False
 
     @property

@@ -13,7 +13,7 @@ from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings
-from ...framework.wire import LINE, SECONDS
+from ...framework.wire import LINE, PASTED, SECONDS
 from ..roles import StoredRole
 
 _MAX_IDENTIFIER_BYTES = 253  # The limit for any attribute (RFC 2865 section 5).
@@ -24,7 +24,7 @@ _MAX_TIMEOUT_SECONDS = 300
 class Config(StoredRole):
     """The stored configuration."""
 
-    host: Annotated[str, Field("Name or address of the RADIUS server.", form_required=True)] = ""
+    host: Annotated[str, Field("Name or address of the RADIUS server.", PASTED, form_required=True)] = ""
     port: Annotated[int, Field("UDP port of the RADIUS server.")] = 1812
     secret: Annotated[str, Field("RADIUS shared secret.", LINE, sensitive=True, form_required=True)] = field(
         default="", repr=False

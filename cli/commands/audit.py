@@ -45,7 +45,7 @@ def enable(run: Invocation) -> int:
     body = {"type": kind, "description": run.flags.get_string("description"), "options": options,
             "local": run.flags.get_bool("local")}  # fmt: skip
     with run.on_error("Error enabling audit device"):
-        run.client.write(f"sys/audit/{path}", body)
+        run.print_warnings(run.client.write(f"sys/audit/{path}", body))
     return run.echo(f"Success! Enabled the {kind} audit device at: {path}/")
 
 

@@ -83,7 +83,7 @@ def require(run: Invocation) -> int:
     path, required = run.args[0].strip("/").removeprefix("auth/"), not run.flags.get_bool("off")
     with run.on_error(f"Error changing the 2FA requirement of {path}/"):
         accessor = run.client.request_data("GET", f"sys/auth/{path}")["accessor"]
-        run.client.write("identity/mfa/require", {"mount_accessor": accessor, "required": required})
+        run.print_warnings(run.client.write("identity/mfa/require", {"mount_accessor": accessor, "required": required}))
     return run.print_success(f"Two-factor authentication is {'now' if required else 'no longer'} required for: {path}/")
 
 

@@ -142,7 +142,7 @@ def enable(run: Invocation, mount_kind: MountKind) -> int:
         "options": _mount_options(run),
     }
     with run.on_error(mount_kind.enable_error.format(kind)):
-        run.client.write(f"sys/{mount_kind.api}/{path}", body, "POST")
+        run.print_warnings(run.client.write(f"sys/{mount_kind.api}/{path}", body, "POST"))
     return run.echo("Success! " + mount_kind.enabled_message.format(kind, path))
 
 
@@ -168,7 +168,7 @@ def restore(run: Invocation, mount_kind: MountKind) -> int:
         if not candidates:
             raise CommandError(f"The server has no disabled {mount_kind.title} at {path} that can be restored")
         body = {"path": with_trailing_slash(run.args[1])} if len(run.args) > 1 else {}
-        run.client.write(f"sys/deletions/{max(candidates)[1]}/restore", body, "POST")
+        run.print_warnings(run.client.write(f"sys/deletions/{max(candidates)[1]}/restore", body, "POST"))
     return run.echo(f"Success! Restored the {mount_kind.title} at: {body.get('path', path)}")
 
 
@@ -193,7 +193,7 @@ def tune(run: Invocation, mount_kind: MountKind) -> int:
     if lockout := _lockout_config(run):
         body["user_lockout_config"] = lockout
     with run.on_error(f"Error tuning {mount_kind.title} {path}"):
-        run.client.write(f"{mount_kind.tune_prefix}/{path}tune", body, "POST")
+        run.print_warnings(run.client.write(f"{mount_kind.tune_prefix}/{path}tune", body, "POST"))
     return run.echo(f"Success! Tuned the {mount_kind.title} at: {path}")
 
 

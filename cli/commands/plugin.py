@@ -75,7 +75,7 @@ def register(run: Invocation) -> int:
         body["env"] = environment
     body |= {key: flags.get_string(key) for key in ("version", "oci_image", "runtime") if flags.get_string(key)}
     with run.on_error(f"Error registering plugin {name}"):
-        run.client.write(path, body)
+        run.print_warnings(run.client.write(path, body))
     return run.echo(f"Success! Registered plugin: {name}")
 
 

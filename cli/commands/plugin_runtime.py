@@ -53,7 +53,7 @@ def register(run: Invocation) -> int:
     if flags.get_bool("rootless"):
         body["rootless"] = True
     with run.on_error(f"Error registering plugin runtime {name}"):
-        run.client.write(path, body)
+        run.print_warnings(run.client.write(path, body))
     return run.echo(f"Success! Registered plugin runtime: {name}")
 
 

@@ -46,7 +46,7 @@ def _wrap_and_import(run: Invocation, operation: str) -> int:
     options["ciphertext"] = _wrap_key(key, wrapping_key_pem, options.setdefault("hash_function", "SHA256"))
     run.echo("Submitting wrapped key.")
     with _handle_errors("failed to call import"):
-        run.client.write(f"{match['mount']}/keys/{match['name']}/{operation}", options)
+        run.print_warnings(run.client.write(f"{match['mount']}/keys/{match['name']}/{operation}", options))
     return run.echo("Success!")
 
 

@@ -10,7 +10,7 @@ from ...framework.params import Field, Params
 from ...framework.records import dataclass
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
-from ...framework.wire import LINE
+from ...framework.wire import PASTED
 from ..aws_hosts import get_partition, is_service_host, partition_of, regional_host
 from .signature import Credentials
 
@@ -19,11 +19,13 @@ from .signature import Credentials
 class AwsConfig(AutomatedRotation):
     """The stored AWS connection settings."""
 
-    access_key: Annotated[str, Field("AWS access key ID. If omitted, the server's own credentials are used.")] = ""
-    secret_key: Annotated[str, Field("AWS secret access key.", LINE, sensitive=True)] = field(default="", repr=False)
-    iam_endpoint: Annotated[str, Field("Custom URL of the IAM API.")] = ""
-    sts_endpoint: Annotated[str, Field("Custom URL of the STS API.")] = ""
-    sts_region: Annotated[str, Field("Region of sts_endpoint.")] = ""
+    access_key: Annotated[
+        str, Field("AWS access key ID. If omitted, the server's own credentials are used.", PASTED)
+    ] = ""
+    secret_key: Annotated[str, Field("AWS secret access key.", PASTED, sensitive=True)] = field(default="", repr=False)
+    iam_endpoint: Annotated[str, Field("Custom URL of the IAM API.", PASTED)] = ""
+    sts_endpoint: Annotated[str, Field("Custom URL of the STS API.", PASTED)] = ""
+    sts_region: Annotated[str, Field("Region of sts_endpoint.", PASTED)] = ""
     max_retries: Annotated[
         int,
         Field(

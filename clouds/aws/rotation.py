@@ -53,17 +53,25 @@ class AwsRoot(RotatedSecret[C]):
         key = await self.rotate_secret()
         return Response({"access_key": key}, warnings=["The old access key is used for another minute."])
 
+    def rotation_addresses(self, config: C) -> tuple[str, ...]:
+        return (config.iam_endpoint,)
+
+    async def prepare_rotation(self, config: C) -> str:
+        """Return the name of the IAM user, after checking that it has room for another access key."""
+        api = self._create_client(config)
+        user = (await api.iam("GetUser")).findtext("User/UserName", "")
+        if list(await list_access_keys(api, user)) != [config.access_key]:
+            raise InvalidRequest(
+                f"cannot rotate: access_key must be the only access key of the IAM user {user}; delete the other key"
+            )
+        return user
+
     async def rotate_secret(self) -> str:
         """Create a new access key, store it as pending, and return its ID."""
         async with self._rotation_lock:
             config = await self.system.transact(self.config_for_rotation)
             api = self._create_client(config)
-            user = (await api.iam("GetUser")).findtext("User/UserName", "")
-            if list(await list_access_keys(api, user)) != [config.access_key]:
-                raise InvalidRequest(
-                    f"cannot rotate: access_key must be the only access key of the IAM user {user}; delete the other "
-                    "key"
-                )
+            user = await self.prepare_rotation(config)
             async with self.system.intend("rotation", {"user": user}) as intent:
                 new_key = await create_access_key(api, user)
                 pending = {"user": user, "old": config.access_key, "new": new_key.key_id, "secret": new_key.secret}

@@ -13,7 +13,7 @@ from ...framework.params import Field, Params
 from ...framework.records import dataclass
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
-from ...framework.wire import LINE, SECONDS
+from ...framework.wire import PASTED, SECONDS
 from ..azure_hosts import get_cloud
 
 _ENDPOINTS = ("login_endpoint", "management_endpoint", "graph_endpoint")
@@ -31,18 +31,22 @@ DEFAULT_SECRET_TTL_SECONDS = 4380 * 3600
 class AzureAccess(AutomatedRotation):
     """The stored Azure connection settings. ``with_defaults`` fills in the missing ones."""
 
-    tenant_id: Annotated[str, Field("ID of the tenant (directory). Defaults to the server's AZURE_TENANT_ID.")] = ""
+    tenant_id: Annotated[
+        str, Field("ID of the tenant (directory). Defaults to the server's AZURE_TENANT_ID.", PASTED)
+    ] = ""
     environment: Annotated[str, Field("AzurePublicCloud (default), AzureUSGovernmentCloud or AzureChinaCloud.")] = ""
-    client_id: Annotated[str, Field("Client ID of the application with which this server authenticates to Azure.")] = ""
-    client_secret: Annotated[str, Field("Client secret of the application.", LINE, sensitive=True)] = field(
+    client_id: Annotated[
+        str, Field("Client ID of the application with which this server authenticates to Azure.", PASTED)
+    ] = ""
+    client_secret: Annotated[str, Field("Client secret of the application.", PASTED, sensitive=True)] = field(
         default="", repr=False
     )
     root_password_ttl: Annotated[
         int, Field("Lifetime of the secrets that rotate-root creates. 0 means the default of six months.", SECONDS)
     ] = DEFAULT_SECRET_TTL_SECONDS
-    login_endpoint: Annotated[str, Field("Custom URL of the Microsoft identity platform.")] = ""
-    management_endpoint: Annotated[str, Field("Custom URL of Azure Resource Manager.")] = ""
-    graph_endpoint: Annotated[str, Field("Custom URL of Microsoft Graph.")] = ""
+    login_endpoint: Annotated[str, Field("Custom URL of the Microsoft identity platform.", PASTED)] = ""
+    management_endpoint: Annotated[str, Field("Custom URL of Azure Resource Manager.", PASTED)] = ""
+    graph_endpoint: Annotated[str, Field("Custom URL of Microsoft Graph.", PASTED)] = ""
     client_secret_key_id: str = ""  # Azure's ID of the secret, known after a rotation.
     client_secret_ends: float = 0.0  # Unix time at which the secret expires, or 0 if unknown.
 

@@ -55,6 +55,12 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         warnings = await self.rotate_secret()
         return Response(warnings=warnings) if warnings else None
 
+    def rotation_addresses(self, config: A) -> tuple[str, ...]:
+        return config.login_endpoint, config.graph_endpoint
+
+    async def prepare_rotation(self, config: A) -> object:
+        return await _configured_application(Applications(self.create_azure_client(config)), config)
+
     async def rotate_secret(self) -> list[str]:
         """Create a new client secret and store it as pending. Return a warning if the old one cannot be identified."""
         config = await self.system.transact(self.config_for_rotation)

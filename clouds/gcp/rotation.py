@@ -29,12 +29,20 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
         warning = "The old key is used until Google accepts the new one, usually for a minute."
         return Response({"private_key_id": await self.rotate_secret()}, warnings=[warning])
 
+    def rotation_addresses(self, config: G) -> tuple[str, ...]:
+        return (config.url("iam"), parse_key(config.credentials)["token_uri"]) if config.credentials else ()
+
+    async def prepare_rotation(self, config: G) -> list[str]:
+        """Return the IDs of the service account's keys."""
+        account = _account_path_for_key(parse_key(config.credentials))
+        return await list_keys_before_create(self.create_google_client(config), account)
+
     async def rotate_secret(self) -> str:
         """Create a new service account key, store it as pending, and return its ID."""
         config = await self.system.transact(self.config_for_rotation)
         google, old = self.create_google_client(config), parse_key(config.credentials)
         account = _account_path_for_key(old)
-        others = await list_keys_before_create(google, account)
+        others = await self.prepare_rotation(config)
         async with self.system.intend("rotation", {"email": old["client_email"], "others": others}) as intent:
             credentials = key_file(await create_key(google, account))
             new = parse_key(credentials)

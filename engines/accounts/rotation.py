@@ -33,7 +33,6 @@ from ..failures import notify_on_failure
 from .pending import Account, AccountError, PendingPasswords, complete_rotation, find_accepted_password
 
 _log = logging.getLogger(__name__)
-_RETRY_INTERVAL_SECONDS = 60.0
 
 
 R = TypeVar("R", bound=AutomatedRotation)
@@ -69,7 +68,7 @@ class AccountEngine(Engine):
             await self.rotators[kind].rotate_if_due(name)
         except CaveauError as error:
             self.context.job(id).fail(f"rotating the {kind} password of {name} failed and will be retried", error)
-            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
+            self.retry_later(storage, id)
 
 
 class PasswordRotator(ABC, Generic[R]):

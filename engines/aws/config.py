@@ -14,7 +14,7 @@ from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
-from ...framework.wire import SECONDS, format_duration
+from ...framework.wire import PASTED, SECONDS, format_duration
 from ..name_templates import render
 
 DEFAULT_USERNAME_TEMPLATE = (
@@ -36,7 +36,7 @@ class RootConfig(AwsConfig):
     """The configuration as stored."""
 
     region: Annotated[
-        str, Field("AWS region. Defaults to the server's AWS_REGION or AWS_DEFAULT_REGION, or us-east-1.")
+        str, Field("AWS region. Defaults to the server's AWS_REGION or AWS_DEFAULT_REGION, or us-east-1.", PASTED)
     ] = ""
     sts_fallback_endpoints: Annotated[
         tuple[str, ...], Field("URLs of STS that are tried in this order if sts_endpoint cannot be reached.")
@@ -142,7 +142,7 @@ class ConfigRoutes(AwsRoot[RootConfig]):
         """Configure the connection to AWS. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or RootConfig()
         config = old.apply_update(p, self.clock.time())
-        self.store_config(req.storage, old, config)
+        self.save_config(req, old, config)
         req.notify("aws/config-write")
         warnings = config.update_warnings(old, p)
         return Response(warnings=warnings) if warnings else None

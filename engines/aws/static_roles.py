@@ -26,7 +26,6 @@ from .config import ConfigRoutes, RootConfig
 
 _SCHEDULE_PREFIX = "static/"
 _ROTATE_EVENT = "aws/rotate"
-_RETRY_INTERVAL_SECONDS = 60.0
 _MIN_ROTATION_PERIOD_SECONDS = 60
 _MAX_ACCESS_KEYS = 2  # the limit per IAM user
 
@@ -170,7 +169,7 @@ class StaticRoleRoutes(ConfigRoutes):
                     await self._rotate_key(name, role)
         except CaveauError as error:
             self.context.job(id).fail(f"failed to rotate the access key of the static role {name}", error)
-            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
+            self.retry_later(storage, id)
 
     async def _due_role(self, view: View, name: str) -> StaticRole | None:
         """Return the role if it must be rotated now. If the rotation window was missed, reschedule it and return

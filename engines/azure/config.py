@@ -13,7 +13,7 @@ from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.toolkit.stored_config import KEY
-from ...framework.wire import SECONDS
+from ...framework.wire import PASTED, SECONDS
 
 _NO_FEDERATION_WARNING = (
     "identity_token_audience has no effect: Caveau has no workload identity federation. Without client_secret, the "
@@ -25,7 +25,7 @@ _NO_FEDERATION_WARNING = (
 class Config(AzureAccess):
     """The configuration as stored."""
 
-    subscription_id: Annotated[str, Field("Accepted and ignored. Each role specifies its own scopes.")] = ""
+    subscription_id: Annotated[str, Field("Accepted and ignored. Each role specifies its own scopes.", PASTED)] = ""
     identity_token_audience: Annotated[str, Field("Accepted and ignored.")] = ""
     identity_token_ttl: Annotated[int, Field("Accepted and ignored.", SECONDS)] = 0
     seamless_rotation: Annotated[
@@ -109,7 +109,7 @@ class ConfigRoutes(RotatedApplication[Config]):
         """Configure the connection to Azure. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Config()
         config = old.apply_update(p, self.clock.time())
-        self.store_config(req.storage, old, config)
+        self.save_config(req, old, config)
         req.notify("azure/config-write")
         warnings = config.warnings() + config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None

@@ -218,7 +218,7 @@ class StaticRoleRoutes(CredentialRoutes):
                 await self._reconcile_secrets(name, role)
         except CaveauError as error:
             self.context.job(id).fail(f"failed to rotate the secret of the static role {name}", error)
-            self.system.schedule(storage, self.clock.time() + _RETRY_INTERVAL_SECONDS, id)
+            self.retry_later(storage, id)
 
 
 def _event_metadata(name: str) -> dict[str, str]:

@@ -104,7 +104,7 @@ class ConfigRoutes(GoogleRotation[Config]):
         """Configure the connection to Google Cloud. Settings and services that are omitted keep their values."""
         old = await self.config_or_default(req.storage)
         config = old.changed(p)
-        self.store_config(req.storage, old, config.with_next_rotation(old, self.clock.time()))
+        self.save_config(req, old, config.with_next_rotation(old, self.clock.time()))
         req.notify("gcp/config-write")
         warnings = config.warnings() + config.endpoint_warnings(old, p)
         return Response(warnings=warnings) if warnings else None

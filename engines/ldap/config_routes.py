@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ...framework import Context, Intent, NoParams, Params, Request, Response, delete, read, recover, update
 from ...framework.clients.ldap.threads import DirectoryThreads
+from ...framework.clients.ldap.trial import CONNECTION_FIELDS, directory_trial
 from ...framework.errors import InvalidRequest, existing
 from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
@@ -195,6 +196,8 @@ class ConfigRoutes(AccountEngine):
                 self.root.pending.clear(req.storage, KEY)
             self.root.store_and_schedule(req.storage, KEY, stored, config.with_next_rotation(old, self.clock.time()))
         req.notify("ldap/config-write")
+        if p.given & CONNECTION_FIELDS:
+            req.try_setting(directory_trial(config, config.bind_name, config.bindpass if "bindpass" in p.given else ""))
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")

@@ -13,6 +13,7 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import read, update
 from ...framework.stored_record import to_stored
+from ...framework.wire import PASTED
 from .aia import Urls
 from .store import CLUSTER, URLS, Store
 
@@ -26,8 +27,8 @@ class UrlFields(Params, fields_of=Urls):
 
 
 class ClusterFields(Params):
-    path: Annotated[str, Field("URL of this mount for clients, such as https://vault.example.com/v1/pki.")] = ""
-    aia_path: Annotated[str, Field("URL of this mount for AIA, CRLs and OCSP. It may use plain HTTP.")] = ""
+    path: Annotated[str, Field("URL of this mount for clients, such as https://vault.example.com/v1/pki.", PASTED)] = ""
+    aia_path: Annotated[str, Field("URL of this mount for AIA, CRLs and OCSP. It may use plain HTTP.", PASTED)] = ""
 
 
 class UrlRoutes(Store):

@@ -210,6 +210,8 @@ def describe_error(error: Exception) -> str:
     if isinstance(error, TimeoutError):
         return "timed out"
     inner = getattr(error, "os_error", None) or getattr(error, "certificate_error", None) or error
+    if getattr(inner, "reason", None) in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+        return "the server did not respond with TLS; if it uses plain HTTP, the address must start with http://"
     return getattr(inner, "verify_message", None) or getattr(inner, "strerror", None) or type(error).__name__
 
 

@@ -110,14 +110,14 @@ def is_json(text: str) -> bool:
     return text.lstrip(_SPACE).startswith("{")
 
 
-def parse(text: str) -> Block:
-    """Parse a document. Raises only ``HclError``, for any text."""
+def parse(text: str, on_number: Callable[[str, int], None] | None = None) -> Block:
+    """Parse a document. Raises only ``HclError``, for any text. ``on_number`` gets each number's text and line."""
     if len(text) > MAX_LENGTH:
         raise HclError(f"text is longer than {MAX_LENGTH} characters", 1)
     text = text.removeprefix("\ufeff")
     if "\n" not in text:  # some editors end lines with \r only; a first line that is a comment would never end
         text = text.replace("\r", "\n")
-    return _Parser(text, json=is_json(text)).document()
+    return _Parser(text, json=is_json(text), on_number=on_number).document()
 
 
 _SPACE: Final = " \t\r\n"
@@ -140,7 +140,8 @@ _JSON_ESCAPES = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "\\": "\
 class _Parser:
     """A recursive descent parser. ``position`` is the index of the next character."""
 
-    def __init__(self, text: str, *, json: bool) -> None:
+    def __init__(self, text: str, *, json: bool, on_number: Callable[[str, int], None] | None = None) -> None:
+        self.on_number = on_number
         self.text = text
         self.json = json
         self.position = 0
@@ -288,6 +289,8 @@ class _Parser:
             raise self.error(f"invalid number {text[:40]}") from None
         if not (math.isfinite(number) if isinstance(number, float) else -(1 << 63) <= number < 1 << 63):
             raise self.error(f"number {text[:40]} is out of range")
+        if self.on_number is not None:
+            self.on_number(text, self.line())
         self.position += len(text)
         if self.text[self.position : self.position + 1].isalnum() and (
             self.json or not _NEXT_ITEM.match(self.text, self.position)

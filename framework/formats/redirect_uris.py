@@ -20,6 +20,13 @@ _ORIGIN: Final = re.compile(
 )
 _DEFAULT_PORT: Final = re.compile(r"^(http://.*):80$|^(https://.*):443$")
 _MAX_PORT: Final = 65535
+_MISTAKES: Final = (
+    (r"""[\s"<>]|^['\[]|;https?://""", "contains spaces, quotes or brackets, or is a list: separate URIs with commas"),
+    (r"^(?![A-Za-z][A-Za-z0-9+.-]*:)|^[^:]*:[0-9]+(/|$)", "has no scheme, such as https://"),
+    (r"^https?:(?!//[^/])|^https?://https?:", "has no host after its scheme"),
+    (r"\*", "contains *, but URIs are compared exactly: list each one"),
+    (r"^[A-Za-z]+://(0\.0\.0\.0|\[::\])", "has a listen address: use the host that browsers open"),
+)
 
 
 def is_allowed_redirect(uri: str, allowed: Collection[str]) -> bool:
@@ -28,6 +35,14 @@ def is_allowed_redirect(uri: str, allowed: Collection[str]) -> bool:
         return True
     loopback = _without_loopback_port(uri)
     return loopback is not None and loopback in map(_without_loopback_port, allowed)
+
+
+def redirect_mistake(uri: str) -> str:
+    """Return why no application is likely to use this registered URI, or "".
+
+    Such a URI is not corrected, because a guess could allow a redirect that the administrator did not intend.
+    """
+    return next((reason for pattern, reason in _MISTAKES if re.search(pattern, uri)), "")
 
 
 def is_allowed_origin(origin: str, allowed: Collection[str]) -> bool:

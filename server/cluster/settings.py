@@ -34,9 +34,6 @@ _IGNORED_OPTIONS = {
     "snapshot_threshold",
     "snapshot_interval",
     "trailing_logs",
-    "max_entry_size",
-    "max_transaction_size",
-    "max_mount_and_namespace_table_entry_size",
     "autopilot_reconcile_interval",
     "autopilot_update_interval",
     "raft_wal",
@@ -44,18 +41,11 @@ _IGNORED_OPTIONS = {
     "raft_log_verification_interval",
     "max_batch_entries",
     "max_batch_size",
-    "autopilot_redundancy_zone",
-    "autopilot_upgrade_version",
-    "last_contact_threshold",
-    "dead_server_last_contact_threshold",
-    "server_stabilization_time",
     "apply_delay",
     "snapshot_delay",
-    "autopilot",
     "retain_logs",
 }
-"""Settings of other implementations, which have no effect here: log compaction and the size of entries cannot be
-configured, and autopilot is configured through the API."""
+"""Settings that only tune the internals of other implementations. All other unsupported ones cause a warning."""
 _JOIN_OPTIONS = (
     "leader_api_addr",
     "leader_ca_cert",

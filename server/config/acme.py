@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from dataclasses import replace
+from ipaddress import ip_address
 from pathlib import Path
 from urllib.parse import urlsplit
 
+from ...framework.wire import strip_pasted
 from .listener import ListenerConfig
 from .model import StorageConfig
 
 _DEFAULT_CACHE_DIRECTORY = "certificates"
+_PUBLIC_CAS = (".letsencrypt.org/", ".zerossl.com/", ".pki.goog/")
+_PRIVATE_SUFFIXES = (".local", ".lan", ".home", ".internal", ".home.arpa", ".localdomain", ".localhost", ".test")
 _SQLITE_SUFFIXES = frozenset({".db", ".sqlite", ".sqlite3"})  # any other storage path is a directory
 
 
@@ -22,6 +27,13 @@ def with_cert_paths(listener: ListenerConfig, storage: StorageConfig | None) -> 
         return replace(listener, tls_acme_domains=())  # it needs no certificate
     if not listener.tls_acme_domains or listener.tls_cert_file or listener.tls_key_file:
         return listener
+    listener = replace(
+        listener,
+        tls_acme_ca_directory=strip_pasted(listener.tls_acme_ca_directory),
+        tls_acme_email=strip_pasted(listener.tls_acme_email).removeprefix("mailto:"),
+        tls_acme_eab_key_id=strip_pasted(listener.tls_acme_eab_key_id),
+        tls_acme_eab_mac_key=strip_pasted(listener.tls_acme_eab_mac_key),
+    )
     directory = listener.tls_acme_cache_path
     if not directory and storage is not None and storage.options.get("path"):
         path = Path(storage.options["path"])
@@ -69,6 +81,30 @@ def problems(listener: ListenerConfig) -> Iterable[str]:
             )
         if bool(listener.tls_acme_eab_key_id) != bool(listener.tls_acme_eab_mac_key):
             yield "tls_acme_eab_key_id and tls_acme_eab_mac_key must be set together"
+
+
+def acme_warnings(listener: ListenerConfig) -> Iterable[str]:
+    """Yield the reasons why the CA is likely to reject the listener's orders."""
+    directory, email = listener.tls_acme_ca_directory, listener.tls_acme_email
+    if not is_remote(listener) and (directory.endswith("/directory") or re.match(r"[^/]*[.:][^/]*/.", directory)):
+        yield "tls_acme_ca_directory is treated as the path of a PKI mount, because it does not start with https://"
+    if re.fullmatch(r"https?://[^/]*/?|.*/v1/.*/acme/?", directory):
+        yield "tls_acme_ca_directory must be the URL of the CA's directory, which usually ends in /directory"
+    if email and not re.fullmatch(r"[^@\s,]+@[^@\s,]+", email):
+        yield "tls_acme_email is not a single email address"
+    is_public_ca = any(domain in directory for domain in _PUBLIC_CAS)
+    for name in listener.tls_acme_domains:
+        if re.search(r"[\s,]|\.$", name):
+            yield f"tls_acme_domains: {name!r} must be one name, without spaces or a final dot"
+        elif is_public_ca and _is_private(name):
+            yield f"tls_acme_domains: a public CA issues no certificate for {name}: use a public name, or a PKI mount"
+
+
+def _is_private(name: str) -> bool:
+    try:
+        return not ip_address(name).is_global
+    except ValueError:
+        return "." not in name or name.lower().endswith(_PRIVATE_SUFFIXES)
 
 
 def is_remote(listener: ListenerConfig) -> bool:

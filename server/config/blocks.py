@@ -15,6 +15,8 @@ from .values import Kind
 
 _MISSPELLING_CUTOFF = 0.75
 """How similar a name must be to a directive, from 0 to 1, to be taken for a misspelling of it."""
+_HARMLESS_PREFIXES = ("tls_auto_reload", "telemetry.unauthenticated_", "profiling.unauthenticated_")
+"""Directives without which a listener is no less secure, so that a misspelling is only a warning."""
 _DISABLED_VALUES: tuple[Value, ...] = (False, "", "false", [])
 """Values that mean that a directive is disabled."""
 
@@ -129,6 +131,12 @@ class BlockReader:
             if level == "error" and item.value in _DISABLED_VALUES:
                 level = "debug"
             text = f"{item.key}: {reason}"
+        elif parent := next(
+            (name.partition(".")[0] for name in names if name.endswith(f".{item.key}") and "unauthenticated_" in name),
+            "",
+        ):
+            # Vault ignores a misplaced directive too. One that restricts access is left to the next branch.
+            text = f"{item.key} is ignored here: put it in a {parent} {{ ... }} block inside {block_name}"
         else:
             from difflib import get_close_matches  # few configurations need it
 
@@ -139,6 +147,7 @@ class BlockReader:
             if (
                 matches
                 and matches[0] in security_directives
+                and not matches[0].startswith(_HARMLESS_PREFIXES)
                 and get_close_matches(item.key, matches, cutoff=_MISSPELLING_CUTOFF)
             ):
                 level = "error"

@@ -1,8 +1,9 @@
 """Directives of Vault and OpenBao that this server ignores, with the reason.
 
 A configuration that works with Vault therefore also works here. ``debug`` and ``warn`` are the levels at which the
-reason is logged. At the level ``error``, the server does not start unless the directive is disabled, because it would
-accept other clients than the file intends.
+reason is logged. ``debug`` is only for a directive whose absence changes nothing that a client or operator relies on.
+At the level ``error``, the server does not start unless the directive is disabled, because it would accept other
+clients than the file intends.
 """
 
 from __future__ import annotations
@@ -31,26 +32,29 @@ _BELONGS_IN_LISTENER: Final = "this setting belongs in the telemetry block of a 
 SERVER: Final = _build_table(
     debug={
         "disable_mlock": "Caveau does not lock memory; encrypt or disable swap",
-        "disable_sealwrap entropy": "seal wrapping is not supported; the barrier encrypts all entries",
+        "disable_sealwrap": "seal wrapping is not supported; the barrier encrypts all entries",
         "enable_multiseal": "multiple seals can be configured without this setting",
-        "disable_performance_standby replication": "performance standbys and replication are not supported",
         "license license_path reporting license_entitlement": "Caveau does not require a license",
-        "remove_irrevocable_lease_after": "irrevocable leases are kept until they can be revoked",
-        "sentinel disable_sentinel_trace": "Sentinel is not supported",
         "disable_indexing imprecise_lease_role_tracking": "leases are always indexed and tracked by role",
-        "disable_printable_check": "paths with non-printable characters are always rejected",
         "detect_deadlocks enable_post_unseal_trace post_unseal_trace_directory": (
             "requests do not share locks, and the server does not write a startup trace"
         ),
         "cluster_cipher_suites": "cluster connections always use TLS 1.3, which has no weak cipher suites",
         "disable_ssct_tokens": "server-side consistent tokens are not used",
-        "plugin_tmpdir plugin_auto_download plugin_auto_register plugin_download_behavior plugin_download_max_size "
+        "plugin_tmpdir plugin_download_behavior plugin_download_max_size "
         "plugin_oci_auth": "plugins are registered binaries or Python packages, and do not run in containers",
-        "request_limiter adaptive_overload_protection": "use quotas to limit requests",
         "experiments feature_flags": "Caveau has no feature flags",
-        "allow_unauthenticated_workflows": "workflows are not supported",
     },
     warn={
+        "remove_irrevocable_lease_after": "irrevocable leases are kept until they can be revoked",
+        "sentinel disable_sentinel_trace": "Sentinel is not supported",
+        "disable_printable_check": "paths with non-printable characters are always rejected",
+        "request_limiter adaptive_overload_protection": "use quotas to limit requests",
+        "allow_unauthenticated_workflows": "workflows are not supported",
+        "entropy": "all random numbers come from the operating system",
+        "replication": "replication between clusters is not supported",
+        "disable_performance_standby": "to make standbys forward all requests, set disable_standby_reads",
+        "plugin_auto_download plugin_auto_register": 'register external plugins with "caveau plugin register"',
         "administrative_namespace_path": ("privileged system paths are available only in the root namespace"),
         "observations": "use the audit log and sys/metrics instead",
         "cloud": "linking to HCP is not supported",
@@ -66,13 +70,13 @@ SERVER: Final = _build_table(
 LISTENER: Final = _build_table(
     debug={
         "tls_prefer_server_cipher_suites": "the server's cipher suite order is always preferred",
+    },
+    warn={
+        "tls_acme_key_type": "ACME certificates always use EC keys",
+        "tls_acme_test_ca_directory": "certificates are always requested from tls_acme_ca_directory",
         "purpose enable_quit agent_api proxy_api disable_request_limiter": (
             "only the role setting restricts what a listener serves"
         ),
-        "tls_acme_test_ca_directory": "certificates are always requested from tls_acme_ca_directory",
-        "tls_acme_key_type": "ACME certificates always use EC keys",
-    },
-    warn={
         "profiling.unauthenticated_in_flight_request_access": (
             "as in Vault, this has no effect: set unauthenticated_in_flight_requests_access in "
             "inflight_requests_logging"

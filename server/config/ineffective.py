@@ -9,6 +9,7 @@ from dataclasses import fields
 from typing import Any, Final
 
 from ...framework.formats.jsonlimits import MAX_DEPTH
+from .acme import acme_warnings
 from .listener import ListenerConfig
 from .model import SHARE_OPERATIONS, ServerConfig, TelemetryConfig
 
@@ -16,7 +17,7 @@ Reasons = dict[str, tuple[str, str]]
 
 SERVER: Final[Reasons] = {
     "ha_storage": ("warn", "a separate HA storage backend is not used; nothing is stored in it"),
-    "unsafe_cross_namespace_identity": ("debug", "identities are restricted to their namespace"),
+    "unsafe_cross_namespace_identity": ("warn", "identities are restricted to their namespace"),
 }
 WITHOUT_CLUSTER: Final[Reasons] = {
     "cluster_addr": ("debug", "this node is not part of a cluster"),
@@ -72,6 +73,22 @@ def unauthenticated_access_warning(config: ServerConfig) -> str:
     )
 
 
+def changes_that_need_a_restart(running: ServerConfig, reloaded: ServerConfig) -> list[str]:
+    """Return the settings that have changed in the files since the server started, and that SIGHUP does not apply."""
+    old, new = running.from_files, reloaded.from_files
+    if old is None or new is None:
+        return []
+    names = _changed_fields(old, new) - {"audits", "first_requests"}
+    if len(old.listeners) == len(new.listeners):
+        names = (names - {"listeners"}).union(*map(_changed_fields, old.listeners, new.listeners))
+    return sorted(names)
+
+
+def _changed_fields(old: Any, new: Any) -> set[str]:
+    fixed = (item.name for item in fields(old) if item.compare and not item.metadata.get("reloads"))
+    return {name for name in fixed if getattr(old, name) != getattr(new, name)}
+
+
 def _value_warnings(config: ServerConfig, source: str) -> Iterator[str]:
     """Yield a warning for each value that is unsafe or does not behave as written."""
     if config.api_addr and not _URL.match(config.api_addr):
@@ -97,6 +114,11 @@ def _value_warnings(config: ServerConfig, source: str) -> Iterator[str]:
                 f"{origin}: tls_min_version = {listener.tls_min_version} is treated as tls12: older "
                 "versions are insecure and not supported"
             )
+        if listener.tls_disable:
+            for name in ("tls_acme_ca_directory", "tls_require_and_verify_client_cert", "tls_cert_file"):
+                if getattr(listener, name):
+                    yield f"{origin}: {name} has no effect, because tls_disable is set"
+        yield from (f"{origin}: {text}" for text in acme_warnings(listener))
         if not 0 <= depth <= MAX_DEPTH:
             yield f"{origin}: max_json_depth = {depth} is treated as {MAX_DEPTH}, which is the maximum"
 

@@ -31,7 +31,8 @@ def env_variable(name: str, environ: Mapping[str, str] = os.environ) -> str:
 def load(paths: Iterable[str], environ: Mapping[str, str] = os.environ) -> ServerConfig:
     """Read files, and directories of ``*.hcl`` and ``*.json`` files. Raises ConfigError with all problems."""
     paths = tuple(paths)
-    config = _with_environment(_merge_documents(decode_each(paths, decode, environ), paths), environ)
+    from_files = _merge_documents(decode_each(paths, decode, environ), paths)
+    config = _with_environment(replace(from_files, from_files=replace(from_files, sources=())), environ)
     return replace(
         config, listeners=tuple(acme.with_cert_paths(listener, config.storage) for listener in config.listeners)
     )

@@ -199,6 +199,7 @@ class ServerConfig:
 
     sources: tuple[str, ...] = ()  # the -config paths, read again on SIGHUP
     notices: tuple[tuple[str, str], ...] = field(default=(), compare=False)  # (log level, text)
+    from_files: ServerConfig | None = field(default=None, compare=False, repr=False)  # without flags and environment
 
     storage: StorageConfig | None = None
     ha_storage: StorageConfig | None = None

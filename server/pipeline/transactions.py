@@ -9,6 +9,7 @@ from typing import TypeAlias
 
 from ...framework import Response
 from ...framework.errors import Sealed, Unavailable
+from ...framework.trials import run_trial
 from ...storage.store import Transaction
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, failure_message
 from ..access.requests.request import AfterCommit
@@ -19,7 +20,7 @@ Execute: TypeAlias = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[
 
 
 async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart:
-    """Execute a request in a transaction, commit it, and call its after-commit hooks.
+    """Execute a request in a transaction, commit it, call its after-commit hooks, and try the settings it saved.
 
     After a conflict the request is executed again, unless its route has effects in an external system. Nothing is
     stored if ``execute`` raises an error or returns Restart, or if the client has gone.
@@ -30,6 +31,7 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
 
     async def attempt(txn: Transaction) -> Response | Restart:
         hooks.clear()
+        request.outcome.trials = ()
         if call.route.external:
             await request.confirm_client()
         result = await execute(txn, call, hooks)
@@ -59,6 +61,9 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
             request.outcome.span.committed()
         for hook in hooks:
             await _call_hook(hook)
+        for trial in request.outcome.trials:
+            if warnings := await run_trial(trial):
+                result.warnings = [*result.warnings, *warnings]
         return result
     finally:
         hooks.clear()  # breaks the reference cycle between the hooks and the request

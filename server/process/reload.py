@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from ..config import ConfigError, ServerConfig, load
 from ..config.directives import reloadable_settings
-from ..config.ineffective import unauthenticated_access_warning
+from ..config.ineffective import changes_that_need_a_restart, ineffective_directives, unauthenticated_access_warning
 from ..telemetry.logs import logs
 from ..telemetry.logs.log_levels import LEVELS
 from .os_integration import notify_systemd, print_line
@@ -52,8 +52,10 @@ async def reload(
         new = replace(old, listeners=tuple(listener.config for listener in listeners))
     else:
         core.problems.clear("reload", "configuration files")
-        for level, text in new.notices:
+        for level, text in (*new.notices, *ineffective_directives(new)):
             _log.log(LEVELS[level], "reload: %s", text)
+        if names := changes_that_need_a_restart(old, new):
+            _log.warning("reload: these changes take effect only after a restart: %s", ", ".join(names))
         if new.log_level:
             logs.set_level(new.log_level)
         else:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
-from ...framework.wire import ANY_CASE, PAIRS, PATH_NAME, name_wire
+from ...framework.wire import ANY_CASE, PAIRS, PATH_NAME, name_wire, strip_pasted
 from ..audit.devices import Entry
 from ..audit.record import Record
 from ..mounts.mounts import clean_path
@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 _SECRET_HEADERS = frozenset({"authorization", "cookie", "proxy-authorization", "x-vault-token"})
 """These headers are always hashed."""
+_DESTINATION_OPTIONS = frozenset({"file_path", "path", "address", "uri", "tls_ca_file"})
 _HEADER_NAME = name_wire(str.lower, ignores_case=True)
 
 
@@ -70,9 +71,16 @@ class AuditRoutes(SystemRoutes):
             raise InvalidRequest(
                 "cannot enable audit device via API; use declarative, config-based audit device management instead"
             )
-        entry = Entry(clean_path(p.path), p.type, p.description, p.local, p.options)
+        options = {
+            name: strip_pasted(text) if name in _DESTINATION_OPTIONS else text for name, text in p.options.items()
+        }
+        entry = Entry(clean_path(p.path), p.type, p.description, p.local, options)
         broker = self.server.audit
         warnings = []
+        if entry.file not in ("", "stdout") and not entry.file.startswith("/"):
+            warnings.append("file_path is relative to the server's working directory, and ~ is not expanded.")
+        if options.get("socket_type") == "udp":
+            warnings.append("Delivery over UDP cannot be confirmed: check that the test entry has arrived.")
         if entry.file and any(other.entry.file == entry.file for other in broker.devices.values()):
             warnings.append(
                 "Another audit device writes to the same file, so the two provide no redundancy, and "

@@ -2,18 +2,18 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 from dataclasses import asdict
+from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Protocol
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.clock import optional_rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ...framework.wire import SECONDS
+from ...framework.messages import Trial
+from ...framework.wire import LINE, PASTED, SECONDS
 from ..access.requests.request import CoreRequest
 from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX, Schedule
-from ..maintenance.snapshots.target import LocalDirectory
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
@@ -36,31 +36,33 @@ class ScheduleName(Params):
 class ScheduleParams(ScheduleName):
     interval: Annotated[int, Field("Time between snapshots, at least one minute.", SECONDS)] = 0
     retain: Annotated[int, Field("Number of snapshots to keep. 0 keeps all, without listing them.")] = 1
-    path_prefix: Annotated[str, Field("Directory for local snapshots, or object key prefix in the S3 bucket.")] = ""
-    file_prefix: Annotated[str, Field("Prefix of file names.")] = "vault-snapshot"
+    path_prefix: Annotated[
+        str, Field("Directory for local snapshots, or object key prefix in the S3 bucket.", LINE)
+    ] = ""
+    file_prefix: Annotated[str, Field("Prefix of file names.", PASTED)] = "vault-snapshot"
     storage_type: Annotated[
-        str, Field("Type of storage: local or aws-s3. azure-blob and google-gcs are not supported.")
+        str, Field("Type of storage: local or aws-s3. azure-blob and google-gcs are not supported.", PASTED)
     ] = ""
     local_max_space: Annotated[
         int, Field("Maximum total size of the snapshots in the directory, in bytes; 0 for no limit.")
     ] = 0
-    aws_s3_bucket: Annotated[str, Field("Name of the bucket.")] = ""
-    aws_s3_region: Annotated[str, Field("Region of the bucket.")] = ""
+    aws_s3_bucket: Annotated[str, Field("Name of the bucket.", PASTED)] = ""
+    aws_s3_region: Annotated[str, Field("Region of the bucket.", PASTED)] = ""
     aws_access_key_id: Annotated[
-        str, Field("AWS access key ID. Defaults to the value in the server's environment.", sensitive=True)
+        str, Field("AWS access key ID. Defaults to the value in the server's environment.", PASTED, sensitive=True)
     ] = ""
-    aws_secret_access_key: Annotated[str, Field("AWS secret access key.", sensitive=True)] = ""
-    aws_session_token: Annotated[str, Field("Session token of temporary credentials.", sensitive=True)] = ""
-    aws_s3_endpoint: Annotated[str, Field("Host of an S3-compatible service other than AWS.")] = ""
+    aws_secret_access_key: Annotated[str, Field("AWS secret access key.", PASTED, sensitive=True)] = ""
+    aws_session_token: Annotated[str, Field("Session token of temporary credentials.", PASTED, sensitive=True)] = ""
+    aws_s3_endpoint: Annotated[str, Field("Host of an S3-compatible service other than AWS.", PASTED)] = ""
     aws_s3_disable_tls: Annotated[bool, Field("Connect without TLS.")] = False
     aws_s3_force_path_style: Annotated[
-        bool, Field("Put the bucket name in the path, not in the host. This is automatic if the name contains a dot.")
+        bool, Field("Put the bucket name in the path, not in the host. This is automatic where a host cannot work.")
     ] = False
     aws_s3_server_side_encryption: Annotated[
         bool, Field("If true, uses S3 server-side encryption with bucket-managed keys.")
     ] = False
     aws_s3_enable_kms: Annotated[bool, Field("Encrypt snapshots with KMS.")] = False
-    aws_s3_kms_key: Annotated[str, Field("ID of the KMS key.")] = ""
+    aws_s3_kms_key: Annotated[str, Field("ID of the KMS key.", PASTED)] = ""
 
 
 class Dependencies(CommonDependencies, Protocol):
@@ -111,7 +113,7 @@ class SnapshotAutoRoutes(SystemRoutes):
             )
         fields = {key: values.pop(key) for key in _SCHEDULE_FIELDS}
         schedule = Schedule(**fields, options=values)
-        target = schedule.target()
+        schedule.target()  # validates the options
         status = await schedules.set(req.root, schedule)
         req.on_commit(lambda: schedules.activate(schedule, status))
         others = [
@@ -123,8 +125,9 @@ class SnapshotAutoRoutes(SystemRoutes):
                 f"The schedule {others[0]} has the same destination and file_prefix, so each deletes the "
                 "other's snapshots: change the file_prefix of one of them."
             )
-        if isinstance(target, LocalDirectory) and (obstacle := await asyncio.to_thread(target.write_error)):
-            warnings.append(f"Snapshots cannot currently be stored at this destination: {obstacle}.")
+        if values["storage_type"] == "local" and p.aws_s3_bucket:
+            warnings.append("aws_s3_bucket is ignored, because storage_type is local.")
+        req.try_setting(Trial("the first snapshot", partial(schedules.wait_for_snapshot, p.name, status), ()))
         return Response(warnings=warnings) if warnings else None
 
     @delete("storage/raft/snapshot-auto/config/{name}", sudo=True, loses="nothing")

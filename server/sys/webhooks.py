@@ -7,7 +7,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final, Protocol
 
 from ...framework import Field, Params, Response, delete, list_, read, update
+from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest, NotActive, PermissionDenied, existing
+from ...framework.messages import Trial
 from ...framework.params import PageParams
 from ..access.requests.handler_checks import uses_sudo
 from ..access.tokens.tokens import random_id
@@ -23,6 +25,16 @@ if TYPE_CHECKING:
 
 _MAX_WEBHOOKS: Final = 100  # per namespace
 _ID_LENGTH: Final = 12
+EVENT_PREFIXES: Final = (
+    "kv-v1/", "kv-v2/", "database/", "ldap/", "aws/", "azure/", "gcp/", "kubernetes/", "rabbitmq/", "consul/", "nomad/",
+    "lease/", "applied/", "storage/", "anomaly/",
+)  # fmt: skip
+_STATUS_HINTS: Final = {
+    **dict.fromkeys(("301", "302", "303", "307", "308"), "redirects are not followed, so use the final URL"),
+    **dict.fromkeys(("401", "403"), "check that the receiver accepts POST requests without a login"),
+    **dict.fromkeys(("404", "410"), "check the path, unless the receiver responds only to POST"),
+    **dict.fromkeys(("502", "503", "504"), "the receiver is unavailable"),
+}
 
 
 class WebhookName(Params):
@@ -116,6 +128,13 @@ class WebhookRoutes(SystemRoutes):
             warnings.append("url does not use TLS: others on the network can read the events")
         if problem := await authorization_problem(req.tenant, webhook):
             warnings.append(problem)
+        if webhook.enabled and "url" in p.given:
+            req.try_setting(Trial("the test of url", partial(probe, webhook.url, _STATUS_HINTS), (webhook.url,)))
+        warnings += [
+            f"event_types: {pattern[:64]!r} matches no built-in event type, such as kv-v2/data-write or lease/*"
+            for pattern in webhook.event_types
+            if "event_types" in p.given and not _has_builtin_prefix(pattern)
+        ]
         data = {"owner": await describe_owner(req.tenant, webhook)} | ({"secret": webhook.secret} if new else {})
         return Response(data, warnings=warnings)
 
@@ -126,6 +145,12 @@ class WebhookRoutes(SystemRoutes):
         if await stored_webhooks(namespace).get(req.root, p.name) is not None:
             stored_webhooks(namespace).delete(req.root, p.name)
             req.on_commit(partial(self._webhooks.deactivate, namespace, p.name))
+
+
+def _has_builtin_prefix(pattern: str) -> bool:
+    """Return whether an event type pattern can match built-in events. A mount's path, as in secret/*, does not."""
+    start, wildcard, _ = pattern.partition("*")
+    return any(start.startswith(prefix) or (wildcard and prefix.startswith(start)) for prefix in EVENT_PREFIXES)
 
 
 def _require_sudo(req: CoreRequest[OwnerScope]) -> None:

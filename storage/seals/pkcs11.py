@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 _IGNORED_SETTINGS = (
     "default_key_label", "default_hmac_key_label",  # for data of early versions of Vault
-    "max_parallel", "rsa_encrypt_local", "disable_software_encryption", "hmac_mechanism",
+    "max_parallel", "rsa_encrypt_local", "hmac_mechanism",
 )  # fmt: skip
 
 

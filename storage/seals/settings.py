@@ -6,7 +6,20 @@ import os
 from collections.abc import Mapping
 
 from ...framework.errors import InvalidRequest, NotSet
+from ...framework.wire import strip_pasted
 from ..unknown_settings import warn_of_unknown
+
+_VERBATIM_SETTINGS = (
+    "current_key",
+    "previous_key",
+    "pin",
+    "token_label",
+    "key_label",
+    "hmac_key_label",
+    "current_key_id",
+    "previous_key_id",
+)
+"""White space can be part of these values, and without it an existing seal would not open."""
 
 
 class Settings:
@@ -24,7 +37,8 @@ class Settings:
         """
         from_config = self._block.pop(name, "")
         from_environment = next(filter(None, map(_getenv, variables)), "")
-        return (from_environment or from_config) if environment_first else (from_config or from_environment)
+        value = (from_environment or from_config) if environment_first else (from_config or from_environment)
+        return value if name in _VERBATIM_SETTINGS else strip_pasted(value)
 
     def required(self, name: str, *variables: str, environment_first: bool = False) -> str:
         """Return a setting like ``text``, but raise InvalidRequest if it has no value."""

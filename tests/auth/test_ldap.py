@@ -51,6 +51,13 @@ async def assert_rejected(server, username, password, problem=BIND_FAILED):
         await login(server, username, password)
 
 
+async def test_a_wrong_bind_password_is_named_when_it_is_saved(server, monkeypatch):
+    monkeypatch.setattr("caveau.framework.trials._TIMEOUT_SECONDS", 60)  # The machine may be busy.
+    (warning,) = (await configure(server, bindpass="wrong")).warnings
+    assert "does not accept binddn and bindpass" in warning
+    assert not (await configure(server, bindpass=f"{READER_PASSWORD}\n")).warnings
+
+
 async def test_a_user_logs_in_with_the_policies_of_groups(server):
     await server.call("update", MOUNT + "users/Ann", {"policies": "P", "groups": "Night"})
     await server.call("update", MOUNT + "groups/Night", {"policies": "night"})

@@ -65,3 +65,14 @@ def test_a_text_keeps_its_line_breaks_in_any_field(page, client, name, open_engi
     page.click("Save")
     page.wait_for_text("ops saved.")
     assert client.read(f"{name}/roles/ops")["data"]["key_id_format"] == "one\nthree"
+
+
+def test_a_warning_about_saved_settings_stays_until_it_is_dismissed(page, accessible, open_engine):
+    open_engine("ldap")
+    page.click("Configure")
+    page.fill("URL", "ldap://127.0.0.1:1")
+    page.fill("Binddn", "cn=caveau")
+    page.click("Save")
+    page.wait_for_text("connecting to the directory failed")
+    accessible()
+    page.click("Dismiss")

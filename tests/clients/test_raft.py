@@ -53,6 +53,7 @@ class Nodes:
         argv = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
         address = (at or self.first).address
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_"))}
+        inherited["CAVEAU_TRY_SETTINGS"] = "loopback"
         environment = {f"{p}_{k}": v for p in ("BAO", "VAULT") for k, v in (("ADDR", address), ("TOKEN", self.token))}
         result = subprocess.run(
             [*argv, *command.split(), *arguments], env=inherited | environment, capture_output=True, text=True

@@ -142,6 +142,7 @@ class Shell:
 
     def __enter__(self) -> Self:
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_", "PYTHON"))}
+        inherited["CAVEAU_TRY_SETTINGS"] = "loopback"
         path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
         home = self.directory / "home"  # HOME differs from the working directory, as it does for readers.
         home.mkdir()

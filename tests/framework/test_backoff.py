@@ -23,3 +23,8 @@ def test_retry_after_only_extends_the_delay_and_to_at_most_a_day(header, seconds
 
 def test_retry_after_can_be_a_date():
     assert 3000 < Backoff(1, 5).delay(1, formatdate(system_time() + 3600, usegmt=True)) <= 3600
+
+
+@pytest.mark.parametrize(("failing", "longest"), [(-5, 60), (60, 120), (180, 240), (10**6, 600)])
+def test_the_delay_can_grow_with_the_duration_of_a_failure(failing, longest):
+    assert 0.6 * longest <= Backoff(60, 600).delay_after(failing) <= longest

@@ -35,7 +35,7 @@ class ServerProcess:
         self.out_file, self.log_file = home / "out", home / "log"
         excluded_prefixes = ("BAO_", "VAULT_", "CAVEAU_")
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(excluded_prefixes)}
-        environment = inherited | {"HOME": str(home)} | (environ or {})
+        environment = inherited | {"HOME": str(home), "CAVEAU_TRY_SETTINGS": "loopback"} | (environ or {})
         self.out_file.write_bytes(b"")
         self.log_file.write_bytes(b"")
         self.process: subprocess.Popen[bytes] | Forked

@@ -73,6 +73,12 @@ class Change:
 
 # The changes that docs/upgrading.md lists for the releases after 0.2.0, by their bold titles.
 LISTED = {
+    # 0.4.0: declarative configuration
+    "YAML values such as `1.10` and `48151e62` are strings": Change(
+        "test_command_line",
+        "test_apply_keeps_a_password_that_looks_like_a_number",
+        "test_apply_keeps_numbers",
+    ),
     # 0.4.0: revocation
     "Revoking all sessions of a user also revokes their batch tokens": Change(
         "test_revocation",

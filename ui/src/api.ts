@@ -249,9 +249,17 @@ export async function downloadFile(path: string): Promise<File> {
 export const uploadFile = async (path: string, content: Blob): Promise<void> =>
   void (await send("POST", path, content));
 
+export const WARNINGS_EVENT = "caveau-warnings";
+
+/** POST a change, and have `ServerWarnings` show the response's warnings. */
+export async function save<T = Data>(path: string, body: Data): Promise<ApiResponse<T>> {
+  const response = await apiRequest<T>("POST", path, body);
+  globalThis.dispatchEvent?.(new CustomEvent(WARNINGS_EVENT, { detail: { [path]: response.warnings } }));
+  return response;
+}
+
 export const get = async <T = Data>(path: string): Promise<T> => (await apiRequest<T>("GET", path)).data;
-export const post = async <T = Data>(path: string, body: Data = {}): Promise<T> =>
-  (await apiRequest<T>("POST", path, body)).data;
+export const post = async <T = Data>(path: string, body: Data = {}): Promise<T> => (await save<T>(path, body)).data;
 export const remove = async (path: string): Promise<void> => void (await apiRequest("DELETE", path));
 
 /** Check whether `error` is an ApiError with one of these HTTP statuses. */

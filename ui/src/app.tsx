@@ -6,6 +6,7 @@ import { RequiredPasswordChange } from "./account/required-password-change";
 import { get } from "./api";
 import { QueryError } from "./components/query-result";
 import { useQuery } from "./components/use-query";
+import { ServerWarnings } from "./components/server-warnings";
 import { Toast } from "./components/toast";
 import { InitializePage } from "./dashboard/initialize";
 import type { SealStatus } from "./dashboard/seal-status";
@@ -101,6 +102,7 @@ export function App(): JSX.Element {
         <div class="app" ref={appRef} key={userKey} hidden={!loggedIn}>
           <Menu page={page} />
           <main id="content" tabIndex={-1}>
+            <ServerWarnings />
             <Page page={page} path={path} />
           </main>
           <Toast />

@@ -2,20 +2,22 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Any
 
 from ....framework.errors import InvalidRequest
 from ....framework.formats.cidr import check_cidrs
-from ....framework.messages import Request
+from ....framework.messages import Request, Response, Trial
 from ....framework.params import Field, NoParams, Params
 from ....framework.records import dataclass
 from ....framework.routes import read, update
 from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import later_field
-from ....framework.wire import LIMITS, SECONDS
+from ....framework.trials import is_loopback
+from ....framework.wire import LIMITS, PASTED, SECONDS
 from ..issuance import IssuanceBase
-from .network import parse_resolver
+from .network import parse_resolver, probe_resolver
 
 CONFIG = "config/acme"
 ANY = "*"
@@ -41,7 +43,10 @@ class AcmeSettings(Settings):
     )] = _VERBATIM  # fmt: skip
     dns_resolver: Annotated[
         str,
-        Field("DNS server for validation, such as 192.0.2.53:53. If empty, /etc/hosts and the system's DNS servers."),
+        Field(
+            "DNS server for validation, such as 192.0.2.53:53. If empty, /etc/hosts and the system's DNS servers.",
+            PASTED,
+        ),
     ] = ""
     eab_policy: Annotated[str, Field(
         "Whether accounts need an external account binding: not-required, new-account-required, or always-required, "
@@ -91,7 +96,7 @@ class ConfigRoutes(IssuanceBase):
         return (await self.acme_settings(req.storage)).wire()
 
     @update("config/acme")
-    async def write_acme(self, req: Request, p: SettingsParams) -> dict[str, Any]:
+    async def write_acme(self, req: Request, p: SettingsParams) -> Response:
         """Update the ACME settings. Omitted settings keep their values."""
         settings = (await self.acme_settings(req.storage)).changed(p)
         if settings.enabled or set(p.given) != {
@@ -99,7 +104,16 @@ class ConfigRoutes(IssuanceBase):
         }:  # ACME can be disabled even if a role or issuer was deleted.
             await self._validate_settings(req.storage, settings)
         req.storage.put(CONFIG, settings.dump())
-        return settings.wire()
+        warnings = []
+        if settings.enabled:
+            if not await self.has_issuer(req.storage, "default"):
+                warnings.append("This mount has no default issuer for ACME orders: generate or import a CA.")
+            path = (await self.cluster(req.storage)).path
+            if not path.lower().startswith("https://") and not is_loopback(path):
+                warnings.append("path in config/cluster does not start with https://, which most ACME clients require.")
+            if (resolver := settings.dns_resolver) and p.given & {"enabled", "dns_resolver"}:
+                req.try_setting(Trial("the test of dns_resolver", partial(probe_resolver, resolver), (resolver,)))
+        return Response(settings.wire(), warnings=warnings)
 
     async def _validate_settings(self, storage: ReadView, settings: AcmeSettings) -> None:
         """Raise InvalidRequest for settings that cannot work."""

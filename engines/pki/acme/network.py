@@ -10,7 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....framework.errors import InvalidRequest
+from ....framework.errors import InvalidRequest, Unavailable
 from ....framework.formats.cidr import address_in
 from ....framework.wire import is_port
 from .problems import ConnectionFailed, DnsFailed
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 _DNS_TIMEOUT_SECONDS = 8.0  # for one query, with all its retries
+_PROBE_TIMEOUT_SECONDS = 3.0
 _HOSTS = Path("/etc/hosts")
 _NAT64_PREFIX = ipaddress.ip_network("64:ff9b::/96")  # IPv4 behind a NAT64 (RFC 6052)
 _PRIVATE = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "fd00::/8")
@@ -91,6 +92,18 @@ class Network:
             and (not self._only or any(address_in(form, self._only) for form in _address_forms(address)))
             and (address_in(address, self._allowed) or _is_allowed_by_default(address))
         ]
+
+
+async def probe_resolver(server: str) -> None:
+    """Raise Unavailable unless a DNS server responds. An error counts too, because it may serve only its own zones."""
+    from dns import asyncquery, message
+    from dns.exception import DNSException
+
+    address, port = parse_resolver(server)
+    try:
+        await asyncquery.udp(message.make_query("localhost.", "A"), address, _PROBE_TIMEOUT_SECONDS, port)
+    except (DNSException, OSError):
+        raise Unavailable(f"no DNS server responds at {server}") from None
 
 
 def _create_resolver(server: str) -> Resolver:

@@ -8,7 +8,7 @@ from dataclasses import field
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, Protocol, TypeVar
 
 from ....framework import Request, Response, View
-from ....framework.messages import Handler
+from ....framework.messages import Handler, Trial
 from ....framework.records import dataclass
 from ....storage.transaction import on_commit
 from ...mounts.mounts import Mount
@@ -87,6 +87,7 @@ class Outcome:
     uses_reserve: bool = False  # whether it exceeds a rate limit, and was admitted because it may remove access
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
     result: tuple[Any] | None = None  # cached result of ``Request.once``
+    trials: tuple[Trial, ...] = ()  # to run after the commit
     subrequest_count: int = 0  # number of subrequests made so far
 
 
@@ -203,6 +204,9 @@ class CoreRequest(Request, Generic[_Scope_co]):
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` when the request is committed, if it writes."""
         on_commit(self.root, callback)
+
+    def try_setting(self, trial: Trial) -> None:
+        self.logical_request.outcome.trials += (trial,)
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run ``work`` only once for this request, and reuse its result if the transaction is retried."""

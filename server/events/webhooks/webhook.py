@@ -17,7 +17,7 @@ from ....framework.records import dataclass
 from ....framework.settings import Settings
 from ....framework.stored_record import later_field
 from ....framework.toolkit.stored_config import check_url
-from ....framework.wire import LINE
+from ....framework.wire import PASTED
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...access.tokens.entry import CREATOR, TokenEntry
 from ..subscription import EventSelector
@@ -40,7 +40,7 @@ class Webhook(Settings):
     has the generation of each of the ``entities`` at the time when the owner was set.
     """
 
-    url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", LINE)] = ""
+    url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", PASTED)] = ""
     event_types: Annotated[
         tuple[str, ...], Field("Event types to deliver, such as kv-v2/*. Supports the * wildcard.")
     ] = ()
@@ -56,7 +56,7 @@ class Webhook(Settings):
         Field(
             "Signing key: whsec_ followed by 24 to 64 random bytes in base64. Defaults to a new key, "
             "which is shown only once.",
-            LINE,
+            PASTED,
             sensitive=True,
         ),
     ] = field(default="", repr=False)

@@ -13,7 +13,7 @@ from ....framework.records import dataclass
 from ....framework.settings import Settings as StoredSettings
 from ....framework.stored_record import StoredRecord, from_stored, later_field, to_stored, tuples
 from ....framework.totp import ALGORITHMS, DIGITS, LARGEST_BARCODE, LARGEST_KEY, Totp
-from ....framework.wire import SECONDS
+from ....framework.wire import PASTED, SECONDS
 
 _UserName = Annotated[str, Field(
     "Template for the external username, such as {{identity.entity.name}}@example.com. Defaults to the "
@@ -64,9 +64,9 @@ class TotpSettings(StoredSettings):
 class DuoSettings(StoredSettings):
     kind: ClassVar[str] = "duo"
 
-    secret_key: Annotated[str, Field("Secret key.", sensitive=True)] = field(default="", repr=False)
-    integration_key: Annotated[str, Field("Integration key.")] = ""
-    api_hostname: Annotated[str, Field("Host of the API.")] = ""
+    secret_key: Annotated[str, Field("Secret key.", PASTED, sensitive=True)] = field(default="", repr=False)
+    integration_key: Annotated[str, Field("Integration key.", PASTED)] = ""
+    api_hostname: Annotated[str, Field("Host of the API.", PASTED)] = ""
     push_info: Annotated[
         str, Field("Additional data to show in the push notification, as URL-encoded key-value pairs.")
     ] = ""
@@ -87,10 +87,10 @@ class OktaSettings(StoredSettings):
     kind: ClassVar[str] = "okta"
     use_passcode: ClassVar[bool] = False
 
-    org_name: Annotated[str, Field("Name of the organisation: the first part of its host name.")] = ""
-    api_token: Annotated[str, Field("API token.", sensitive=True)] = field(default="", repr=False)
+    org_name: Annotated[str, Field("Name of the organisation: the first part of its host name.", PASTED)] = ""
+    api_token: Annotated[str, Field("API token.", PASTED, sensitive=True)] = field(default="", repr=False)
     base_url: Annotated[
-        str, Field("The rest of the host name: okta.com, oktapreview.com or okta-emea.com. Default: okta.com.")
+        str, Field("The rest of the host name: okta.com, oktapreview.com or okta-emea.com. Default: okta.com.", PASTED)
     ] = ""
     production: bool | None = None
     primary_email: Annotated[bool, Field("Whether user names are primary e-mail addresses.")] = False

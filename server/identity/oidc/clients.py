@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
-from ....framework import NoParams, View, delete, list_, read, update
+from ....framework import NoParams, Response, View, delete, list_, read, update
 from ....framework.errors import InvalidRequest, PermissionDenied, existing
+from ....framework.formats.redirect_uris import redirect_mistake
 from ....framework.storage import ReadView
 from ...access.requests.subrequests import Subrequests
 from ...access.tokens.tokens import random_id
 from .base import Name, requested_changes
 from .keys import KeyRoutes
-from .records import Client
+from .records import ANY, Client
 from .request import OidcRequest
 
 _CLIENT_ID_PREFIX = "oidc/client-id/"
@@ -21,6 +23,7 @@ _ID_LENGTH, _SECRET_LENGTH = 32, 64
 _CLIENT_ID_PATTERN = re.compile(r"[A-Za-z0-9][\w.-]{0,127}", re.ASCII)
 _UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _MAX_REUSE_INTERVAL_SECONDS = 60
+_MAX_WARNINGS = 10
 SECRET_PREFIX = "hvo_secret_"
 CONFIDENTIAL, PUBLIC = "confidential", "public"
 
@@ -37,7 +40,7 @@ class ClientRoutes(KeyRoutes):
         return client.wire() | secret
 
     @update("oidc/client/{name}", exists="oidc_exists")
-    async def write_oidc_client(self, req: OidcRequest, p: ClientParams) -> None:
+    async def write_oidc_client(self, req: OidcRequest, p: ClientParams) -> Response | None:
         """Create or update a client. Its ID and its generated secret never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
         updates = requested_changes(p)
@@ -74,6 +77,10 @@ class ClientRoutes(KeyRoutes):
             self.add_client(req.storage, p.name, client)
         else:
             self.oidc.clients.put(req.storage, p.name, client)
+        warnings = list(_client_warnings(client))
+        if client.redirect_uris and not {ANY, client.client_id} & set(key.allowed_client_ids):
+            warnings.append(f'Logins will fail until the client ID is in allowed_client_ids of the key "{client.key}".')
+        return Response(warnings=warnings[:_MAX_WARNINGS]) if warnings else None
 
     async def _check_chosen_id(self, req: OidcRequest, client_id: str) -> None:
         """Raise InvalidRequest or PermissionDenied unless the caller may give a new client this ID."""
@@ -129,3 +136,17 @@ class ClientRoutes(KeyRoutes):
         """Return the name of the client with this client ID, or ""."""
         name = await view.get(_CLIENT_ID_PREFIX + client_id) if _CLIENT_ID_PATTERN.fullmatch(client_id) else None
         return (name or b"").decode()
+
+
+def _client_warnings(client: Client) -> Iterator[str]:
+    """Yield the reasons why logins to this client are likely to fail."""
+    if client.authorization_code and client.redirect_uris and not client.assignments:
+        yield "No user can log in, because assignments is empty. To allow all users, set assignments=allow_all."
+    if client.assignments and not client.redirect_uris and not client.client_credentials:
+        yield "No user can log in, because redirect_uris is empty."
+    if any("#" in uri for uri in client.redirect_uris):
+        yield "redirect_uris: OAuth does not allow a fragment (#) in a redirect URI."
+    for name in ("redirect_uris", "post_logout_redirect_uris"):
+        for uri in getattr(client, name):
+            if mistake := redirect_mistake(uri):
+                yield f"{name}: {uri[:200]!r} {mistake}."

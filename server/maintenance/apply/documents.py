@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 import yaml
@@ -14,6 +14,7 @@ from ...config.values import to_plain
 from .entry import ConfigFilesError
 
 _YAML_LINE_WIDTH = 110
+_SCIENTIFIC_NOTATION = re.compile(r"-?[1-9]([eE]-?[0-9]|(\.[0-9]+)?[eE][-+][0-9]{1,3}|\.[0-9]+[eE][0-9])")
 
 
 class DocumentItem(NamedTuple):
@@ -25,13 +26,27 @@ class DocumentItem(NamedTuple):
     labels: tuple[str, ...] = ()
 
 
+def _is_plain_number(text: str) -> bool:
+    """Return whether a literal reads the same after its conversion to a number, or is clearly one, such as 1e6."""
+    try:
+        number = json.loads(text)
+    except ValueError:
+        return False
+    return (repr(number) == text and -(1 << 63) <= number < 1 << 64) or bool(_SCIENTIFIC_NOTATION.fullmatch(text))
+
+
 class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # it is missing in some builds
     """A YAML loader that resolves only JSON's scalars: numbers, true, false and null. Other scalars stay strings.
 
-    YAML 1.1 would also convert the password ``0123`` to 83, ``12:30`` to 750, and ``no`` to false.
+    YAML 1.1 would also convert the password ``0123`` to 83, ``12:30`` to 750, and ``no`` to false. For the same
+    reason, ``48151e62`` and ``2412.1980`` stay strings.
     """
 
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  # declared so in the base class
+
+    def resolve(self, kind: type[yaml.Node], value: str, implicit: Any) -> str:
+        tag: str = super().resolve(kind, value, implicit)
+        return "tag:yaml.org,2002:str" if tag.endswith((":int", ":float")) and not _is_plain_number(value) else tag
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
         """Construct a mapping with string keys. Duplicate keys are rejected, unless they come from a merge (``<<``)."""
@@ -92,17 +107,27 @@ def as_yaml(objects: Mapping[str, Any]) -> str:
     return text
 
 
-def parse(name: str, text: str) -> Iterator[DocumentItem]:
+def parse(name: str, text: str, warn: Callable[[str], None] = lambda warning: None) -> Iterator[DocumentItem]:
     """Yield the top-level items of a document, whose format is detected from its file ``name`` and its content.
 
     Raises ConfigFilesError if the document is invalid.
     """
+
+    def check_number(literal: str, line: int = 0) -> None:
+        if not _is_plain_number(literal):  # the warning omits it, because it may be a password
+            location = f"{name}:{line}" if line else name
+            warn(f"{location}: a number is not stored as it is written; if it is a password or other text, quote it")
+
+    def parse_float(literal: str) -> float:
+        check_number(literal)
+        return float(literal)
+
     try:
         if name.lower().endswith(".hcl"):
-            for item in hcl.parse(text).items:
+            for item in hcl.parse(text, check_number).items:
                 yield DocumentItem(item.key, to_plain(item.value), item.line, item.labels)
         elif hcl.is_json(text):
-            for key, value in json.loads(text).items():
+            for key, value in json.loads(text, parse_float=parse_float).items():
                 yield DocumentItem(key, value, 1)
         else:
             yield from _parse_yaml(text)

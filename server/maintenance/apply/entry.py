@@ -33,4 +33,4 @@ class DeclaredConfig:
     owned: tuple[str, ...] = ()  # path prefixes below which undeclared objects are deleted
     tests: tuple[Entry, ...] = ()  # permission tests: see `permissions`
     external_links: tuple[str, ...] = ()  # symlinks out of the directory; not followed, so objects may be missing
-    warnings: tuple[str, ...] = ()  # about files that were not read
+    warnings: tuple[str, ...] = ()  # about files that were not read, and numbers that may be meant as text

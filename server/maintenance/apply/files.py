@@ -60,6 +60,7 @@ class _Reader:
         self._failed: dict[Path, ConfigFilesError] = {}
         self._wrong_case: list[Path] = []
         self.external_links: list[str] = []
+        self._warnings: list[str] = []
 
     def read_all(self) -> None:
         """Parse all files. Raises ConfigFilesError if a directory cannot be read."""
@@ -88,7 +89,7 @@ class _Reader:
         """Return the top-level items of a file, decrypted if necessary. Raises ConfigFilesError or OutsideTree."""
         name = self._display_name(path)
         text = self._read_text(path, name, anywhere=self._anywhere)
-        items = list(parse(name, text))
+        items = list(parse(name, text, self._warnings.append))
         return list(decrypt_file(name, text)) if is_encrypted(items) else items
 
     def build_config(self, overrides: Mapping[str, Any]) -> DeclaredConfig:
@@ -104,7 +105,7 @@ class _Reader:
         for path, error in self._failed.items():
             if path not in included:
                 raise error
-        warnings = self._check_skipped_files(included)
+        warnings = (*self._check_skipped_files(included), *dict.fromkeys(self._warnings))
         parts = [
             (path, part) for path, file_parts in self._parts.items() if path not in included for part in file_parts
         ]

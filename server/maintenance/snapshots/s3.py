@@ -23,6 +23,7 @@ from ....framework.clients.retries import AwsRetries
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.records import dataclass
+from ....framework.wire import strip_pasted
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse
@@ -35,6 +36,7 @@ _MAX_RESPONSE_BYTES = 4 << 20  # a listing has up to a thousand names
 _BUCKET_NAME = re.compile(r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
 _REGION = re.compile(r"[a-z0-9-]{1,64}")
 _HOST = re.compile(r"(\[[0-9a-f:.]+\]|[A-Za-z0-9.-]+)(:[0-9]{1,5})?")
+_IP_HOST = re.compile(r"(\[.*\]|[0-9.]+)(:[0-9]+)?")
 _NO_CREDENTIALS = "aws_access_key_id and aws_secret_access_key are required, here or in the environment"
 
 
@@ -157,7 +159,8 @@ class Bucket:
                         raise error_class(f"s3://{self.name}/{key}: {_error_message(response.status, text)}")
                 await asyncio.sleep(delay)
         except TransportError as error:
-            raise StoreError(f"s3://{self.name}/{key}: {error}") from None
+            hint = "" if self.path_style else "; services such as MinIO need aws_s3_force_path_style=true"
+            raise StoreError(f"s3://{self.name}/{key}: {error} (at {host}{hint})") from None
         finally:
             await http.close()
 
@@ -181,8 +184,8 @@ def bucket_from_options(options: Mapping[str, Any]) -> Bucket:
             "aws_access_key_id, aws_session_token and aws_s3_kms_key are sent in headers: use printable ASCII"
         )
     tls = scheme != "http" and not options["aws_s3_disable_tls"]
-    # wildcard certificates only cover one label
-    path_style = options["aws_s3_force_path_style"] or (tls and "." in name)
+    # wildcard certificates only cover one label, and an IP address has no subdomains
+    path_style = options["aws_s3_force_path_style"] or (tls and "." in name) or bool(_IP_HOST.fullmatch(host))
     prefix = options["path_prefix"].strip("/")
     return Bucket(name, f"{prefix}/" if prefix else "", region, credentials, host, path_style, tls, encryption)
 
@@ -193,7 +196,8 @@ def _static_credentials(options: Mapping[str, Any]) -> Credentials | None:
     Raises InvalidRequest if they are incomplete, or if there is no role either.
     """
     key, secret, session = (
-        options[f"aws_{field}"] or os.environ.get(f"AWS_{field.upper()}", "")
+        # Stored schedules and the environment can have a key with the line ending of its file.
+        strip_pasted(options[f"aws_{field}"] or os.environ.get(f"AWS_{field.upper()}", ""))
         for field in ("access_key_id", "secret_access_key", "session_token")
     )
     if key and secret:

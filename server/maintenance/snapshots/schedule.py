@@ -17,7 +17,7 @@ from typing import Any
 
 from ....framework.backoff import Backoff
 from ....framework.concurrency import tasks
-from ....framework.errors import CaveauError, InvalidRequest, existing
+from ....framework.errors import CaveauError, InvalidRequest, StoreError, existing
 from ....framework.metrics import Metrics, Value, value
 from ....framework.problems import Job
 from ....framework.records import dataclass
@@ -100,6 +100,7 @@ class Schedules:
         self.statuses: dict[str, Status] = {}
         self.in_progress: dict[str, tuple[float, str]] = {}  # start time and destination
         self._changed = asyncio.Event()
+        self._round_finished = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
     async def load(self, store: Store) -> None:
@@ -176,11 +177,22 @@ class Schedules:
         while True:
             self._changed.clear()
             await self.take_due_snapshots()
+            self._round_finished.set()
             timeout = None
             if self.all:
                 due = min(status.due for status in self.statuses.values())
                 timeout = min(max(due - self._clock.time(), 0.0), _MAX_SLEEP_SECONDS)
             await tasks.wait_at_most(timeout, self._changed)
+
+    async def wait_for_snapshot(self, name: str, status: Status) -> None:
+        """Wait for the snapshot that is due according to ``status``. Raises StoreError if it reports a problem."""
+        while self.statuses.get(name) is status:
+            if self._task is None or self._task.done():
+                return
+            self._round_finished.clear()
+            await self._round_finished.wait()
+        if error := self.statuses.get(name, Status()).error:
+            raise StoreError(error)
 
     async def take_due_snapshots(self) -> None:
         """Take all snapshots that are due, one after the other."""

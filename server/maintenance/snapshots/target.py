@@ -7,7 +7,6 @@ import contextlib
 import os
 import re
 import shutil
-import tempfile
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
@@ -68,15 +67,6 @@ class LocalDirectory:
             await asyncio.to_thread(self._put, name, file)
         except OSError as error:
             raise StoreError(f"{self.url(name)}: {describe_os_error(error)}") from error
-
-    def write_error(self) -> str:
-        """Create the directory, and return why no file can be written in it, or an empty string if one can."""
-        try:
-            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            with tempfile.TemporaryFile(dir=self.path):
-                return ""
-        except OSError as error:
-            return f"{self.path}: {describe_os_error(error)}"
 
     def _put(self, name: str, file: Path) -> None:
         """Copy ``file`` into the directory atomically and durably. Raises StoreError if it would exceed the size

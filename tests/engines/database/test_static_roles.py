@@ -104,7 +104,7 @@ async def test_retries_reuse_the_same_new_password(databases, app, monkeypatch):
         patch.setattr(PostgreSql, "set_credential", lose_response)
         for _ in range(5):
             await databases.server.reap()
-            databases.server.clock.advance(61)
+            databases.server.clock.advance(600)
     assert len(tried) > 5
     assert len(set(tried)) == 1
     await databases.server.reap()

@@ -161,11 +161,6 @@ def test_invalid_values_are_reported_with_their_location(text, message):
             'f:3: unknown directive "tls_require_client_cert" in listener "tcp"; '
             'did you mean "tls_require_and_verify_client_cert"?',
         ),
-        (
-            'listener "tcp" {\n telemetry {\n unauthenticated_metric_access = true\n}\n}',
-            'f:3: unknown directive "telemetry.unauthenticated_metric_access" in listener "tcp"; '
-            'did you mean "telemetry.unauthenticated_metrics_access"?',
-        ),
         ('audit "file" "a" {\n option { x = 1 }\n}', 'in audit; did you mean "options"?'),
     ],
 )

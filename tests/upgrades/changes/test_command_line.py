@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 from caveau.tests.peers import clean_environment
-from caveau.tests.released import V0_2
+from caveau.tests.released import V0_2, V0_3
 from pysequoia import Tsk
 
 from .comparison import compared_with
@@ -127,3 +127,22 @@ def test_an_empty_github_mapping_is_read_back(release, api):
 @compared_with(V0_2)
 def test_a_github_mapping_without_a_value_has_none(release, api):
     assert write_and_read_mapping(api, {}) == {"key": "dev"}
+
+
+def applied_value(api, run, tmp_path, text):
+    (tmp_path / "home.yaml").write_text(f"secret/router:\n  value: {text}\n")
+    (tmp_path / ".vault-token").write_text(api.server.token)
+    assert run("apply", "home.yaml").returncode == 0
+    return api.read("secret/data/router")["data"]["value"]
+
+
+@compared_with(V0_3)
+def test_apply_keeps_a_password_that_looks_like_a_number(release, api, run, tmp_path):
+    value = applied_value(api, run, tmp_path, "48151e62")
+    with release.fixed():
+        assert value == "48151e62"
+
+
+@compared_with(V0_3)
+def test_apply_keeps_numbers(api, run, tmp_path):
+    assert applied_value(api, run, tmp_path, "[8080, 0.5, 2.0, 1e6]") == [8080, 0.5, 2.0, 1e6]

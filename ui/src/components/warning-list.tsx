@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 
-/** Shows the server's warnings about a change that has not been made yet. Screen readers announce new ones. */
+/** Shows the server's warnings about a change. Screen readers announce new ones. */
 export function WarningList({ warnings }: { warnings: string[] }): JSX.Element {
   return (
     <div aria-live="polite">

@@ -1,7 +1,7 @@
 import { Pencil, Plus, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest, type ApiResponse, type Data, encodePath, get, listKeys, remove } from "../api";
+import { save, type ApiResponse, type Data, encodePath, get, listKeys, remove } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { ConfirmButton } from "../components/confirm-button";
 import { DialogButton } from "../components/dialog-button";
@@ -136,7 +136,7 @@ export function ConfigEditor({ config, pathFor, name, onClose, onSaved }: Config
     return { ...(result.connection_details as Data | undefined), ...result }; // the database engine nests these
   }, []);
   const send = async (data: Data): Promise<void> => {
-    const result = await apiRequest("POST", encodePath(pathFor(name ?? newName.trim())), data);
+    const result = await save(encodePath(pathFor(name ?? newName.trim())), data);
     onSaved?.();
     if (Object.keys(result.data).length) return setResponse(result);
     showToast(`${name || newName.trim() || config.label} saved.`);

@@ -27,13 +27,17 @@ PATH = "sys/storage/raft/snapshot-auto"
 
 
 @pytest.fixture
-async def server(tmp_path: Path) -> AsyncIterator[Server]:
+async def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Server]:
+    monkeypatch.setattr("caveau.framework.trials._TIMEOUT_SECONDS", 60)  # The machine may be busy.
     async with on_disk("sqlite", tmp_path / "data") as server:
         yield server
 
 
 async def configure(server: Server, name: str = "daily", **fields: Any) -> None:
-    await server.call("update", f"{PATH}/config/{name}", fields)
+    """Save a schedule without waiting for its first snapshot."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("CAVEAU_TRY_SETTINGS", "none")
+        await server.call("update", f"{PATH}/config/{name}", fields)
 
 
 def local(directory: Path, **fields: Any) -> dict[str, Any]:
@@ -119,9 +123,9 @@ async def test_an_unwritable_directory_causes_a_warning(server: Server, tmp_path
     await asyncio.to_thread((tmp_path / "file").write_text, "")
     response = await server.call("update", f"{PATH}/config/usb", local(tmp_path / "file" / "out"))
     assert response is not None
-    assert response.warnings == [
-        f"Snapshots cannot currently be stored at this destination: {tmp_path}/file/out: Not a directory."
-    ]
+    (warning,) = response.warnings
+    assert warning.startswith(f"The settings were saved, but the first snapshot failed: {tmp_path}/file/out/")
+    assert warning.endswith("Not a directory.")
 
 
 async def test_a_store_that_was_migrated_from_postgresql_can_be_saved(server: Server, tmp_path: Path) -> None:
@@ -477,3 +481,19 @@ async def test_the_server_can_be_sealed_while_a_snapshot_is_being_read(server: S
         go_on.set()
     assert server.core.sealed
     assert await asyncio.to_thread(closed.wait, 30)
+
+
+@pytest.mark.parametrize(("fields", "warning"), [
+    ({"aws_secret_access_key": f"{SECRET}\r\n", "aws_access_key_id": f" {KEY_ID}\n"}, ""),
+    ({"aws_s3_force_path_style": False}, ""),
+    ({"aws_secret_access_key": "wrong"}, "SignatureDoesNotMatch"),
+    ({"aws_s3_bucket": "typo"}, "NoSuchBucket"),
+    ({"aws_s3_disable_tls": False}, "must start with http://"),
+])  # fmt: skip
+async def test_a_bucket_works_when_it_is_saved_or_the_response_says_why(
+    server: Server, fields: dict[str, Any], warning: str
+) -> None:
+    async with serving_bucket() as bucket:
+        response = await server.call("update", f"{PATH}/config/daily", in_bucket(bucket, **fields))
+    assert warning in "".join(response.warnings)
+    assert (len(bucket.objects), len(response.warnings)) == ((0, 1) if warning else (1, 0))

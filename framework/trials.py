@@ -1,0 +1,50 @@
+"""Tries a setting when it is saved, so that a mistake becomes a warning instead of a later failure in the background.
+
+A handler passes a ``Trial`` to ``Request.try_setting``. It runs after the commit, so it neither holds a transaction
+open nor makes the request fail.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from ipaddress import ip_address
+from urllib.parse import urlsplit
+
+from .errors import CaveauError
+from .messages import Trial
+
+_log = logging.getLogger(__name__)
+
+_TIMEOUT_SECONDS = 5.0
+_MAX_REASON_LENGTH = 1000
+
+
+async def run_trial(trial: Trial) -> list[str]:
+    """Run the test unless ``CAVEAU_TRY_SETTINGS`` excludes it, and return a warning if it does not succeed."""
+    import asyncio  # the CLI imports the framework without it
+
+    scope = os.environ.get("CAVEAU_TRY_SETTINGS")
+    if scope == "none" or (scope == "loopback" and not all(map(is_loopback, trial.addresses))):
+        return []
+    try:
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
+            await trial.attempt()
+        return []
+    except TimeoutError:
+        result = f"has not finished within {_TIMEOUT_SECONDS:g} seconds"
+    except CaveauError as error:
+        result = f"failed: {str(error)[:_MAX_REASON_LENGTH].rstrip('.')}"
+    except Exception as error:  # the settings are committed, so the request must not report a failure
+        _log.exception("unexpected error in %s", trial.subject)
+        result = f"failed: {type(error).__name__}"
+    return [f"The settings were saved, but {trial.subject} {result}."]
+
+
+def is_loopback(address: str) -> bool:
+    """Return whether a URL or HOST:PORT names this machine, without a DNS lookup."""
+    try:
+        host = urlsplit(address if "://" in address else f"//{address}").hostname or ""
+        return host == "localhost" or ip_address(host).is_loopback
+    except ValueError:
+        return False
