@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 _MAX_WEBHOOKS: Final = 100  # per namespace
 _ID_LENGTH: Final = 12
-EVENT_PREFIXES: Final = (
+_EVENT_PREFIXES: Final = (
     "kv-v1/", "kv-v2/", "database/", "ldap/", "aws/", "azure/", "gcp/", "kubernetes/", "rabbitmq/", "consul/", "nomad/",
     "lease/", "applied/", "storage/", "anomaly/",
 )  # fmt: skip
@@ -150,7 +150,7 @@ class WebhookRoutes(SystemRoutes):
 def _has_builtin_prefix(pattern: str) -> bool:
     """Return whether an event type pattern can match built-in events. A mount's path, as in secret/*, does not."""
     start, wildcard, _ = pattern.partition("*")
-    return any(start.startswith(prefix) or (wildcard and prefix.startswith(start)) for prefix in EVENT_PREFIXES)
+    return any(start.startswith(prefix) or (wildcard and prefix.startswith(start)) for prefix in _EVENT_PREFIXES)
 
 
 def _require_sudo(req: CoreRequest[OwnerScope]) -> None:

@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import Unavailable
+from caveau.framework.problems import Problems
 from caveau.server.cluster import joining
 from caveau.server.cluster.certificates import CA_KEY
 from caveau.server.cluster.joining import Joiner
@@ -212,7 +213,7 @@ async def test_joining_node_unseals_once_its_data_has_arrived(monkeypatch):
         if len(attempts) == 1:
             raise Unavailable("the data of the cluster is not here yet")
 
-    seal = SimpleNamespace(pending_join=None)
+    seal = SimpleNamespace(pending_join=None, problems=Problems())
     node = Joiner(SimpleNamespace(state_changed=moved, store=SimpleNamespace(get=get)), seal)
     node.unseal_when_replicated(unseal)
     await eventually(lambda: len(attempts) == 2)
