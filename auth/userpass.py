@@ -103,7 +103,7 @@ class User(StoredRole):
 class Userpass(Engine):
     """Log in with a username and a password."""
 
-    repair_rules = RepairRules(grants=("user/", "uid/"))
+    repair_rules = RepairRules(grants=("uid/",))  # a lost user stays damaged, so that an operator can restore them
     _user_cache = Memo(lambda key, raw: User.load(raw), 1000)
 
     @list_("users")

@@ -47,6 +47,15 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "storage_writes_failing",
         "storage.writes_failing",
     ),
+    "storage_replaced": ProblemKind(
+        "The disk is failing",
+        "Replace the disk. Then delete that directory, and run `caveau operator verify`.",
+    ),
+    "storage_no_copy": ProblemKind(
+        "This node has no copy from which to heal itself",
+        "Schedule local snapshots, or save the schedule again to take one now. If this recurs, free some disk space "
+        "or take snapshots more often.",
+    ),
     "storage_scrub": ProblemKind(
         "The storage could not be verified", "Fix the cause, and then run `caveau operator verify`."
     ),

@@ -29,23 +29,20 @@ class Fate(StrEnum):
     """What has become of a lost entry. The values are the headings of the report."""
 
     REPAIRED = "Repaired without loss"
-    OBSOLETE = "Removed, because nothing uses them any more"
-    OLDER = "Recovered from an earlier write, and possibly out of date"
-    AMBIGUOUS = "Found in more than one version, and possibly out of date"
-    FROM_SNAPSHOT = "Restored from the snapshot, and possibly out of date"
-    REQUESTED = "Restored to an older version, as you requested"
+    OLDER = "Restored to an earlier version, and possibly out of date"
     REBUILT = "Rebuilt from related entries: check the settings and deleted versions, or repeat the revocation"
     DETACHED = 'Mounts whose data is kept until you run "caveau write sys/deletions/UUID/restore path=PATH type=TYPE"'
-    RESET = "Lost, and deleted, because the server would not unseal otherwise"
-    DENIED = "Lost, and denying access until you write them again or delete them"
-    WITHHELD = "Lost, and not restored, because they may have been revoked or deleted on purpose"
-    REVOKED = "Lost, and revoked with their child tokens"
-    NEW_GENERATION = "Possibly lost, and replaced, which revokes all batch tokens"
-    REVOCATION_RESTARTED = "Lost, and replaced, so that an unfinished revocation of tokens continues"
+    REVOKED = "Lost, which revokes all batch tokens, child tokens or sessions that depend on them"
+    DISCARDED = "Lost, and deleted"
+    LOST = "Lost, and failing requests until you write them again or delete them"
     FROM_RECOVERY_SHARES = "Lost, and recreated from the recovery keys that you provided, which could not be verified"
     NEEDS_RECOVERY_SHARES = "Lost until you run this command with -config, and with your recovery keys in -keys-file"
-    DISCARDED = "Deleted, as you requested"
-    LOST = "Lost, and unreadable until you write them again or delete them"
+    # Other names, which plugins may use
+    OBSOLETE = REPAIRED
+    AMBIGUOUS = FROM_SNAPSHOT = REQUESTED = OLDER
+    NEW_GENERATION = REVOCATION_RESTARTED = REVOKED
+    RESET = WITHHELD = DISCARDED
+    DENIED = LOST
 
 
 @dataclass(frozen=True, slots=True)

@@ -204,6 +204,7 @@ class Core:
                 self.role.start_forwarding(ha)
             if raft is not None:
                 self.role.healer, raft.healer.transfer_leadership = raft.healer, self.role.step_down
+                raft.healer.local.reload = self.role.reload
         elif role is Role and isinstance(physical, ExclusiveStore) and physical.waits:
             self.role = HaLock(self, physical)
         elif role is Role and isinstance(physical, ReconnectingStore):
@@ -417,6 +418,8 @@ class Core:
         self.problems.forget_role()
         try:
             await self.timekeeper.open(store, active=active)
+            await self.storage_monitor.report_replaced_files()
+            await self.lost_writes.note_time_of_data(self.timekeeper.stored_time)
             await namespaces.open()
             if active:
                 await upgrade_installation(namespaces, self.config.cluster_name, self.clock)

@@ -9,12 +9,13 @@ import sqlite3
 import subprocess
 import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from ..framework.errors import DamagedFile
 from ..framework.storage import Batch
+from . import digest
 from .table import Table, connect, damaged_file, sqlite_store_error
 
 Row = tuple[bytes, bytes]
@@ -52,7 +53,7 @@ class StoredRows:
 
     def has_damaged_pages(self) -> bool:
         """Return whether rows may be missing. This reads the whole file."""
-        return bool(_page_problem(self.reader))
+        return bool(_page_problem(self.reader)) or not digest.matches(self.reader)
 
     def commit_counter(self) -> dict[str, int]:
         """Return the number of commits by store ID. Only ``sqlite`` storage counts them, to detect lost commits."""
@@ -136,6 +137,15 @@ class HasDataFile(Protocol):
     def check_structure(self, pause: Callable[[], bool]) -> None:
         """Call ``check_structure`` on the current file."""
 
+    def has_crashed(self) -> bool:
+        """Return whether the file had not been closed when the store was opened."""
+
+    async def drop_cached_pages(self) -> None:
+        """Empty SQLite's caches, which hide damage."""
+
+    async def reset_digest(self) -> None:
+        """Declare the stored entries to be the right ones. Raises StoreError."""
+
     def stored_rows(self) -> StoredRows:
         """Open the current state without writing anything. Until it is closed, SQLite's WAL can only grow. Raises
         StoreError.
@@ -152,6 +162,17 @@ class HasLog(Protocol):
         """
 
 
+@runtime_checkable
+class RetainsLog(Protocol):
+    """A physical store that can heal itself from a local snapshot and its log."""
+
+    def taking_snapshot(self) -> AbstractContextManager[None]:
+        """Retain the log for the duration of the block."""
+
+    async def retain_log_since(self, snapshot: Path, index: int) -> None:
+        """Make a verified snapshot the base of the store's exact copy. Errors are only logged."""
+
+
 def begin_reading(path: Path) -> sqlite3.Connection:
     """Open a connection that sees the current state of the file, and no later commits. Raises StoreError."""
     try:
@@ -164,7 +185,7 @@ def begin_reading(path: Path) -> sqlite3.Connection:
 
 
 def check_structure(table: Table, pause: Callable[[], bool]) -> None:
-    """Read the whole file, and check its pages and the order of its keys. Raises DamagedFile, or another StoreError.
+    """Read the whole file, and check its pages, the order of its keys and its digest. Raises StoreError.
 
     ``pause`` is called regularly. It may sleep, and it aborts the check by returning True.
     """
@@ -179,6 +200,8 @@ def check_structure(table: Table, pause: Callable[[], bool]) -> None:
                 if not isinstance(key, str) or key <= previous:
                     raise damaged_file(path, "its keys are out of order")
                 previous = key
+            if not digest.matches(reader):
+                raise digest.DigestMismatch(path)
     except sqlite3.Error as error:
         raise sqlite_store_error(path, error) from error
 

@@ -6,7 +6,8 @@ the one that fixes it clears the finding. Use a ``StorageHealth`` only on the th
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Literal
 
 from ..framework.problems import MAX_PROBLEMS_PER_KIND, Problem, Problems
@@ -53,7 +54,9 @@ class StorageHealth:
         self.problems = Problems()
         """All problems of the node. The list starts here, because the storage is opened before the server exists."""
         self.can_fail_over: Callable[[], bool] = lambda: False
-        """Whether this node leads a cluster in which a node with intact data can take over."""
+        """Whether this node leads a cluster in which a node with intact data can take over, or is healing itself."""
+        self.heal: Callable[..., Awaitable[bool]] = lambda after_scrub=False: asyncio.sleep(0, False)
+        """Waits until a single Raft node has tried to heal the reported damage, and returns whether it has."""
 
     @property
     def damaged(self) -> bool:

@@ -14,16 +14,14 @@ from ..framework.listing import list_recursive
 from ..framework.storage import ListsKeys, ReadsAhead
 from .barrier import Barrier
 from .data_file import HasDataFile, HasLog, evict_from_page_cache
+from .digest import DigestMismatch
 
 _PAGE_SIZE = 32  # entries per read; each can have many megabytes
 _COUNT_PAGE_SIZE = 500
 _PAUSE_FACTOR = 9
 """A throttled scrub pauses this many times as long as it has worked."""
 _MAX_PAUSE_SECONDS = 1.0
-_LOG_ADVICE = (
-    "The running node does not need this file. Restart the node, so that it replaces its log. If it does not start, "
-    "run `caveau operator repair`"
-)
+_LOG_ADVICE = "The running node does not need this file. If it does not replace its log, restart the node"
 
 _Result = TypeVar("_Result")
 
@@ -54,7 +52,9 @@ class Scrub:
         """Verify the files and all entries. Raises StoreError or Sealed if the pass cannot be completed."""
         if isinstance(self._physical, HasDataFile):
             await asyncio.to_thread(evict_from_page_cache, self._physical.data_file())
+            await self._physical.drop_cached_pages()
         await self.check_file()
+        await self._health.heal()
         await self._check_log()
         try:
             with suppress(DamagedFile):  # the entries before the damage can still be checked
@@ -81,6 +81,7 @@ class Scrub:
                 self._health.report("file", error.path, str(error))
         else:
             self._health.clear("file", str(path))
+            self._health.clear("file", DigestMismatch.SUBJECT)
 
     async def _check_log(self) -> None:
         """Check the store's Raft log, if it has one, and clear the findings about files that it no longer uses."""

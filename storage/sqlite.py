@@ -28,6 +28,7 @@ from ..framework.errors import InvalidRequest, StoreError, StoreInUse
 from ..framework.host.files import sync_path
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
+from . import digest
 from .checkpoint_scheduler import CheckpointScheduler
 from .data_file import StoredRows, begin_reading, check_structure
 from .group_commit import MAX_GROUP_BYTES, CommitGroup, GroupCommitter, failed_commit
@@ -35,10 +36,11 @@ from .large_files import copy_database
 from .raft.interface import Configuration
 from .raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopyFile, read_rows
 from .repair.commit_counter import CREATE_COUNTER, READ_COUNTER, CommitCounter
-from .repair.location import Location
+from .repair.location import Location, file_errors
 from .repair.sqlite_files import prepare_sqlite
 from .schema import CREATE, FORMAT, REMOVE, SQLITE_APPLICATION_ID, convert, run_in_transaction, version
 from .seal_keys import SEAL_KEYS
+from .sqlite_wal import wal_path
 from .table import (
     CACHE_SIZE_PRAGMA,
     DATABASE_FILE_NAME,
@@ -72,6 +74,7 @@ class SqliteStore:
         self._counter = CommitCounter(0, 0, 0)
         self._unseal_copy = UnsealCopyFile(self.location.side_file(UNSEAL_COPY), SEAL_KEYS)
         self._lock: int | None = None
+        self._has_crashed = False
         self._table: Table | None = None
         self._writer: aiosqlite.Connection | None = None
         self._checkpoints: CheckpointScheduler | None = None
@@ -165,6 +168,23 @@ class SqliteStore:
     def check_structure(self, pause: Callable[[], bool]) -> None:
         check_structure(self._require_table(), pause)
 
+    def has_crashed(self) -> bool:
+        return self._has_crashed
+
+    async def drop_cached_pages(self) -> None:
+        self._require_table().drop_cached_pages()
+        if self._prefetch_reader is not None:
+            await self._prefetch_reader.execute("PRAGMA shrink_memory")
+
+    async def reset_digest(self) -> None:
+        async def reset() -> None:
+            assert self._writer is not None
+            with file_errors(self._path):
+                await self._writer.execute(digest.reset_statement(digest.SQLITE_POSITION))
+
+        self._require_table()
+        await self._groups.run_exclusively(reset)
+
     def stored_rows(self) -> StoredRows:
         return StoredRows(begin_reading(self.data_file()))
 
@@ -235,6 +255,7 @@ class SqliteStore:
                     "INSERT INTO kv SELECT k, v FROM other.kv",
                     "INSERT INTO large SELECT id, v FROM other.large",
                     *CREATE_COUNTER,
+                    *digest.create_statements(digest.SQLITE_POSITION),
                     "UPDATE commits SET count = count + 1",
                     "COMMIT",
                 ):
@@ -309,6 +330,7 @@ class SqliteStore:
                 raise StoreInUse(f"{self._path} is in use by another process: stop that process first") from None
             raise
         self._lock = lock
+        self._has_crashed = wal_path(self._path).exists()
         prepare_sqlite(self.location)
         if (
             self._path.name == DATABASE_FILE_NAME
@@ -341,6 +363,7 @@ class SqliteStore:
             else:
                 run_in_transaction(connection, (*CREATE, f"PRAGMA application_id = {SQLITE_APPLICATION_ID}"))
             run_in_transaction(connection, CREATE_COUNTER)
+            digest.create_if_absent(connection, digest.SQLITE_POSITION)
             self._unseal_copy.load()
             with suppress(sqlite3.DatabaseError):  # the server reports this when it reads or writes the same pages
                 self._unseal_copy.reconcile(

@@ -64,7 +64,7 @@ def has_wal(database: Path) -> bool:
 
 def describe_foreign_wal(database: Path) -> str:
     return (
-        f"{wal_path(database)} is from a later time than the other files. If you have copied a backup over this "
+        f"{wal_path(database)} is from another time than the other files. If you have copied a backup over this "
         "directory, move the directory aside, and copy the backup into an empty one"
     )
 

@@ -146,6 +146,11 @@ class Table:
             raise sqlite_store_error(self.path, error) from error
         return None if row is None else as_ciphertext(row[0])
 
+    def drop_cached_pages(self) -> None:
+        """Make the next reads come from the file."""
+        for connection in filter(None, (self.reader, self._thread_reader)):
+            connection.execute("PRAGMA shrink_memory")
+
     @contextmanager
     def check_connection(self) -> Iterator[sqlite3.Connection]:
         """Provide the connection for long checks in a worker thread, with an empty cache. Raises sqlite3.Error.

@@ -156,7 +156,7 @@ def _conclusion(outcome: Outcome) -> list[str]:
             'If nobody can log in, run "caveau operator generate-root", or "caveau setup -new-password" if that '
             'command installed the server. "caveau setup -restore" goes back to a snapshot completely.'
         )
-    if {Fate.DENIED, Fate.LOST} & {*outcome.fates.values()}:
+    if Fate.LOST in outcome.fates.values():
         paragraphs.append(
             'Some entries are still damaged. When the server is running, "caveau operator verify" lists them, and '
             "explains how to restore or delete them."

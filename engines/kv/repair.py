@@ -69,7 +69,7 @@ class KvRules(RepairRules):
         else:
             return None
         storage.delete(lost.key)  # the rest of the secret shows that this part was deleted on purpose
-        return Fate.OBSOLETE
+        return Fate.REPAIRED
 
     async def discard(self, storage: View, key: str) -> None:
         storage.delete(key)

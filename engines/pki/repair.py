@@ -101,7 +101,7 @@ async def _find_revocations(
         revocations.setdefault(revocation.index_key(serial), revocation)
     if intact:
         return revocations, Fate.REPAIRED if len(revocations) == 1 else Fate.REBUILT
-    return revocations, Fate.FROM_SNAPSHOT if older else Fate.REBUILT
+    return revocations, Fate.OLDER if older else Fate.REBUILT
 
 
 async def _is_plausible(storage: ReadView, folder: str, name: str) -> bool:

@@ -45,6 +45,11 @@ class Timekeeper:
         self._store: Store | None = None  # on the active node
         self._task: asyncio.Task[None] | None = None
 
+    @property
+    def stored_time(self) -> float:
+        """About when the last commit was made, or 0."""
+        return self._record.time
+
     async def open(self, store: Store, *, active: bool) -> None:
         """Compare the clock with the stored record. Call this before anything judges stored data by the time."""
         if self._clock is None:

@@ -155,7 +155,7 @@ class Cluster(ClusterNode):
         metrics.gauges("autopilot", self.autopilot.gauges)
         self.admission = Admission(self, seal)
         self.joining = Joiner(self, seal)
-        self.healer = Healer(self.engine, seal)
+        self.healer = Healer(self.store, seal)
         self.peer_unseal = PeerUnseal(self, seal, audit_unseal) if self.config.has_peer_unseal else None
 
     async def start(self) -> None:

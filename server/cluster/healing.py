@@ -17,10 +17,12 @@ from typing import TYPE_CHECKING
 from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, Sealed, StorageDamaged, Unavailable
 from ...storage.barrier import CorruptEntry
+from ...storage.digest import DigestMismatch
 from ...storage.health import Finding
-from ...storage.raft.driver import Driver
 from ...storage.raft.log.wal import INCOMPLETE_MARKER
 from ..seal.root_key import UNENCRYPTED_KEYS
+from .local_healing import LocalHealer
+from .store import ClusterStore
 
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
@@ -41,8 +43,10 @@ _RECOVERING = (
 class Healer:
     """Drives the repair of this node. It runs no task while the node is healthy."""
 
-    def __init__(self, engine: Driver, seal: SealCore) -> None:
-        self._engine, self._seal = engine, seal
+    def __init__(self, store: ClusterStore, seal: SealCore) -> None:
+        engine = self._engine = store.driver
+        self._seal = seal
+        self.local = LocalHealer(store)
         self._health = seal.barrier.health
         self._marker = str(engine.path / INCOMPLETE_MARKER)  # the subject of the finding for an incomplete log
         self.transfer_leadership: Callable[[], Awaitable[None]] = engine.transfer_leadership
@@ -70,6 +74,7 @@ class Healer:
 
     async def close(self) -> None:
         self._closed, self._root_key = True, None
+        await self.local.close()
         await tasks.cancel_and_wait(*self._tasks)
 
     # Damage
@@ -104,7 +109,8 @@ class Healer:
             with suppress(CaveauError):
                 await self._seal.barrier.check_entry(error.key)
         else:
-            self._health.report("file", str(self._engine.table.path), str(error))
+            subject = error.path if isinstance(error, DigestMismatch) else str(self._engine.table.path)
+            self._health.report("file", subject, str(error))
 
     async def _watch(self) -> None:
         """Keep the findings current and give up the leadership until the node is healthy. Then unseal it, if it is
@@ -144,7 +150,9 @@ class Healer:
             return not self._engine.is_leader
 
     def _can_fail_over(self) -> bool:
-        """Return whether this node leads and is connected to an undamaged voter, even one that is behind."""
+        """Return whether this node is healing itself, or leads and is connected to an undamaged voter."""
+        if self.local.attempt is not None:
+            return True
         if not self._engine.is_leader:
             return False
         status = self._engine.status
@@ -181,6 +189,9 @@ class Healer:
         except (StorageDamaged, Unavailable) as error:
             if isinstance(error, StorageDamaged):
                 await self._report(error)
+                if await self.local.heal():
+                    await self.load_or_wait(load)
+                    return
             status = self._engine.status
             if not status.damaged or all(voter.id == status.node for voter in status.configuration.voters):
                 raise

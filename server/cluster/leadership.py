@@ -11,7 +11,7 @@ instead of passing it on, because only the node that is connected to the client 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 from math import inf
@@ -141,8 +141,22 @@ class Leadership(Role):
         """
         if self._transfer is not None:
             await asyncio.wait({self._transfer})
-        if self._cluster is None or self.is_sole_writer or not self.is_leader:
-            return
+        if self._cluster is not None and not self.is_sole_writer and self.is_leader:
+            await self._after_draining(self._cluster.step_down, waiting_requests)
+
+    async def reload(self, wait_for_commits: Callable[[], Awaitable[object]]) -> None:
+        """Load the stored data again, as after an election."""
+
+        async def discard_state() -> None:
+            self._switcher.on_leadership_lost()
+            try:
+                await wait_for_commits()
+            finally:
+                self._switcher.schedule()
+
+        await self._after_draining(discard_state, 0)
+
+    async def _after_draining(self, action: Callable[[], Awaitable[None]], waiting_requests: int) -> None:
         loop = asyncio.get_running_loop()
         deadline = loop.time() + _DRAIN_TIMEOUT_SECONDS
         self._transfer = loop.create_future()
@@ -150,7 +164,7 @@ class Leadership(Role):
             # an event would delay requests
             while self._active_requests > waiting_requests and loop.time() < deadline:  # noqa: ASYNC110
                 await asyncio.sleep(_POLL_INTERVAL_SECONDS)
-            await self._cluster.step_down()
+            await action()
         finally:
             self._transfer.set_result(None)
             self._transfer = None
@@ -250,8 +264,9 @@ class Leadership(Role):
         While no node has started it, retry for a few seconds, to outlast an election or a leadership transfer.
         """
         loop = asyncio.get_running_loop()
-        if self._transfer is not None and not self._server.is_node_local(logical_request):
-            await asyncio.wait({self._transfer})
+        pause = self._transfer or (self.healer.local.attempt if self.healer else None)
+        if pause is not None and not self._server.is_node_local(logical_request):
+            await asyncio.wait({pause})
         deadline = loop.time() + _WAIT_TIMEOUT_SECONDS
         while True:
             try:
@@ -261,7 +276,11 @@ class Leadership(Role):
                     raise NoActiveNode(self._no_quorum_message()) from None
             except StorageDamaged:  # a read can be repeated once a healthy node leads
                 can_repeat = logical_request.op in READ_OPERATIONS and not self._server.is_node_local(logical_request)
-                if not (can_repeat and loop.time() < deadline and self.healer and await self.healer.step_down()):
+                if self.healer and self.healer.local.attempt:
+                    await self.healer.local.heal()
+                    if logical_request.op not in READ_OPERATIONS:  # its handler may have had effects
+                        raise Unavailable("this node has found damage in its storage; try again") from None
+                elif not (can_repeat and loop.time() < deadline and self.healer and await self.healer.step_down()):
                     raise
             try:
                 await self._engine.read_index()

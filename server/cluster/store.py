@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import logging
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Self
 
 from ...framework.errors import StoreError
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server
+from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
 from ...storage.raft.store import RaftStore
 from ...storage.raft.transport.base import Receiver, Transport
 from ...storage.raft.transport.messages import Message
 from ...storage.raft.transport.tls import ALPN, TlsTransport
+from ...storage.repair.exact_copy import describe_snapshot
+from ...storage.repair.healing import Suspects, heal_state, prepare_single_node
 from ...storage.repair.location import Location
-from ...storage.repair.raft_files import prepare_single_node
 from ...storage.table import DATABASE_FILE_NAME, sqlite_store_error
 from ..mounts.layout import TOKEN_SALT_KEY
 from ..seal.root_key import UNENCRYPTED_KEYS
@@ -24,6 +28,8 @@ from .certificates import CA_KEY, TlsContexts
 from .peers import apply_peers_file
 from .port import FORWARD_ALPN, HELLO, UNSEAL_ALPN
 from .settings import Settings
+
+_log = logging.getLogger(__name__)
 
 _CRITICAL_KEYS = UNENCRYPTED_KEYS | {CA_KEY, TOKEN_SALT_KEY}
 """The entries with which a node can unseal, connect to its peers and forward requests, even if it has no other data."""
@@ -47,6 +53,7 @@ class ClusterStore(RaftStore):
         super().__init__(
             Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=_CRITICAL_KEYS)
         )
+        self.driver.heal_with(self.heal_state)
 
     @classmethod
     def from_config(cls, options: Mapping[str, str]) -> Self:
@@ -76,6 +83,26 @@ class ClusterStore(RaftStore):
                 f"use. Move all {DATABASE_FILE_NAME}* files to another directory, then copy the data "
                 'from there with "caveau operator migrate"'
             )
+
+    def heal_state(self, state: SqliteStateMachine, cause: str, suspects: Suspects | None = None) -> bool:
+        return heal_state(self.location, self.driver.retention.base, state, cause, suspects or {})
+
+    @contextmanager
+    def taking_snapshot(self) -> Iterator[None]:
+        self.driver.retention.awaits_snapshot = self.driver.is_sole_voter
+        try:
+            yield
+        finally:
+            self.driver.retention.awaits_snapshot = False
+
+    async def retain_log_since(self, snapshot: Path, index: int) -> None:
+        base = None  # a member of a cluster heals from its peers
+        try:
+            if self.driver.is_sole_voter:
+                base = await asyncio.to_thread(describe_snapshot, self.location, snapshot, index)
+            await asyncio.to_thread(self.driver.retention.set_base, base)
+        except (StoreError, OSError) as error:
+            _log.warning("this node will not be able to heal itself from %s: %s", snapshot, error)
 
     async def bootstrap(self, address: str) -> None:
         """Bootstrap a single-node cluster that others reach at ``address``, unless this node is already a member of

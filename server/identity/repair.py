@@ -35,7 +35,7 @@ async def _rebuild_session(lost: LostEntry) -> Fate:
             lost.storage.put(lost.key, key.split("/")[1].encode())
             return Fate.REPAIRED
     lost.storage.delete(lost.key)
-    return Fate.OBSOLETE
+    return Fate.REPAIRED
 
 
 RULES = IdentityRules(grants=("oidc/", "invitation/", _GRANTS, _GROUP_MEMBERS), data=("mfa/method/", _SESSIONS))

@@ -65,7 +65,7 @@ class MountRules(RepairRules):
         folder = prefix + entry.storage_prefix
         if await _is_being_deleted(storage, folder):
             storage.delete(lost.key)
-            return Fate.OBSOLETE
+            return Fate.REPAIRED
         if entry.type == "kv" and await stored_kv_version(storage, folder) == "2":
             entry = replace(entry, options={**(entry.options or {}), "version": "2"})  # it may have been upgraded since
         points = [other.point for other in await stored_mounts(IntactView(storage), prefix) if other.uuid != uuid]
@@ -74,12 +74,12 @@ class MountRules(RepairRules):
         # An auth method may have been disabled or restricted since, so only an operator may bring it back.
         if older and is_free and not older.tainted and (is_builtin or table == "mounts"):
             storage.put(lost.key, entry.dump())
-            return Fate.FROM_SNAPSHOT
+            return Fate.OLDER
         has_data = entry.point not in SINGLETONS and bool(await storage.list(folder, limit=1))
         raw_namespace = await get_intact(storage, NAMESPACES + namespace_id)
         storage.delete(lost.key)  # a damaged entry would block all changes of the table, and may be a built-in mount
         if not has_data:
-            return Fate.WITHHELD if older else Fate.RESET
+            return Fate.DISCARDED
         path = (Namespace.load(raw_namespace).path if raw_namespace else "") + entry.point
         retained = replace(entry, tainted=False).dump().decode()
         storage.put(FOLDER + uuid, Deletion(uuid, folder, path, entry.type, lost.now, FOREVER, retained).dump())

@@ -9,11 +9,11 @@ from ..access.requests.request import CoreRequest
 from .base import CommonDependencies, SystemRoutes
 
 if TYPE_CHECKING:
-    from ..maintenance.integrity.lost_writes import LostWrites
+    from ..maintenance.integrity.monitor import StorageMonitor
 
 
 class Dependencies(CommonDependencies, Protocol):
-    lost_writes: LostWrites
+    storage_monitor: StorageMonitor
 
 
 class LostWritesRoutes(SystemRoutes):
@@ -22,4 +22,4 @@ class LostWritesRoutes(SystemRoutes):
     @delete("storage/lost-writes", sudo=True, writes=False, node="this")
     async def acknowledge_lost_writes(self, req: CoreRequest, p: NoParams) -> None:
         """Acknowledge that writes may have been lost, so that this node stops warning about it."""
-        await self.server.lost_writes.acknowledge()
+        await self.server.storage_monitor.acknowledge_lost_writes()

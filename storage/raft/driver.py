@@ -30,12 +30,14 @@ from .group_commit import GroupCommit, resolve_proposal
 from .interface import CommitTrace, Configuration, Listener, MembershipRefused, NotLeader, Server, Status
 from .log.disk import Directory, Disk
 from .log.raft_log import RaftLog
+from .log.retention import Retention
 from .log.scrub import find_damaged_segments
 from .monitoring import EventDispatcher, node_status
 from .node_loop import NodeLoop
 from .node_storage import NodeStorage
 from .state_machine.base import INITIAL_INDEX
 from .state_machine.overlay import Overlay
+from .state_machine.sqlite import SqliteStateMachine
 from .state_machine.verification import EntryCheck
 from .supervisor import Supervisor
 from .transport.base import NullTransport, Transport
@@ -177,6 +179,30 @@ class Driver:
         """Call ``find_damaged_segments`` on this node's log. Call this in a worker thread."""
         return find_damaged_segments(self._path, self._raft.log.wal, pause)
 
+    @property
+    def is_sole_voter(self) -> bool:
+        return self._supervisor.node_loop is not None and self._raft.election.is_sole_voter
+
+    @property
+    def retention(self) -> Retention:
+        return self._storage.retention
+
+    @property
+    def may_have_exact_copy(self) -> bool:
+        """Whether the log may go back to a snapshot or to its first entry. Only reading the files can prove it."""
+        return self.retention.base is not None or self._raft.log.wal.first_segment == 1
+
+    def heal_with(self, heal: Callable[[SqliteStateMachine, str], bool]) -> None:
+        """Set ``NodeStorage.heal``, for damage that stops a sole voter."""
+        self._storage.heal = heal
+
+    async def while_paused(self, task: Callable[[SqliteStateMachine, RaftLog], bool]) -> bool:
+        """Run ``task`` on a thread while nothing else writes to the node's files. Raises StoreError."""
+        supervisor = self._supervisor
+        if supervisor.failure or supervisor.closing.is_set():
+            raise StoreError(supervisor.failure or "this node is shutting down")
+        return bool(await supervisor.open_node_loop.while_paused(partial(task, self._state_machine, self._raft.log)))
+
     def _on_damage_change(self) -> None:
         if not self.is_damaged:
             self._storage.delete_damaged_files()
@@ -188,6 +214,10 @@ class Driver:
     def path(self) -> Path:
         """The node's directory."""
         return self._path
+
+    @property
+    def state_machine(self) -> SqliteStateMachine:
+        return self._state_machine
 
     @property
     def table(self) -> Overlay:

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from math import inf
 
+from ...framework.errors import StoreError
 from .consensus.raft import SAFE_DURING_CYCLE, AppendEntriesDelayed, Raft
 from .consensus.timeouts import Timeouts
 from .group_commit import GroupCommit
@@ -119,6 +120,7 @@ class NodeLoop:
         self._has_concurrent_requests = has_concurrent_requests
         self._clock = clock
         self._inbox: deque[Callable[[], object]] = deque()
+        self._pauses: deque[tuple[Callable[[], object], asyncio.Future[asyncio.Future[object]]]] = deque()
         self._wakeup = asyncio.Event()
         # Resolved when the cycle may commit: the log is durable here, or on a quorum of followers.
         self._can_commit: asyncio.Future[object] = asyncio.get_running_loop().create_future()
@@ -128,8 +130,24 @@ class NodeLoop:
 
     async def run(self, closing: asyncio.Event) -> None:
         """Run cycles until ``closing`` is set and no work is left. Any exception means that the node must stop."""
-        while not (closing.is_set() and self._is_drained()):
-            await self._run_cycle()
+        try:
+            while not (closing.is_set() and self._is_drained()):
+                await self._run_cycle()
+                if self._pauses:
+                    task, started = self._pauses.popleft()
+                    # The background worker is the only other user of the files.
+                    started.set_result(running := self._storage.background_worker.submit(task))
+                    await self._keepalive.wait_for_disk(asyncio.ensure_future(asyncio.wait([running])))
+        finally:
+            for _, started in self._pauses:
+                started.set_exception(StoreError("this node has stopped"))
+
+    async def while_paused(self, task: Callable[[], object]) -> object:
+        """Run ``task`` on a thread between two cycles, and return its result. The loop must be running."""
+        started: asyncio.Future[asyncio.Future[object]] = asyncio.get_running_loop().create_future()
+        self._pauses.append((task, started))
+        self._call_next_cycle(lambda: None)
+        return await asyncio.shield(await asyncio.shield(started))
 
     def _is_drained(self) -> bool:
         """Return whether no work is left that this node can finish without waiting for other voters."""

@@ -19,7 +19,9 @@ from . import quarantine
 from .interface import Configuration
 from .log.disk import Disk
 from .log.raft_log import RaftLog
+from .log.retention import Base, Retention
 from .log.wal import REPAIR_HINT, SEGMENT_BYTES, SEGMENT_SUFFIX, Wal, probe_free_space
+from .log.witness import Witness
 from .state_machine.base import INITIAL_INDEX, StateMachine
 from .state_machine.sqlite import SqliteStateMachine
 from .state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
@@ -38,6 +40,8 @@ class NodeStorage:
     background_worker: Worker  # for those that it does not wait for
     copy_worker: Worker  # for slow operations on the whole state machine
     read_worker: Worker  # for reads that could block the event loop
+    heal: Callable[[SqliteStateMachine, str], bool] | None = None
+    """Rebuilds the state of a node without peers, given the damage. It blocks, and raises StoreError."""
 
     def __init__(self, node_id: str, path: Path, disk: Callable[[Path], Disk], critical_keys: Collection[str]) -> None:
         """``disk`` opens and locks the directory, or raises StoreError or OSError. For ``critical_keys``, see
@@ -47,6 +51,7 @@ class NodeStorage:
         self._open_disk = disk
         self._disk: Disk | None = None
         self.state_machine = SqliteStateMachine(path, critical_keys, node_id)
+        self.retention, self._witness = Retention(path), Witness(path)
 
     async def bootstrap(self, configuration: Configuration) -> None:
         """Store the initial configuration of a new cluster. Raises StoreError if the node is not new."""
@@ -139,6 +144,14 @@ class NodeStorage:
             await worker.submit(lambda: None)  # their earlier tasks use the files
         return await asyncio.to_thread(self._start_over, disk, copy, damage)
 
+    async def reopen_after_healing(self, failed_log: RaftLog, damage: StoreError) -> RaftLog:
+        """Rebuild the state of a failed node without peers, and return its reopened log. Raises StoreError."""
+        assert self._disk is not None
+        assert self.heal is not None
+        await self.background_worker.submit(partial(self.heal, self.state_machine, str(damage)))
+        await self.close_log(failed_log, ignore_errors=True)
+        return await asyncio.to_thread(self._recover, self._disk)
+
     def delete_damaged_files(self) -> None:
         """Delete the files that were set aside, in the background."""
         self.copy_worker.submit_detached(partial(quarantine.delete_set_aside, self._path))
@@ -152,6 +165,7 @@ class NodeStorage:
         assert disk is not None
         while await wait_before_retry():
             try:
+                await self.background_worker.submit(self.retention.enforce_limit)
                 await self.background_worker.submit(partial(probe_free_space, disk))
             except OSError:
                 continue
@@ -190,6 +204,10 @@ class NodeStorage:
     def _recover(self, disk: Disk) -> RaftLog:
         """Recover and flush the log, and make the state machine's writes wait for it from now on."""
         log = recover_log(Wal(disk, run_later=self.background_worker.submit_detached), self.state_machine)
+        self._witness.close()  # its file may have been set aside
+        self.retention.base = Base.load(self._path)
+        log.wal.retain = self.retention.take
+        log.on_durable = lambda index: self._witness.write(index) if len(log.configuration.voters) == 1 else None
         log.prepare_flush()()
         self.state_machine.wait_for_log = log.wait_until_durable
         return log
@@ -204,6 +222,7 @@ class NodeStorage:
     def _release_directory(self) -> None:
         """Close the state machine, and unlock the directory."""
         self.state_machine.close()
+        self._witness.close()
         disk, self._disk = self._disk, None
         if disk is not None:
             disk.close()

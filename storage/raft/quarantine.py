@@ -24,7 +24,15 @@ from .state_machine.unseal_copy import UnsealCopy
 _PREFIX = "set-aside-"
 _LEAVING, _RETURNING = f"{_PREFIX}leaving", f"{_PREFIX}returning"
 """The names of a subdirectory while files are moved into or out of it, so that an interrupted move can be completed."""
-_DATA_PATTERNS = ("state-*.sqlite3", "state-*.sqlite3-*", "staged-*", f"*{SEGMENT_SUFFIX}", "spare*")
+_DATA_PATTERNS = (
+    "state-*.sqlite3",
+    "state-*.sqlite3-*",
+    "staged-*",
+    f"*{SEGMENT_SUFFIX}",
+    "spare*",
+    "*.retained",
+    "log-*",
+)
 """The state file comes first, so that the next start finds it missing if a crash interrupts the move. A spare contains
 records of old segments, whose numbers a new log would use again."""
 _SQLITE_DAMAGE_CODES = {sqlite3.SQLITE_ERROR, sqlite3.SQLITE_CONSTRAINT}

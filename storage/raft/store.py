@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from pathlib import Path
@@ -54,6 +55,15 @@ class RaftStore:
 
     def check_structure(self, pause: Callable[[], bool]) -> None:
         self.driver.table.check_structure(pause)
+
+    def has_crashed(self) -> bool:
+        return self.driver.state_machine.has_crashed
+
+    async def drop_cached_pages(self) -> None:
+        self.driver.table.drop_cached_pages()
+
+    async def reset_digest(self) -> None:
+        await asyncio.to_thread(self.driver.state_machine.reset_digest)
 
     def check_log(self, pause: Callable[[], bool]) -> dict[Path, str]:
         return self.driver.check_log(pause)

@@ -1,10 +1,11 @@
-"""Starts and stops a node's ``NodeLoop``, and restarts it after a full disk or after damage that peers can repair."""
+"""Starts and stops a node's ``NodeLoop``, and restarts it after a full disk or after damage that can be healed."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from collections.abc import Callable
+from math import inf
 from pathlib import Path
 
 from ...framework.errors import StorageDamaged, StoreError
@@ -25,6 +26,8 @@ _log = logging.getLogger("caveau.storage.raft.driver")
 _DISK_RETRY_INTERVAL_SECONDS = 2.0
 _DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
 _RECOVERING = "the files of this node are damaged. It resumes in a few seconds, and gets a good copy from its peers"
+_HEALING = "the files of this node are damaged, and it is trying to heal itself; try again"
+_MIN_HEALING_INTERVAL_SECONDS = 2.0
 
 
 class Supervisor:
@@ -49,6 +52,7 @@ class Supervisor:
         self._create_node_loop, self._on_failure = create_node_loop, on_failure
         self._task: asyncio.Task[None] | None = None
         self.node_loop: NodeLoop | None = None  # while the node is open, even if it has failed
+        self._healed_at = -inf
         self.closing = asyncio.Event()
         self.failure = ""  # why the node has stopped participating in the cluster
         self.removed = False  # whether it has stopped because it was removed from the cluster
@@ -88,8 +92,8 @@ class Supervisor:
         await self._storage.stop()
 
     async def _run(self) -> None:
-        """Run the node until it is closed or fails. It resumes after a full disk, and after damage that its peers can
-        repair. Other failures are permanent."""
+        """Run the node until it is closed or fails. It resumes after a full disk, and after damage that can be
+        healed. Other failures are permanent."""
         while True:
             can_resume, damage = False, None
             try:
@@ -100,6 +104,8 @@ class Supervisor:
                 reason = str(error if isinstance(error, StoreError) else sqlite_store_error(self._path, error))
                 if isinstance(error, StorageDamaged) and self._can_recover_from_peers():
                     damage, reason = error, _RECOVERING  # the error's own advice is for a single node
+                elif isinstance(error, StorageDamaged) and self._may_heal_alone():
+                    damage, reason = error, _HEALING
                 self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
             except LogDiverged as error:
                 self._fail(str(error))
@@ -112,7 +118,7 @@ class Supervisor:
             await self._transport.close()
             log = None
             if damage is not None:
-                log = await self._reopen_after_damage(damage)
+                log = await (self._reopen_after_damage if self._can_recover_from_peers() else self._heal_alone)(damage)
             elif can_resume and (
                 log := await self._storage.reopen_when_writable(self.open_node_loop.raft.log, self._wait_before_retry)
             ):
@@ -122,6 +128,23 @@ class Supervisor:
 
     def _can_recover_from_peers(self) -> bool:
         return len(self.open_node_loop.raft.log.configuration.servers) > 1 and self._storage.has_peers
+
+    def _may_heal_alone(self) -> bool:
+        has_just_healed = asyncio.get_running_loop().time() < self._healed_at + _MIN_HEALING_INTERVAL_SECONDS
+        return (
+            self._storage.heal is not None and self.open_node_loop.raft.election.is_sole_voter and not has_just_healed
+        )
+
+    async def _heal_alone(self, damage: StorageDamaged) -> RaftLog | None:
+        """Rebuild the state and return the reopened log, or None if that fails."""
+        try:
+            log = await self._storage.reopen_after_healing(self.open_node_loop.raft.log, damage)
+        except StoreError as error:
+            self._fail(f"{damage}. The node cannot heal itself: {error}")
+            return None
+        self._healed_at = asyncio.get_running_loop().time()
+        self._events.on_applied(log.last_applied, None)
+        return log
 
     async def _reopen_after_damage(self, damage: StorageDamaged) -> RaftLog | None:
         """Set the damaged files aside and return an empty log, or None if that fails or the node is being closed."""

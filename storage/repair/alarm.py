@@ -22,18 +22,21 @@ class Alarm:
     """``time`` is when the loss was found (RFC 3339). With ``revoke_tokens``, the next unseal revokes all tokens.
 
     ``cause`` describes what a starting server has found. It is empty if a repair has raised the alarm.
+    ``data_time`` is a sentence that says from which time the data is.
     """
 
     time: str = "an unknown time"
     revoke_tokens: bool = False
     cause: str = ""
+    data_time: str = ""
 
     @classmethod
     def load(cls, location: Location) -> Alarm | None:
         """Return the alarm, or None if there is none. A damaged file still is an alarm."""
         try:
             stored = orjson.loads(location.side_file(ALARM_FILE_NAME).read_bytes())
-            return cls(str(stored["time"]), bool(stored["revoke_tokens"]), str(stored.get("cause", "")))
+            details = (str(stored.get(name, "")) for name in ("cause", "data_time"))
+            return cls(str(stored["time"]), bool(stored["revoke_tokens"]), *details)
         except FileNotFoundError:
             return None
         except (OSError, ValueError, KeyError, TypeError):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 from ...framework.host.files import UNREADABLE_ERRNOS
 from ..raft.log.salvage import SegmentData
-from ..raft.log.wal import SEGMENT_SUFFIX
+from ..raft.log.witness import WITNESS_FILE_NAME
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY
 from .alarm import ALARM_FILE_NAME
 from .location import Location
@@ -23,18 +23,17 @@ _CHUNK_BYTES = 16 * BLOCK_BYTES
 
 def find_unreadable(location: Location) -> list[Path]:
     """Return SQLite's files that have an unreadable block. Raises OSError for other errors."""
-    files = (file for file in location.data_files() if file.suffix != SEGMENT_SUFFIX)
-    return [file for file in files if any(piece is None for _, piece in _read(file))]
+    return [file for file in location.state_files() if any(piece is None for _, piece in _read(file))]
 
 
 def copy_readable(location: Location, directory: Path) -> Location:
     """Copy what a repair reads into the new ``directory``, and return the location of the copy. Raises OSError."""
     directory.mkdir(mode=0o700)
-    side_files = (location.side_file(name) for name in ("lock", ALARM_FILE_NAME, UNSEAL_COPY))
-    for file in (*location.data_files(), *filter(Path.exists, side_files)):
-        if file.suffix == SEGMENT_SUFFIX:  # in a copy, an unreadable block could look like the end of the log
-            (directory / file.name).symlink_to(file.absolute())
-        elif not file.name.endswith("-shm"):  # SQLite rebuilds it from the WAL
+    side_files = (location.side_file(name) for name in ("lock", ALARM_FILE_NAME, UNSEAL_COPY, WITNESS_FILE_NAME))
+    for file in location.log_files():  # in a copy, an unreadable block could look like the end of the log
+        (directory / file.name).symlink_to(file.absolute())
+    for file in (*location.state_files(), *filter(Path.exists, side_files)):
+        if not file.name.endswith("-shm"):  # SQLite rebuilds it from the WAL
             with (directory / file.name).open("wb") as copy:
                 copy.writelines(bytes(BLOCK_BYTES) if piece is None else piece for _, piece in _read(file))
     return Location(directory if location.is_raft else directory / location.path.name, location.is_raft)

@@ -12,12 +12,13 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from ..digest import NO_DIGEST
 from ..sqlite_wal import read_only, read_wal
 from .pages import INDEX_INTERIOR, INDEX_LEAF, TABLE_INTERIOR, TABLE_LEAF, Cell, Column, Page, PageFile
 
 DEFAULT_KV_ROOT, _DEFAULT_LARGE_ROOT = 2, 3
 """The root pages in a new file. Only a restore into ``sqlite`` storage moves them."""
-_MAX_DEPTH = 20
+_MAX_DEPTH, _SCHEMA_COLUMNS = 20, 5
 _STAGING_KEY = "since"  # the only row of the table ``staged``, whose pages look like those of ``kv``
 
 
@@ -49,18 +50,16 @@ class TreeReader:
         self._visited: set[int] = set()
         self._intact_leaves: list[tuple[str, str]] = []  # their first and last keys
         self.gaps: list[KeyRange] = []
-        self.unreachable_keys: set[str] = set()
-        """The keys on pages that are in use, but that the tree does not lead to. One of its pages is outdated."""
-        self.is_out_of_order = False
-        """A key has changed, or the file combines pages from different points in time."""
-        self.possible_gaps: list[KeyRange] = []
-        """The ranges in which entries may be missing if the pages are from different points in time."""
+        self.is_inconsistent = False
+        """Keys are out of order, or the tree leaves out pages that are in use."""
         schema = (file.row(cell) for _, page in self._table_leaves(1, set()) for cell in page.cells)
-        roots = {row[1]: row[3] for row in schema if len(row) == 5 and isinstance(row[3], int)}
+        roots = {row[1]: row[3] for row in schema if len(row) == _SCHEMA_COLUMNS and isinstance(row[3], int)}
         self._kv_root = roots.get("kv", kv_root)
         self._large_pages: dict[int, int] = {}  # by row ID
         self.other_rows: list[list[Column]] = []
         """The rows of the tables with metadata."""
+        self.digest: int | None = None
+        self._may_have_digest = not roots or "digest_insert" in roots
         self._index_tables(roots.get("large", _DEFAULT_LARGE_ROOT))
 
     def rows(self) -> Iterator[Row]:
@@ -72,11 +71,10 @@ class TreeReader:
             yield from self._orphans(self._without_intact_leaves(self.gaps))
             self.gaps = self._without_intact_leaves(self.gaps)
         # An old parent page can skip a whole page without leaving a gap.
-        if self.is_out_of_order or (self._free is not None and not self.gaps):
+        if self.is_inconsistent or (self._free is not None and not self.gaps):
             for row in self._orphans([KeyRange()]):
-                self.unreachable_keys.add(row.key)
+                self.is_inconsistent = True
                 yield row._replace(current=False)
-            self.possible_gaps = self._without_intact_leaves(self.possible_gaps)
 
     def page_rows(self, number: int) -> tuple[list[Row], bool]:
         """Return the entries on one page, and whether it is an intact leaf, which has all keys between its ends."""
@@ -120,9 +118,7 @@ class TreeReader:
         elif page.type == INDEX_LEAF:
             self._add_intact_leaf(keys)
         bounds = [exact.after, *keys, exact.before]
-        if bounds != sorted(bounds):
-            self.is_out_of_order = True
-            self.possible_gaps.append(plausible)  # rows may have moved to or from its neighbors
+        self.is_inconsistent |= bounds != sorted(bounds)
         yield from (row._replace(current=not is_free) for _, row in cells)
         if page.type == INDEX_INTERIOR:
             outer = [plausible.after, *bounds, plausible.before]
@@ -197,7 +193,9 @@ class TreeReader:
             if cell.local[1] == 0:  # the first column is NULL, because the ID of a large value is the row ID
                 self._large_pages.setdefault(cell.rowid, number)
             else:
-                self.other_rows.append(self._file.row(cell))
+                self.other_rows.append(row := self._file.row(cell))
+                if self._may_have_digest and len(row) < _SCHEMA_COLUMNS and cell.rowid != NO_DIGEST:
+                    self.digest = cell.rowid
 
     def _table_leaves(self, root: int, visited: set[int]) -> Iterator[tuple[int, Page]]:
         """Yield the reachable leaves of a table with row IDs."""

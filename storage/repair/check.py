@@ -10,6 +10,7 @@ from enum import StrEnum
 from pathlib import Path
 
 from ...framework.records import dataclass
+from .. import digest
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID
 from ..schema import SQLITE_APPLICATION_ID
@@ -103,6 +104,8 @@ def _check_database(database: Path, application_id: int) -> list[Finding]:
             ((verdict,),) = connection.execute("PRAGMA integrity_check(1)")
             if verdict == "ok" and has_damaged_header(database, connection, application_id):
                 verdict = "its header or its schema has changed"
+            elif verdict == "ok" and not digest.matches(connection):
+                verdict = digest.MISMATCH
     except (sqlite3.Error, UnicodeDecodeError) as error:
         verdict = str(error)
     if verdict == "ok":

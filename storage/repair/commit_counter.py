@@ -73,7 +73,7 @@ class Loss(NamedTuple):
 
 
 class ForeignWal(NamedTuple):
-    """A WAL that does not continue its database. Unless ``is_newer``, it belongs to another store."""
+    """A WAL that does not continue its database. Unless ``is_newer``, it is truncated or of another store."""
 
     is_newer: bool
 
@@ -94,6 +94,8 @@ def find_foreign_wal(database: Path, wal: WalContents) -> ForeignWal | None:
                     row = file.row(page.cells[0]) if page and page.cells else []
                 match row:
                     case [int(other), int()] if (other ^ store).bit_count() > 1:  # not merely a flipped bit
+                        return ForeignWal(is_newer=False)
+                    case [int(), int(last)] if last + wal.dropped_commits < commits:  # it would undo commits
                         return ForeignWal(is_newer=False)
                     case [int(), int(last)] if last - commits > sum(1 for frame in frames if frame.database_pages):
                         return ForeignWal(is_newer=True)

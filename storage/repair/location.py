@@ -79,6 +79,19 @@ class Location:
             return sorted(file for pattern in _RAFT_PATTERNS for file in self.path.glob(pattern))
         return [file for suffix in ("", "-wal", "-shm") if (file := Path(f"{self.path}{suffix}")).exists()]
 
+    def state_files(self) -> list[Path]:
+        """Return the files of SQLite."""
+        return [file for file in self.data_files() if file.suffix != ".wal"]
+
+    def log_files(self) -> list[Path]:
+        """Return the files that a new Raft log replaces. A spare has old records, whose numbers it would use again."""
+        patterns = ("*.wal", "*.retained", "spare*", "log-base") if self.is_raft else ()
+        return [file for pattern in patterns for file in self.path.glob(pattern)]
+
+    def damaged_directories(self) -> list[Path]:
+        """Return the directories in which replaced files are kept."""
+        return sorted(self.directory.glob(escape(self.side_file("damaged-").name) + "*"))
+
     @contextmanager
     def locked(self) -> Iterator[None]:
         """Hold the lock that a server takes. Raises StoreInUse, and OSError."""

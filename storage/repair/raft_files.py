@@ -1,33 +1,33 @@
-"""Reads and writes the files of a stopped Raft node, and checks those of a single node before it starts."""
+"""Reads and writes the files of a stopped Raft node."""
 
 from __future__ import annotations
 
-import logging
 import sqlite3
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import NamedTuple
 
 from ...framework.errors import StoreError
+from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands
 from ..raft.log.commands import EntryKind
 from ..raft.log.disk import Directory
-from ..raft.log.salvage import SalvagedLog, salvage_log
+from ..raft.log.retention import RETAINED_SUFFIX
+from ..raft.log.salvage import SalvagedLog, SegmentData, salvage_segments
 from ..raft.log.wal import SEGMENT_SUFFIX, Entry, Wal
+from ..raft.log.witness import witnessed_index
+from ..raft.quarantine import is_caused_by_damage
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID, POSITION
-from ..raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
-from ..sqlite_wal import describe_foreign_wal, has_wal, read_only, wal_path
-from ..table import is_corruption, sqlite_store_error
+from ..sqlite_wal import describe_foreign_wal, has_wal, read_only
 from .bad_blocks import read_segment
 from .btree import only_looks_empty
 from .header import has_damaged_header
-from .location import Location, RepairNeeded
-from .replacement import finish_replacement, replace_files, work_directory
+from .location import Location
 
-_log = logging.getLogger(__name__)
+_SUFFIXES = SEGMENT_SUFFIX, RETAINED_SUFFIX
 
 
 class StatePosition(NamedTuple):
@@ -58,17 +58,34 @@ def read_position(database: Path, *, with_wal: bool = True) -> StatePosition | N
             if has_damaged_header(database, state, APPLICATION_ID):
                 return None
             return StatePosition.parse(state.execute("SELECT * FROM about").fetchone() or ())
-    except UnicodeDecodeError:  # SQLite's message quotes the damaged schema
-        return None
-    except sqlite3.Error as error:
-        if is_corruption(error) or error.sqlite_errorname == "SQLITE_ERROR":  # the latter: there is no such table
+    except (sqlite3.Error, OSError, UnicodeDecodeError) as error:  # SQLite's message can quote the damaged schema
+        if is_caused_by_damage(error):
             return None
         raise
 
 
-def read_log(location: Location) -> SalvagedLog:
-    directory = location.directory
-    return salvage_log([file.name for file in directory.iterdir()], lambda name: read_segment(directory / name))
+def segment_numbers_on_disk(location: Location) -> list[int]:
+    """Return the numbers of the log's segments, and of the retained ones before them."""
+    files = [*location.directory.iterdir()]
+    used, retained = (sorted(int(file.stem, 16) for file in files if file.suffix == suffix) for suffix in _SUFFIXES)
+    return [*(number for number in retained if not used or number < used[0]), *used]
+
+
+def read_segments(location: Location, first: int) -> Iterator[SalvagedLog]:
+    """Call ``salvage_segments`` from segment ``first`` on. A running node may retain segments meanwhile."""
+
+    def read(name: str) -> SegmentData:
+        with suppress(FileNotFoundError):
+            return read_segment(location.directory / name)
+        return read_segment((location.directory / name).with_suffix(RETAINED_SUFFIX))
+
+    return salvage_segments([number for number in segment_numbers_on_disk(location) if number >= first], read)
+
+
+def read_log(location: Location, *, with_retained: bool = False) -> SalvagedLog:
+    used = (int(file.stem, 16) for file in location.directory.glob(f"*{SEGMENT_SUFFIX}"))
+    *_, log = read_segments(location, 0 if with_retained else min(used, default=0))
+    return log
 
 
 def latest_configuration(position: StatePosition | None, log: SalvagedLog) -> Configuration | None:
@@ -119,6 +136,8 @@ def find_loss(location: Location, position: StatePosition | None, log: SalvagedL
             return f"{database} is damaged"
         had_data = log.last_written_index > INITIAL_INDEX or log.damage or has_wal(database)
         return f"{database} is missing" if had_data else ""
+    if only_looks_empty(database):
+        return f"{database} is damaged, and its entries cannot be reached"
     applied = position.applied
     if log.has_everything_after(applied):
         entry = log.entries.get(applied)
@@ -136,82 +155,16 @@ def find_loss(location: Location, position: StatePosition | None, log: SalvagedL
     return f"the Raft log in {location.directory} {log_end}, but entry {applied} was applied"
 
 
-def prepare_single_node(location: Location, node_id: str, *, is_configured_id: bool) -> None:
-    """Check the files of a node without peers before it starts, and replace damaged data that it no longer needs.
-
-    This has to happen before the files are opened for writing, which would erase the end of a damaged log, and would
-    create an empty state file in place of a missing one. Raises RepairNeeded, and StoreError.
-    """
-    if not location.directory.is_dir():
-        return
-    try:
-        with location.locked():
-            finish_replacement(location)
-            _prepare(location, node_id, is_configured_id)
-    except PermissionError as error:
-        raise StoreError(
-            f"{error.filename}: {error.strerror}; the server must run as the user that owns its data"
-        ) from error
-    except (OSError, sqlite3.Error) as error:
-        raise sqlite_store_error(location.directory, error) from error
-
-
-def _has_other_voters(configuration: Configuration, node_id: str) -> bool:
-    return len(configuration.servers) > 1 and any(voter.id != node_id for voter in configuration.voters)
-
-
-def _prepare(location: Location, node_id: str, is_configured_id: bool) -> None:
-    copy = UnsealCopy.load(location.side_file(UNSEAL_COPY))
-    if copy is not None and _has_other_voters(copy.configuration, node_id):
-        return  # the node gets good data from its peers
-    database = location.database
-    position = read_position(database)
-    if position is not None and _has_other_voters(position.configuration, node_id):
-        return
-    log = read_log(location)
-    configuration = latest_configuration(position, log)
-    if configuration is not None and _has_other_voters(configuration, node_id):
-        return
-    if configuration is not None and configuration.servers and configuration.find(node_id) is None:
-        # A node that is joining or was removed is not a member either. But only the founder of a cluster has voted in
-        # its first configuration. If the operator has merely changed ``node_id``, nothing is damaged.
-        if (
-            configuration.index <= INITIAL_INDEX
-            and log.voted_for
-            and (log.voted_for == node_id or not is_configured_id)
-        ):
-            raise RepairNeeded(location, f"the ID of this node in {location.directory} is damaged or missing")
-        return
-    obsolete: list[Path] = []
-    checkpointed = read_position(database, with_wal=False) if has_wal(database) else None
-    if position and checkpointed and checkpointed.applied > position.applied:
-        # SQLite would put the pages from before the damage in its WAL over the newer ones in the database.
-        if not _passes_quick_check(database):
-            raise RepairNeeded(location, f"{wal_path(database)} is damaged")
-        position, obsolete = checkpointed, [wal_path(database), Path(f"{database}-shm")]
-    if loss := find_loss(location, position, log):
-        raise RepairNeeded(location, loss)
-    if position and not obsolete and only_looks_empty(database):
-        raise RepairNeeded(location, f"{database} is damaged, and its entries cannot be reached")
-    if position is None or not (log.damage or obsolete):
-        return
-    problems = [f"{damage.name}: {damage.description}" for damage in log.damage] or [f"{obsolete[0].name} has changed"]
-    # A spare contains records of old segments, whose numbers the new log uses again.
-    old_log = [file for pattern in (f"*{SEGMENT_SUFFIX}", "spare*") for file in location.directory.glob(pattern)]
-    with work_directory(location) as directory:
-        unapplied = [entry for entry in log.entries.values() if entry.index > position.applied]
-        term = max(log.term, position.term, *(entry.term for entry in unapplied))
-        base = Entry(commands.NO_OP, position.applied, position.term)
-        write_log(directory, term, log.voted_for if term == log.term else "", [base, *unapplied])
-        saved = replace_files(location, [*obsolete, *old_log], "\n".join(problems))
-    _log.warning(
-        "the Raft log was damaged (%s). No data was lost. The log was rewritten, and the damaged files are in %s. "
-        "The disk may be failing: check the other files with `caveau operator verify`",
-        "; ".join(problems[:3]), saved,
-    )  # fmt: skip
-
-
-def _passes_quick_check(database: Path) -> bool:
-    with suppress(sqlite3.Error), read_only(database, with_wal=False) as state:
-        return bool(state.execute("PRAGMA quick_check(1)").fetchone() == ("ok",))
-    return False
+def find_lost_end(location: Location, log: SalvagedLog, rebuilt: Path) -> str:
+    """Describe why the log, from which the state ``rebuilt`` results, may lack its last entries, or return ""."""
+    end, witnessed = log.last_written_index, witnessed_index(location.directory)
+    positions = [read_position(location.database, with_wal=with_wal) for with_wal in (True, False)]
+    applied = max((position.applied for position in positions if position), default=None)
+    if applied is not None and applied > end:
+        with suppress(sqlite3.Error), read_only(location.database) as damaged, read_only(rebuilt) as state:
+            if positions[0] and positions[0].applied == applied and digest.stored(damaged) == digest.stored(state):
+                applied = None  # it has had no other writes, so the damage is in its position
+    reached = max((index for index in (witnessed, applied) if index is not None), default=None)
+    if reached is not None and reached > end:
+        return f"the Raft log ends at entry {end}, but had reached entry {reached}"
+    return "the end of the Raft log cannot be confirmed" if log.end_is_lost or reached is None else ""

@@ -1,52 +1,53 @@
-"""Copies everything that is readable in the files of a store into a new database."""
+"""The last resort: copies everything that is readable in the files of a store into a new database."""
 
 from __future__ import annotations
 
 import sqlite3
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing
-from itertools import pairwise, takewhile
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, suppress
+from itertools import chain, pairwise
 from pathlib import Path
 
+from .. import digest
 from ..listing import child_name, key_range, prefix_end
 from ..raft.interface import Configuration, Server
 from ..raft.log import commands
 from ..raft.log.commands import EntryKind
 from ..raft.log.salvage import SalvagedLog
 from ..raft.log.wal import Entry
+from ..raft.log.witness import witnessed_index
 from ..raft.state_machine import state_file
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
 from ..schema import CREATE, SQLITE_APPLICATION_ID, run_in_transaction
 from ..seal_keys import SEAL_KEYS
-from ..sqlite_wal import Frame, WalContents, read_wal, wal_path
+from ..sqlite_wal import Frame, WalContents, read_only, read_wal, wal_path
 from ..table import PUT_SQL
 from . import commit_counter, raft_files
 from .alarm import Alarm
 from .btree import DEFAULT_KV_ROOT, KeyRange, TreeReader
 from .commit_counter import CommitCounter
 from .location import FIRST_STATE_FILE_NAME, Location
-from .logged_writes import decode_entry, last_writes
+from .logged_writes import decode_entry
 from .pages import Column, PageFile
 from .raft_files import StatePosition, latest_configuration, read_log, read_position, write_log
 
-_MAX_TORN_COMMITS = 8
 _MAX_PLAUSIBLE_DISTANCE = 1 << 32
 """An index or a term that is this far ahead of the log is itself damaged."""
 _BATCH_SIZE = 100
+_START_OF_RESTORE = commands.encode_batch({}, EntryKind.STAGE)
 
 
 class Salvage:
     """The new database of a repair, and what is known about the entries that it lacks. Raises OSError and
     sqlite3.Error."""
 
-    def __init__(self, location: Location, directory: Path) -> None:
-        """Read the files at ``location``, which must be locked. The new files are created in ``directory``."""
-        self._location, self._directory = location, directory
+    def __init__(self, location: Location, directory: Path, rebuilt: Path | None = None) -> None:
+        """Read the files at ``location``, which must be locked, with the state file ``rebuilt`` in place of its own.
+        The new files are created in ``directory``."""
+        self._location, self._directory, self._database = location, directory, rebuilt or location.database
         self.gaps: list[KeyRange] = []
         """Ranges in which entries may be missing."""
-        self.possible_gaps: list[KeyRange] = []
-        """Ranges that are gaps too, unless a damaged key explains why the keys are out of order."""
         self.unreadable: dict[str, bytes | None] = {}
         """Entries that have no readable value, or whose key is no longer text."""
         self.deleted: set[str] = set()
@@ -55,14 +56,11 @@ class Salvage:
         """Further values of a key, from other pages that are in use, or from the log. Nothing shows the newest."""
         self.logged_deletions: set[str] = set()
         """The keys whose last readable write in the Raft log is a deletion, even if later log entries are lost."""
-        self.early_log_end = 0
-        self.unreplayed: dict[str, bytes | None] = {}
-        """The last writes of a Raft log that ends before the state file, at ``early_log_end``, where the two differ."""
-        self.has_unreachable_entries = False
-        """Whether the tree leaves out pages that are in use."""
+        self.has_mixed_pages = False
+        """The pages do not fit together, and no digest shows that they have the right entries."""
         self.lost_writes: list[str] = []
         """The evidence that writes are lost whose keys are unknown."""
-        self.is_out_of_order = False
+        self._digest: int | None = None  # unless the entries are known to match it
         self.commit_count: tuple[int, int] | None = None
         """The ID of an ``sqlite`` store and the number of commits that its files still have, if they are readable."""
         self.configuration: Configuration | None = None
@@ -72,8 +70,6 @@ class Salvage:
         """The damage in a state file that the Raft log has corrected."""
         self._index = self._term = 0
         self._connection = self._create_database()
-        self.vanished: set[str] = set()
-        """The keys that may be missing even if they are in no gap."""
         try:
             self._read_raft() if location.is_raft else self._read_sqlite()
         except BaseException:
@@ -142,16 +138,10 @@ class Salvage:
 
     def may_be_missing(self, key: str) -> bool:
         """Return whether the damage may be the reason that there is no entry at ``key``."""
-        is_affected = key in self.vanished or any(gap.contains(key) for gap in self.gaps)
-        return is_affected and key not in self.deleted and self.get(key) is None
+        return any(gap.contains(key) for gap in self.gaps) and key not in self.deleted and self.get(key) is None
 
-    def add_unreplayed_versions(self) -> None:
-        """Count ``unreplayed`` as further versions of their entries. Call this if some pages are outdated."""
-        for key, value in self.unreplayed.items():
-            if value is not None and self.get(key) is not None:
-                self.duplicates.setdefault(key, []).append(value)
-            elif value is not None:
-                self.vanished.add(key)
+    def differs_from_digest(self) -> bool:
+        return self._digest not in (None, digest.compute(self._connection))
 
     def _add_earlier(self, key: str, value: bytes | None) -> None:
         if is_text(key):
@@ -161,7 +151,7 @@ class Salvage:
 
     def _read_database(self, wal: WalContents, kv_root: int = DEFAULT_KV_ROOT) -> list[list[Column]]:
         """Copy the entries of the SQLite file, and return the rows of its other tables."""
-        database = self._location.database
+        database = self._database
         if wal.dropped_commits:  # a damaged frame hides an intact, earlier version of its page
             with closing(PageFile(database, (frame for frame in wal.frames if frame.intact))) as file:
                 for row in TreeReader(file, kv_root).rows():
@@ -175,18 +165,23 @@ class Salvage:
                     if value is None or value == stored:
                         continue
                     self._add_earlier(key, value)
-                    if stored is not None and (current or key in reader.unreachable_keys):
+                    if stored is not None and current:
                         self.duplicates.setdefault(key, []).append(value)
                 elif value is None or not is_text(key):
                     self.unreadable[key] = value
                 else:
                     self.put(key, value)
-        self.gaps, self.possible_gaps, self.is_out_of_order = reader.gaps, reader.possible_gaps, reader.is_out_of_order
-        self.has_unreachable_entries = bool(reader.unreachable_keys)
-        self.vanished |= reader.unreachable_keys
-        if wal.dropped_commits <= _MAX_TORN_COMMITS and not all(frame.page for frame in wal.frames):
-            self._find_vanished_keys(wal, kv_root)
+        self.gaps, self._digest = reader.gaps, reader.digest
+        self.has_mixed_pages = reader.is_inconsistent or not all(frame.page for frame in wal.frames)
         return reader.other_rows
+
+    def _compare_digest(self) -> None:
+        """Drop all suspicions if the digest shows that no entry is missing or outdated."""
+        if self._digest is not None:
+            misplaced = [*self.unreadable.values(), *chain.from_iterable(self.duplicates.values())]
+            found = digest.compute(self._connection) + sum(digest.of_value(self._connection, v) for v in misplaced)
+            if found == self._digest:
+                self.gaps, self.has_mixed_pages, self._digest = [], False, None
 
     def _read_with_foreign_wal(self, newer_frames: Sequence[Frame], kv_root: int) -> list[list[Column]]:
         """Like ``_read_database``, for a database and a WAL whose pages do not form one tree.
@@ -195,8 +190,9 @@ class Salvage:
         they were last written.
         """
         database = self._location.database
-        self.lost_writes.append(f"{wal_path(database).name} was from a later time than {database.name}")
+        self.lost_writes.append(f"{wal_path(database).name} was from another time than {database.name}")
         self._read_database(WalContents([], header_is_intact=True), kv_root)
+        self._digest = None
         with closing(PageFile(database, newer_frames)) as file:
             reader = TreeReader(file, kv_root)
             for number in reversed(dict.fromkeys(frame.page for frame in reversed(newer_frames))):
@@ -209,21 +205,6 @@ class Salvage:
                         self.put(key, value)
         return reader.other_rows
 
-    def _find_vanished_keys(self, wal: WalContents, kv_root: int) -> None:
-        """Treat the entries as possibly missing that existed before the damage in the WAL, and exist no longer.
-
-        The last commits have lost some of their pages. If one of them has moved rows between pages, the remaining ones
-        can form a valid tree without those rows. After many commits, a deletion is the more likely explanation.
-        """
-        valid_frames = takewhile(lambda frame: frame.intact, wal.frames)
-        with closing(PageFile(self._location.database, valid_frames)) as file:
-            for key, value, _ in TreeReader(file, kv_root).rows():
-                if value is None or not is_text(key) or self.get(key) is not None:
-                    continue
-                if not self.earlier_versions(key):
-                    self._add_earlier(key, value)
-                self.vanished.add(key)
-
     def _read_sqlite(self) -> None:
         database, recorded = self._location.database, CommitCounter.recorded(self._location)
         wal = read_wal(database)
@@ -234,6 +215,7 @@ class Salvage:
             other_rows = self._read_with_foreign_wal(wal.accepted().frames if foreign.is_newer else [], kv_root)
         else:
             other_rows = self._read_database(wal, kv_root)
+        self._compare_digest()
         if not all(frame.intact for frame in wal.frames):
             self.lost_writes.append(f"{wal_path(database).name} was damaged")
         for row in other_rows:
@@ -248,7 +230,10 @@ class Salvage:
             self.gaps = [KeyRange()]
 
     def _read_raft(self) -> None:
-        database, log = self._location.database, read_log(self._location)
+        database, log = (
+            self._database,
+            read_log(self._location, with_retained=self._database == self._location.database),
+        )
         wal = read_wal(database)
         # A power failure can tear the WAL of a state file anywhere. If the log can replace what follows the tear, that
         # is better than pages that may not fit together.
@@ -261,7 +246,7 @@ class Salvage:
         else:
             other_rows = self._read_database(wal)
         position = next(filter(None, map(StatePosition.parse, other_rows)), None)
-        self.configuration = latest_configuration(position, log)
+        self.configuration = members if (members := latest_configuration(position, log)) and members.servers else None
         if copy := UnsealCopy.load(self._location.side_file(UNSEAL_COPY)):  # unlike the state file, it has a checksum
             self.configuration = copy.configuration
             for key in copy.rows.keys() - SEAL_KEYS:  # for those, the copy must be checked against the stored keys
@@ -272,102 +257,84 @@ class Salvage:
             applied = position.applied
             self._index, self._term = max(self._index, applied), max(self._term, position.term)
         else:  # the log is compacted only up to an entry that is durable in the state file
-            applied = self._applied_restore(log) or next(iter(log.entries), INITIAL_INDEX)
-        if log.end_is_lost or log.last_written_index < applied:
+            applied = next(iter(log.entries), INITIAL_INDEX)
+        if log.end_is_lost or log.last_written_index < max(applied, witnessed_index(self._location.directory) or 0):
             self.lost_writes.append("the end of the Raft log was lost")
         # The pages in a damaged WAL can be of any age back to its last checkpoint.
-        if wal.dropped_commits and checkpointed:
-            applied = min(applied, checkpointed.applied)
-        if self._differing_writes(log, applied):
-            self.corrections.append(f"{database}: some entries differ from their copies in the Raft log")
-        if INITIAL_INDEX in log.entries and log.has_everything_after(INITIAL_INDEX) and not self.lost_writes:
-            self._clear()  # the log has never been compacted, so it alone has all data
-            applied = INITIAL_INDEX
-        if missing := log.missing_after(applied):
+        complete = min(applied, checkpointed.applied) if wal.dropped_commits and checkpointed else applied
+        if missing := log.missing_after(complete):
             self.lost_writes.append(f"{missing} entries of the Raft log were lost")
-        self._replay(log, applied)
-        if log.last_written_index < applied:
-            self.early_log_end = max(log.entries, default=0)
-            self.unreplayed = self._differing_writes(log, self.early_log_end)
+        self._replay(log, complete, applied)
+        self._find_corrections(log)
 
-    def _applied_restore(self, log: SalvagedLog) -> int:
-        """Return the index of a restore that the state file must already contain, or 0.
-
-        If the start of a restore has been compacted, it has been applied, and has created a staged file. That file
-        exists until the restore makes it the state file. Applying the restore again would discard the data.
-        """
-        if any(self._location.directory.glob("staged-*.sqlite3")):
-            return 0
-        index = next(iter(log.entries), 0)
-        while entry := log.entries.get(index):  # a hole could hide the start of the restore
-            kind, rows = decode_entry(entry)
-            if kind is EntryKind.RESTORE:
-                return index
-            if kind is None or (kind is EntryKind.STAGE and not rows):
-                break
-            index += 1
-        return 0
-
-    def _differing_writes(self, log: SalvagedLog, index: int) -> dict[str, bytes | None]:
-        """Return the last write up to ``index`` for each key that has another value in the state file."""
-        return {key: value for key, value in last_writes(log, index) if self.get(key) != value}
-
-    def _replay(self, log: SalvagedLog, applied: int) -> None:
-        """Apply the log to the entries of a state file that is complete up to ``applied``.
+    def _replay(self, log: SalvagedLog, complete: int, applied: int) -> None:
+        """Apply the log to the entries of a state file that is at ``applied``, and has every write up to ``complete``.
 
         Each entry overwrites whole values, so applying one again is harmless, provided that the entries between it and
-        ``applied`` follow. An entry from before a hole in that range may have been superseded, and is kept only as an
-        earlier version. An entry after ``applied`` is newer than anything else, and may be a revocation, so it is
-        applied even if it follows a hole.
+        ``complete`` follow. An entry from before a hole in that range may have been superseded, and is kept only as an
+        earlier version. A later entry may be a revocation, so it is applied even if it follows a hole.
         """
-        first_current = applied + 1
+        first_current = complete + 1
         while first_current - 1 in log.entries:
             first_current -= 1
-        staged: dict[str, bytes | None] = {}
-        staged_since = 0
-        for index, entry in log.entries.items():
-            kind, rows = decode_entry(entry)
-            if kind is None and index > applied:
-                self.lost_writes.append(f"entry {index} of the Raft log was unreadable")
-            elif kind is EntryKind.BATCH:
-                self._apply(rows, is_current=index >= first_current)
-            elif kind is EntryKind.STAGE and rows:
-                staged |= rows
-            elif kind in (EntryKind.STAGE, EntryKind.DROP):
-                staged, staged_since = {}, index
-            elif kind is EntryKind.RESTORE:
-                if index >= first_current:
-                    self._restore(log, staged_since, index, is_applied=index <= applied)
-                self._apply(staged, is_current=index >= first_current)
-                staged = {}
+        restored, staged_since = self._start_from_last_restore(log, applied)
+        superseded: dict[str, bytes | None] = {}
 
-    def _restore(self, log: SalvagedLog, staged_since: int, index: int, *, is_applied: bool) -> None:
-        """Discard what the restore of a snapshot at ``index`` has replaced."""
-        if all(chunk in log.entries for chunk in range(staged_since, index)):
-            self._clear()
-        elif is_applied:
-            # The state file is from after the restore, but entries from before it have just been replayed over it.
-            self._clear()
-            self._read_database(read_wal(self._location.database))
-        else:
-            self._clear()
-            self.gaps = [KeyRange()]
+        def apply(indexes: Iterable[int]) -> None:
+            for index in indexes:
+                kind, rows = decode_entry(log.entries[index])
+                if kind is None and index > complete:
+                    self.lost_writes.append(f"entry {index} of the Raft log was unreadable")
+                if index < staged_since or kind is not (EntryKind.STAGE if index < restored else EntryKind.BATCH):
+                    continue
+                for key, value in rows.items():
+                    (self.logged_deletions.add if value is None else self.logged_deletions.discard)(key)
+                    if max(index, restored) >= first_current:
+                        self.put(key, value)
+                        superseded.pop(key, None)
+                        (self.deleted.add if value is None else self.deleted.discard)(key)
+                    else:
+                        self._add_earlier(key, value)
+                        superseded[key] = value
 
-    def _apply(self, rows: Mapping[str, bytes | None], *, is_current: bool) -> None:
-        for key, value in rows.items():
-            (self.logged_deletions.add if value is None else self.logged_deletions.discard)(key)
-            if is_current:
-                self.put(key, value)
-                (self.deleted.add if value is None else self.deleted.discard)(key)
-            else:
-                self._add_earlier(key, value)
+        self._compare_digest()
+        apply(index for index in log.entries if index <= applied)
+        self._compare_digest()
+        before = digest.compute(self._connection)
+        apply(index for index in log.entries if index > applied)
+        if self._digest is not None:
+            self._digest += digest.compute(self._connection) - before
+        may_be_older = self.has_mixed_pages or (self._digest is not None and not self.gaps)
+        for key, value in superseded.items() if may_be_older else ():
+            if value is not None and self.get(key) not in (None, value):
+                self.duplicates.setdefault(key, []).append(value)
 
-    def _clear(self) -> None:
-        for table in ("kv", "earlier"):
-            self._connection.execute(f"DELETE FROM {table}")  # noqa: S608 - a constant
-        self.gaps, self.unreadable, self.deleted, self.is_out_of_order = [], {}, set(), False
-        self.vanished, self.duplicates, self.has_unreachable_entries = set(), {}, False
-        self.possible_gaps, self.logged_deletions = [], set()
+    def _start_from_last_restore(self, log: SalvagedLog, applied: int) -> tuple[int, int]:
+        """Discard the entries if the last restore of a snapshot replaces them. Returns where it ends and starts."""
+        end = max((index for index, entry in log.entries.items() if entry.command == commands.RESTORE), default=0)
+        starts = (index for index, entry in log.entries.items() if index < end and entry.command == _START_OF_RESTORE)
+        start = max(starts, default=0)
+        # If its start has been compacted, it has created a staged file, which exists until it becomes the state file.
+        if end > applied and (start or any(self._location.directory.glob("staged-*.sqlite3"))):
+            for table in ("kv", "earlier"):
+                self._connection.execute(f"DELETE FROM {table}")  # noqa: S608 - a constant
+            self.gaps = [] if all(index in log.entries for index in range(start, end)) else [KeyRange()]
+            self.unreadable, self.duplicates, self.has_mixed_pages, self._digest = {}, {}, False, None
+        return end, start
+
+    def _find_corrections(self, log: SalvagedLog) -> None:
+        """Note whether a value of the node's own file was replaced, other than by a write that it had yet to apply."""
+        if position := read_position(database := self._location.database):
+            later = {
+                key
+                for index, entry in log.entries.items()
+                if index > position.applied
+                for key in decode_entry(entry)[1]
+            }
+            with suppress(sqlite3.Error), read_only(database) as state:
+                rows = state.execute("SELECT CAST(k AS TEXT), v FROM entries")
+                if any(key not in later and self.get(key or "") != value for key, value in rows):
+                    self.corrections.append(f"{database}: some entries differ from their copies")
 
     # Writing
 

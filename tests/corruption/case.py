@@ -22,6 +22,7 @@ OUTCOMES = INTACT, REPAIRED, REPORTED_LOSS, SILENT_LOSS, DOWN, WRONG_VALUE = (
     "wrong value",
 )
 _REPAIR_COMMAND = re.compile("caveau operator (repair|verify -repair)")
+_ALARM = "acknowledged writes may have been lost"
 _UNREADABLE = object()
 _WAL_HEADER_BYTES, _WAL_FRAME_BYTES = 32, 24 + faults.PAGE_BYTES  # in SQLite's WAL
 _UNATTRIBUTED_LOSS = re.compile("Other entries may be missing|Writes may have been lost")
@@ -62,7 +63,7 @@ class Case:
         self._token = deployment.token
         self._report = ""
         self._errors = []
-        self._may_look_like_a_crash = False
+        self._may_look_like_a_crash = self._must_heal = False
 
     def run(self):
         self._damage()
@@ -74,6 +75,8 @@ class Case:
         finally:
             self._deployment.stop()
             self._victim.argv = argv
+        if self._must_heal and (self.result.outcome != INTACT or _ALARM in self._victim.log):
+            self.result.violations.append("the node had an exact copy, but needed a command or raised the alarm")
         self.result.transcript += [*map(str, self._errors[-5:]), *(node.log for node in self._deployment.nodes)]
         return self.result
 
@@ -94,11 +97,14 @@ class Case:
             offset = self._aim(contents) if self._file else faults.choose_offset(contents, rng)
             faults.damage_at(data / name, fault, offset, rng)
             place = f"{name} at byte {offset}"
-            # Zeros from some point on are what a log looks like if its last writes never happened.
-            is_at_end = not contents[offset - offset % faults.PAGE_BYTES + faults.PAGE_BYTES :].strip(b"\0")
-            self._may_look_like_a_crash = image == "crashed" and fault == faults.ZEROED_PAGE and is_at_end
-        self.result.description = f"{fault} in {place} of the {image} node {self._victim.home.name}"
+        # Only the newest segment can have the end of the log, which a node that has shut down no longer needs.
+        intact = read_files(deployment.image(image, self._victim))
         self.damaged_files = read_files(data)
+        damaged = [name for name, contents in intact.items() if self.damaged_files.get(name) != contents]
+        if (deployment.product, deployment.storage, deployment.size) == ("caveau", "raft", 1) and len(damaged) == 1:
+            newest = max(name for name in intact if name.endswith(".wal"))
+            self._must_heal = damaged != [newest] or not has_crashed or fault == faults.FLIPPED_BIT
+        self.result.description = f"{fault} in {place} of the {image} node {self._victim.home.name}"
 
     def _aim(self, contents):
         """Return an offset inside the first secret that the file contains, or else the middle of the file."""
@@ -116,7 +122,7 @@ class Case:
         fraction = 1 if self._file else rng.choice((1, 0.5))
         for name in changed:
             faults.drop_writes(data / name, (earlier / name).read_bytes(), rng, fraction=fraction)
-        self._may_look_like_a_crash = image == "crashed" or len(changed) > 1
+        self._may_look_like_a_crash = len(changed) > 1
         return f"{' and '.join(changed)} ({fraction:.0%} of the pages of {writes} writes)"
 
     # Requests
@@ -292,7 +298,7 @@ class Case:
                 self._fail(SILENT_LOSS, f"the loss of {unreported} was not reported")
 
     def _is_unreported(self, values, name):
-        if "the file has gone back in time" in self._victim.log:  # the server has started, and raised the alarm
+        if _ALARM in self._victim.log:
             return False
         return not (values[name] is _UNREADABLE or name in self._report or _UNATTRIBUTED_LOSS.search(self._report))
 

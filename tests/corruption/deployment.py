@@ -21,7 +21,7 @@ TOKEN = "the revoked token"
 """The name under which the validity of a token is tracked like the value of a secret."""
 LAST_WRITES = 3  # for which flushes can be dropped
 _SECRETS = 60
-_FILLER_WRITES = 52  # of 250 KB, which fill one segment of the Raft log and more than half of the next
+_FILLER_WRITES = 44  # of 250 KB, which fill more than a segment of the Raft log
 
 _WITHOUT_IDLE_CHECKPOINTS = """
 import runpy
@@ -203,10 +203,10 @@ class Deployment:
         self.revoked_token = self._call("POST", "auth/token/create", {"policies": ["default"]})["auth"]["client_token"]
         self.history.append(self.history[-1] | {TOKEN: "valid"})
         if self.product == "caveau" and self.size == 1:
+            self._fill_log()
+            assert wait_for(lambda: not any(self.nodes[0].data.glob(f"{1:016x}.*")), 240)
             self._take_snapshot()
-        for _ in range(_FILLER_WRITES if self.storage == "raft" else 0):
-            self._call("PUT", "kv/filler", {"value": "x" * 250_000})
-        self._call("DELETE", "kv/filler")
+        self._fill_log()
         if self.has_fixed_wal:
             self._restart_with_empty_wal()
         for name in names[::3]:
@@ -221,6 +221,11 @@ class Deployment:
         self._save_image("crashed-1")
         self._write(names[-2], 50)
         self._save_image("crashed")
+
+    def _fill_log(self):
+        for _ in range(_FILLER_WRITES if self.storage == "raft" else 0):
+            self._call("PUT", "kv/filler", {"value": "x" * 250_000})
+        self._call("DELETE", "kv/filler")
 
     def _restart_with_empty_wal(self):
         """Restart the node without idle checkpoints. The recent writes are too few to start any other checkpoint."""
@@ -238,8 +243,8 @@ class Deployment:
             until(lambda: StatePosition.parse(state.execute("SELECT * FROM about").fetchall()[0]).applied >= applied)
 
     def _take_snapshot(self):
-        """Schedule daily snapshots, as ``caveau setup`` does, and wait for the first one."""
-        schedule = {"storage_type": "local", "path_prefix": str(self.nodes[0].home / "snapshots"), "interval": "24h"}
+        """Schedule daily snapshots, as ``caveau setup`` does, but among the files that get damaged."""
+        schedule = {"storage_type": "local", "path_prefix": str(self.nodes[0].data / "snapshots"), "interval": "24h"}
         self._call("POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
         status = partial(self._call, "GET", "sys/storage/raft/snapshot-auto/status/daily")
         assert wait_for(lambda: status()["data"].get("last_snapshot_url"), 240), status()

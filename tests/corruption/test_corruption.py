@@ -1,7 +1,8 @@
 """Damages a file of a server, and checks the guarantees of docs/backup.md. ``run.py`` prints the table.
 
 No wrong value is served, and the server runs again, automatically or after the one command that its error names. A
-cluster loses nothing. A single node loses nothing that is still readable, and reports each loss that its files reveal.
+cluster loses nothing, and neither does a Raft node that has the end of its log.
+Otherwise, a single node loses nothing that is still readable, and reports each loss that its files reveal.
 """
 
 from __future__ import annotations
@@ -46,7 +47,9 @@ def run(case):
         (ONE, FLIPPED_BIT, LOG, INTACT),
         (ONE, FLIPPED_BIT, "node-id", INTACT),
         (ONE, UNREADABLE, LOG, INTACT),
-        (ONE, MISSING, STATE, REPAIRED),
+        (ONE, MISSING, STATE, INTACT),
+        (ONE, UNREADABLE, STATE, INTACT),
+        (ONE, FLIPPED_BIT, STATE, INTACT),
         (THREE, TRUNCATED, LOG, INTACT),
         (THREE, ZEROED_PAGE, STATE, INTACT),
         (THREE, UNREADABLE, STATE, INTACT),

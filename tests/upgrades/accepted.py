@@ -394,6 +394,11 @@ LISTED = {
         "test_a_follower_campaigns_after_one_election_timeout",
     ),
     # Repair of damaged storage
+    "A server reports lost writes if its entries do not match their digest": Change(
+        "test_repair",
+        "test_an_outdated_value_is_reported",
+        "test_a_file_that_sqlite_has_compacted_is_intact",
+    ),
     "A repair restores whole objects": Change(
         "test_repair",
         "test_a_repair_does_not_make_a_revoked_certificate_valid",

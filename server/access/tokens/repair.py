@@ -40,16 +40,16 @@ class TokenRules(RepairRules):
         storage, key = lost.storage, lost.key
         if key == BATCH_GENERATION_KEY:  # an older or missing value would revive revoked batch tokens
             storage.put(key, new_batch_generation())
-            return Fate.NEW_GENERATION
+            return Fate.REVOKED
         if key.startswith((FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX)):
             self._restart_revocation(lost)
-            return Fate.REVOCATION_RESTARTED
+            return Fate.REVOKED
         if not lost.existed:
             return None
         if match := _GENERATION_KEY.fullmatch(key):  # an older or missing value would revive revoked sessions
             storage.put(key, FIRST.next(lost.now).dump())
             storage.put(cleanup_key(match[1], match[2]), b"")
-            return Fate.REVOCATION_RESTARTED
+            return Fate.REVOKED
         if match := TOKEN_KEY.fullmatch(key):
             # An older copy could have uses left that the token has spent. A used-up token that is due makes the server
             # revoke everything that depends on it.

@@ -32,7 +32,7 @@ def find_copies(barrier: Barrier, keys: Sequence[str], from_snapshot: Mapping[st
             applied = rows.index
         logged = _last_logged_writes(location, set(keys), applied) if location.is_raft else {}
         from_snapshot = from_snapshot or _read_local_snapshot(barrier, local_snapshots(location, applied), keys)
-    sources = (logged, Fate.REPAIRED), (from_snapshot, Fate.FROM_SNAPSHOT)
+    sources = (logged, Fate.REPAIRED), (from_snapshot, Fate.OLDER)
     return {key: [Copy(value, fate) for values, fate in sources if (value := values.get(key))] for key in keys}
 
 

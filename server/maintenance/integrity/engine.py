@@ -34,8 +34,6 @@ PLACEHOLDER = b"lost in a repair"
 _NONCE, TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
 _MAX_SEARCHED_BITS = 2_000_000
 """Limits the search for flipped bits in one repair. So many damaged entries have another cause."""
-_GUESSES = {Fate.OLDER, Fate.AMBIGUOUS, Fate.FROM_SNAPSHOT, Fate.REBUILT, Fate.RESET, Fate.WITHHELD, Fate.DETACHED}
-UNCHANGED = {Fate.DENIED, Fate.LOST}
 
 Step = Callable[[View], Awaitable[Fate | None]]
 
@@ -80,6 +78,7 @@ class RepairEngine:
         self._target, self._view, self._now, self._choices = target, target.view, now, choices
         self._objects = Objects()
         self._remaining_bits = _MAX_SEARCHED_BITS
+        self._as_requested: set[str] = set()
         self.fates: dict[str, Fate] = {}
         self.withheld: set[str] = set()
         """The keys that are still damaged, although an older version exists."""
@@ -127,7 +126,7 @@ class RepairEngine:
 
     async def _replace_and_warn(self, key: str, needed_by: str, storage: View) -> Fate | None:
         fate = await self._replace(key, needed_by, storage)
-        if fate in _GUESSES:
+        if fate not in (None, Fate.REPAIRED, Fate.REVOKED, Fate.LOST) and key not in self._as_requested:
             await self._target.raise_alarm()
         return fate
 
@@ -153,16 +152,14 @@ class RepairEngine:
         risk = rules.risk(own_key) if rules else Risk.RESTRICTS
         if older and (risk in (Risk.DATA, Risk.ESSENTIAL) or key in self._choices.allow_older):
             self._target.restore(storage, key, older.value)
-            return Fate.REQUESTED if key in self._choices.allow_older else older.fate
-        if risk is Risk.GRANTS and not existed:
+            self._as_requested |= {key}.intersection(self._choices.allow_older)
+            return Fate.OLDER
+        if risk is Risk.ESSENTIAL or (risk is Risk.GRANTS and not existed):
             storage.delete(key)
-            return Fate.WITHHELD
-        if risk is Risk.ESSENTIAL:
-            storage.delete(key)
-            return Fate.RESET
+            return Fate.DISCARDED
         if rules and key in self._choices.discard:
-            if risk is Risk.RESTRICTS:
-                await self._target.raise_alarm()
+            if risk is not Risk.RESTRICTS:
+                self._as_requested.add(key)
             await rules.discard(own_storage, own_key)
             return Fate.DISCARDED
         if older:
@@ -170,7 +167,7 @@ class RepairEngine:
         elif risk is Risk.RESTRICTS and existed:
             # No copy confirms the key. If the key itself is damaged, the real entry seems absent.
             await self._target.raise_alarm()
-        return Fate.DENIED if risk in (Risk.RESTRICTS, Risk.GRANTS) else Fate.LOST
+        return Fate.LOST
 
     def _can_load_rules(self, key: str) -> bool:
         """Without keys, the mount table is unreadable, so the rules for the data of a mount are unknown."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import shlex
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
@@ -39,16 +40,18 @@ class LostWrites:
             self._health.report("lost_writes", detail=self._describe(self._alarm))
 
     def _describe(self, alarm: Alarm) -> str:
+        data_time = alarm.data_time and f"{alarm.data_time} "
         if alarm.cause and self._location:
             return (
-                f"acknowledged writes may have been lost before the server started at {alarm.time}: {alarm.cause}. If "
-                f"you have replaced or deleted the file on purpose, acknowledge this with: {ACKNOWLEDGE_COMMAND}. "
+                f"acknowledged writes may have been lost before the server started at {alarm.time}: {alarm.cause}. "
+                f"{data_time}If you have replaced or deleted the file on purpose, acknowledge this with: "
+                f"{ACKNOWLEDGE_COMMAND}. "
                 f"Otherwise, stop the server and run: caveau operator repair {shlex.quote(str(self._location.path))}"
             )
         return (
-            f"acknowledged writes may have been lost when the storage was repaired at {alarm.time}. Revoked tokens and "
-            "deleted permissions may be valid again. Check them as described in docs/backup.md, and then "
-            f"acknowledge this with: {ACKNOWLEDGE_COMMAND}"
+            f"acknowledged writes may have been lost to storage damage that was found at {alarm.time}. {data_time}"
+            "Revoked tokens and deleted permissions may be valid again. Check them as described in docs/backup.md, "
+            f"and then acknowledge this with: {ACKNOWLEDGE_COMMAND}"
         )
 
     async def remind(self) -> None:
@@ -57,9 +60,18 @@ class LostWrites:
             _log.error("%s", self._describe(self._alarm))
             await asyncio.sleep(_REMINDER_INTERVAL_SECONDS)
 
+    async def note_time_of_data(self, last_commit: float) -> None:
+        """Add the time of the data to a new alarm. Only an unsealed server can read it."""
+        if self._alarm is not None and not self._alarm.data_time and last_commit:
+            alarm = replace(self._alarm, data_time=f"The data is from about {rfc3339(int(last_commit))}.")
+            self._health.report("lost_writes", detail=self._describe(alarm))
+            with suppress(StoreError):
+                await self._store(alarm)
+
     async def raise_alarm(self, now: float) -> None:
-        """Raise the alarm after a repair of the running server. Raises StoreError."""
-        alarm = Alarm(rfc3339(int(now)), bool(self._alarm and self._alarm.revoke_tokens))
+        """Raise the alarm for damage in the running server. Raises StoreError."""
+        data_time = "Single entries may be missing or of any age."
+        alarm = Alarm(rfc3339(int(now)), bool(self._alarm and self._alarm.revoke_tokens), data_time=data_time)
         self._health.report("lost_writes", detail=self._describe(alarm))
         _log.error("%s", self._describe(alarm))
         await self._store(alarm)

@@ -12,11 +12,14 @@ from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, DamagedFile, StoreError
 from ....framework.metrics import Metrics, Value, value
 from ....storage.data_file import HasDataFile
+from ....storage.digest import DigestMismatch
 from ....storage.health import MAX_FINDINGS_PER_KIND, Finding
+from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
 from ...seal.root_key import UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
 from ..problems.reports import entry_name
+from .lost_writes import LostWrites
 from .objects import INCOMPLETE, Objects, UncachedView
 from .seal_check import SealCheck
 
@@ -29,12 +32,14 @@ _log = logging.getLogger("caveau.server.integrity.monitor")
 
 _FIRST_SCRUB_DELAY_SECONDS = 60.0
 _MAX_UNSEAL_CHECK_BYTES = 16 << 20
+_REPLACED = "the disk has damaged the server's data. What was replaced is in"
 
 
 class _Server(Protocol):
     config: ServerConfig
     namespaces: Namespaces | None
     role: Role
+    lost_writes: LostWrites
 
 
 class StorageMonitor:
@@ -62,14 +67,16 @@ class StorageMonitor:
     async def start(self) -> None:
         """Start the schedule, after the barrier has been unsealed.
 
-        The structure of a small file is checked immediately, because a damaged page can hide a policy from requests.
+        A file that is small or was not closed is checked immediately, because damage can hide a policy from requests.
         """
         store = self._seal.physical
         with suppress(StoreError, OSError):  # the scrub will report it
             if isinstance(store, HasDataFile):
                 size = (await asyncio.to_thread(store.data_file().stat)).st_size
-                if size <= _MAX_UNSEAL_CHECK_BYTES:
+                if size <= _MAX_UNSEAL_CHECK_BYTES or store.has_crashed():
                     await Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
+                await self.health.heal()
+                await self._report_unhealed_difference()
         if self._scheduled:
             await self.seal_check.remember()
         if self._scheduled and self._scheduler is None and self._server.config.storage_scrub_interval:
@@ -117,6 +124,11 @@ class StorageMonitor:
                 await self.check_incomplete_again()
             await scrub.run()
             await self.seal_check.run()
+            await self.health.heal(after_scrub=True)
+            with suppress(DamagedFile):
+                await self.check_incomplete_again()
+            await self.report_replaced_files()
+            await self._report_unhealed_difference()
             error = ""
             self._problems.clear("storage_scrub")
         except Exception as failure:
@@ -126,6 +138,24 @@ class StorageMonitor:
         finally:
             self.scrub = None
             self.last_end, self.last_entries, self.last_error = self._seal.clock.time(), scrub.checked, error
+
+    async def report_replaced_files(self) -> None:
+        if location := location_of(self._seal.physical):
+            kept = await asyncio.to_thread(location.damaged_directories)
+            self._problems.replace("storage_replaced", {str(path): f"{_REPLACED} {path}" for path in kept}, log=False)
+
+    async def _report_unhealed_difference(self) -> None:
+        is_final = self._server.role.is_leader and not self.health.can_fail_over()
+        if is_final and self.health.has("file", DigestMismatch.SUBJECT) and not self.health.has("lost_writes"):
+            await self._server.lost_writes.raise_alarm(self._seal.clock.time())
+
+    async def acknowledge_lost_writes(self) -> None:
+        """End the alarm, and accept the entries as they are. Raises StoreError."""
+        store, health = self._seal.physical, self.health
+        if isinstance(store, HasDataFile) and health.has("lost_writes") and health.has("file", DigestMismatch.SUBJECT):
+            await store.reset_digest()
+            health.clear("file", DigestMismatch.SUBJECT)
+        await self._server.lost_writes.acknowledge()
 
     # Reports
 

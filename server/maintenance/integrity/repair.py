@@ -24,7 +24,7 @@ from ...access.tokens.repair import TOKEN_KEY
 from ...mounts.layout import TOKEN_SALT_KEY
 from ...seal.root_key import SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
-from .engine import UNCHANGED, Choices, Copy, RepairEngine, Step
+from .engine import Choices, Copy, RepairEngine, Step
 from .monitor import StorageMonitor
 from .objects import Objects, UncachedView
 
@@ -36,11 +36,11 @@ _log = logging.getLogger("caveau.server.integrity.repair")
 
 _REPLACED_PREFIX, _REPLACED_FILE_NAME = "core/replaced/", "entries.jsonl"
 _ACTIONS: Final = {
-    **dict.fromkeys((Fate.REPAIRED, Fate.OBSOLETE), "repaired"),
-    **dict.fromkeys((Fate.REVOKED, Fate.NEW_GENERATION, Fate.REVOCATION_RESTARTED), "revoked"),
-    **dict.fromkeys((Fate.OLDER, Fate.FROM_SNAPSHOT, Fate.REQUESTED), "restored"),
-    **dict.fromkeys((Fate.DISCARDED, Fate.RESET, Fate.WITHHELD), "discarded"),
-    **dict.fromkeys(UNCHANGED, "withheld"),
+    Fate.REPAIRED: "repaired",
+    Fate.REVOKED: "revoked",
+    Fate.OLDER: "restored",
+    Fate.DISCARDED: "discarded",
+    Fate.LOST: "withheld",
     Fate.REBUILT: "rebuilt",
     Fate.DETACHED: "detached",
 }
@@ -80,7 +80,7 @@ class _RunningServer:
             txn.replacing = key
             await txn.get(key)  # so that a concurrent write to the entry is not overwritten
             stored, fate = await self._barrier.physical.get(key), await step(txn)
-            if stored is not None and fate not in (None, *UNCHANGED):
+            if stored is not None and fate not in (None, Fate.LOST):
                 await self._keep_copy(txn, key, stored)
             if fate is Fate.REVOKED and (token := TOKEN_KEY.fullmatch(key)):  # without waiting for its expiry
                 await self._namespaces.tokens.trees.revoke(txn, token[2])
@@ -144,7 +144,7 @@ async def repair_entries(
     engine = RepairEngine(target, namespaces.clock.time(), choices)
     await engine.repair(keys, monitor.incomplete)
     await monitor.check_incomplete_again()
-    fates |= {key: fate for key, fate in engine.fates.items() if fate not in UNCHANGED or key in engine.withheld}
+    fates |= {key: fate for key, fate in engine.fates.items() if fate is not Fate.LOST or key in engine.withheld}
     if STORED_ROOT in damaged:
         async with seal.lock:
             await seal.root_key.replace()
@@ -153,7 +153,7 @@ async def repair_entries(
     # Clients expect this action for every value that they have passed, even if it is an exact copy.
     actions |= {key: "restored" for key, _ in target.restored & older_entries.items() if key in actions}
     for key, fate in fates.items():
-        if fate not in UNCHANGED:
+        if fate is not Fate.LOST:
             _log.warning("the damaged entry at %r was %s", key, actions[key])
     return actions
 

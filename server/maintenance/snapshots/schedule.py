@@ -24,6 +24,7 @@ from ....framework.records import dataclass
 from ....framework.storage import View
 from ....framework.stored_record import StoredRecord
 from ....framework.toolkit.intact_reads import get_intact
+from ....storage.data_file import RetainsLog
 from ....storage.large_files import IncrementalSyncFile
 from ....storage.repair.location import location_of
 from ....storage.snapshots.archive import incomplete_reason
@@ -218,7 +219,9 @@ class Schedules:
         try:
             destination = schedule.target()
             self.in_progress[schedule.name] = started, destination.url(name)
-            name, incomplete = await self._save_to_target(destination, name)
+            store = self._seal.physical
+            with store.taking_snapshot() if isinstance(store, RetainsLog) else contextlib.nullcontext():
+                name, incomplete = await self._save_to_target(destination, name)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
             due = started + min(schedule.interval, _BACKOFF.delay(previous.errors + 1))
@@ -265,6 +268,9 @@ class Schedules:
             root_key = b"" if incomplete else self._seal.barrier.keyring.root_key
             await verify_snapshot(path, directory, root_key=root_key, skip_keys=UNENCRYPTED_KEYS)
             await destination.put(self._clock, name, path)
+        store = self._seal.physical
+        if isinstance(store, RetainsLog) and isinstance(destination, LocalDirectory) and not incomplete:
+            await store.retain_log_since(destination.path / name, meta["index"])
         return name, incomplete
 
     def _gauges(self) -> Iterator[Value]:

@@ -94,13 +94,15 @@ class ServerSnapshots:
         any are damaged, the metadata marks the snapshot as incomplete. Raises StoreError, InvalidRequest or Sealed.
         """
         seal, barrier = self._seal, self._seal.barrier
-        self.store  # noqa: B018 - raises if the store has no snapshots
+        store = self.store
         if self._server.sealed:
             raise Sealed
         await barrier.check_keyring()
+        await barrier.health.heal()
         for key in UNENCRYPTED_KEYS:
             if barrier.health.has("entry", key):  # such a snapshot could never be unsealed
                 raise CorruptEntry(key)
+        file = store.data_file() if isinstance(store, HasDataFile) else None
         rows = await self._open_rows()
 
         def verify() -> tuple[Survey, bool, dict[str, int]]:
@@ -113,9 +115,13 @@ class ServerSnapshots:
                     await barrier.check_entry(key)
             if damaged_pages:
                 await Scrub(barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
+            await barrier.health.heal()
         except BaseException:
             asyncio.get_running_loop().run_in_executor(None, rows.close)
             raise
+        if (contents.damaged or damaged_pages) and isinstance(store, HasDataFile) and store.data_file() != file:
+            await asyncio.to_thread(rows.close)  # the store has healed itself
+            return await self.save()
         meta: dict[str, Any] = {
             "time": rfc3339(seal.clock.time()),
             "index": rows.index,

@@ -8,6 +8,7 @@ from ....framework.clock import system_time
 from ....framework.storage import View
 from ....storage.barrier import Barrier, CorruptEntry
 from ....storage.bit_flips import text_variants
+from ....storage.repair.btree import KeyRange
 from ....storage.repair.salvage import Salvage, is_text
 from ...access.tokens.tokens import BATCH_GENERATION_KEY
 from ...maintenance.integrity.engine import PLACEHOLDER, TAG, Choices, Copy, RepairEngine, Step
@@ -74,33 +75,35 @@ class EntryRecovery:
         self._salvage, self._snapshot, self._barrier, self._outcome = salvage, snapshot, barrier, outcome
         self.view: UncachedView = _SalvageView(salvage, barrier)
         self.has_keys = barrier is not None
-        self.has_corrected_key = False
         self._conflicting: dict[str, list[bytes]] = {}
         self._remaining_key_searches = _MAX_KEY_SEARCHES
 
     def recover(self) -> None:
         salvage, barrier, fates = self._salvage, self._barrier, self._outcome.fates
+        has_lost_keys = bool(fates)
         for key in salvage.duplicates.keys() - _UNVERIFIABLE_KEYS:
             self._resolve_duplicates(key)
         repeat_logged_revocations(salvage, fates)
         damaged = self._find_damaged()
-        if not self.has_corrected_key:
-            salvage.gaps = sorted({*salvage.gaps, *salvage.possible_gaps})
+        # Entries may be missing anywhere, unless known damage can explain the symptom. Assuming that needlessly would
+        # bring back the secrets that were deleted since the snapshot.
+        is_unexplained = barrier and salvage.differs_from_digest() and not (damaged or salvage.gaps or has_lost_keys)
+        if is_unexplained or self._conflicting or (salvage.has_mixed_pages and Fate.REPAIRED not in fates.values()):
+            salvage.lost_writes.append("some pages were outdated")
+            salvage.gaps = [KeyRange()]
         missing = self._find_missing()
         if barrier is not None:
             missing |= lost_revocation_markers(salvage, barrier, {*missing, *fates})
         for key in missing:
             salvage.put(key, PLACEHOLDER)
         self._run_engine(damaged | missing)
+        differs = salvage.differs_from_digest()
         if barrier is not None:
-            check_leases(salvage, barrier, fates, may_be_outdated=bool(salvage.lost_writes) or self.has_outdated_pages)
+            check_leases(salvage, barrier, fates, may_be_outdated=bool(salvage.lost_writes))
             relink_children(salvage, barrier, fates)
-        self._outcome.is_uncertain |= Fate.WITHHELD in fates.values()
-
-    @property
-    def has_outdated_pages(self) -> bool:
-        salvage = self._salvage
-        return salvage.has_unreachable_entries or (salvage.is_out_of_order and not self.has_corrected_key)
+        self._outcome.is_uncertain |= Fate.DISCARDED in fates.values()
+        if differs and not salvage.gaps:
+            salvage.lost_writes.append("the entries do not match their digest")
 
     def _run_engine(self, damaged: set[str]) -> None:
         incomplete = asyncio.run(self._find_incomplete()) if self.has_keys else {}
@@ -121,10 +124,8 @@ class EntryRecovery:
     # The target of the engine
 
     def copies(self, key: str) -> list[Copy]:
-        copies = [(value, Fate.AMBIGUOUS) for value in self._conflicting.get(key, ())]
-        earlier = [(value, Fate.OLDER) for value in self._salvage.earlier_versions(key)]
-        in_snapshot = self._snapshot.get(key), Fate.FROM_SNAPSHOT
-        return [Copy(value, fate) for value, fate in (*copies, *earlier, in_snapshot) if value is not None]
+        values = (*self._conflicting.get(key, ()), *self._salvage.earlier_versions(key), self._snapshot.get(key))
+        return [Copy(value, Fate.OLDER) for value in values if value is not None]
 
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None:
         self._salvage.put(key, ciphertext)
@@ -158,7 +159,7 @@ class EntryRecovery:
     def _find_missing(self) -> set[str]:
         """Return the keys that have existed at some time, and that may be absent only because of the damage."""
         salvage = self._salvage
-        if not (salvage.gaps or salvage.vanished):
+        if not salvage.gaps:
             return set()
         known_keys = {*salvage.earlier_keys(), *(key for gap in salvage.gaps for key in self._snapshot.keys(gap))}
         known_keys.add(BATCH_GENERATION_KEY)  # it may have been written for the first time after the snapshot
@@ -196,5 +197,5 @@ class EntryRecovery:
             # The server could not see the entry, so it may have written a newer one or deleted it in the meantime.
             if self._salvage.get(original) is None and original not in self._salvage.deleted:
                 self._salvage.put(original, value)
-            self._outcome.fates[original], self.has_corrected_key = Fate.REPAIRED, True
+            self._outcome.fates[original] = Fate.REPAIRED
         return original is not None

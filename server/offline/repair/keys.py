@@ -127,7 +127,7 @@ class KeyRecovery:
             yield self._copied[key]
         yield from ((value, Fate.OLDER) for value in self._salvage.earlier_versions(key) if value is not None)
         if (value := self._snapshot.get(key)) is not None:
-            yield value, Fate.FROM_SNAPSHOT
+            yield value, Fate.OLDER
 
     def _use(self, key: str, version: Version) -> None:
         value, fate = version

@@ -33,13 +33,14 @@ class Outcome:
     was_decrypted: bool = False
     is_uncertain: bool = False
     snapshot: str = ""
+    snapshot_time: str = ""
     skipped_snapshots: list[str] = field(default_factory=list)
     revokes_tokens: bool = False
     saved_in: Path | None = None
 
     @property
     def has_loss(self) -> bool:
-        return bool(self.gaps or self.lost_writes or set(self.fates.values()) - {Fate.REPAIRED, Fate.OBSOLETE})
+        return bool(self.gaps or self.lost_writes or set(self.fates.values()) - {Fate.REPAIRED})
 
     @property
     def needs_alarm(self) -> bool:
@@ -53,7 +54,7 @@ class Outcome:
     @property
     def needs_rekey(self) -> bool:
         """Whether the sealed root key may be from before a rekey."""
-        return self.fates.get(STORED_ROOT) in (Fate.OLDER, Fate.FROM_SNAPSHOT)
+        return self.fates.get(STORED_ROOT) is Fate.OLDER
 
     def sections(self) -> Iterator[tuple[str, list[str]]]:
         """Yield the heading and the lines of each part of the report that is not empty."""

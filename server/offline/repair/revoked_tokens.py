@@ -31,7 +31,7 @@ def repeat_logged_revocations(salvage: Salvage, fates: dict[str, Fate]) -> None:
         if _CREDENTIAL_KEY.match(key) and salvage.get(key) is not None:
             salvage.put(key, None)
             salvage.deleted.add(key)
-            fates[key] = Fate.WITHHELD
+            fates[key] = Fate.DISCARDED
 
 
 def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], *, may_be_outdated: bool) -> None:
@@ -60,12 +60,12 @@ def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], *, 
             fates[lease_key] = Fate.REPAIRED
         else:
             salvage.put(key, None)
-            fates[key] = Fate.WITHHELD
+            fates[key] = Fate.DISCARDED
 
 
 def relink_children(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate]) -> None:
     """Write each lost pointer from a parent to its child again, or revoking the parent would miss the child."""
-    if not (salvage.gaps or salvage.vanished):
+    if not salvage.gaps:
         return
     for _, token in _tokens(salvage, barrier):
         if token.parent:
@@ -78,7 +78,7 @@ def relink_children(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate]) 
 def lost_revocation_markers(salvage: Salvage, barrier: Barrier, lost: Collection[str]) -> set[str]:
     """Return the markers of unfinished revocations that are missing, as tokens with a deleted parent show."""
     markers = set()
-    for _, token in _tokens(salvage, barrier) if salvage.gaps or salvage.vanished else ():
+    for _, token in _tokens(salvage, barrier) if salvage.gaps else ():
         if token.parent and salvage.may_be_missing(FRONTIER_PREFIX + token.parent):
             # A parent that the damage has removed is no sign of a revocation.
             parent_key = f"{token_namespace_prefix(token.parent)}sys/token/id/{token.parent}"

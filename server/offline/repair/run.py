@@ -1,4 +1,4 @@
-"""The steps of ``caveau operator repair``: salvage, unseal, verify, fill the gaps, and replace the files."""
+"""The steps of ``caveau operator repair``: rebuild or salvage, unseal, verify, fill the gaps, and replace the files."""
 
 from __future__ import annotations
 
@@ -15,16 +15,20 @@ from ....framework.host.files import write_private
 from ....framework.records import dataclass
 from ....storage.barrier import Barrier
 from ....storage.raft import quarantine
-from ....storage.raft.interface import Server
+from ....storage.raft.interface import Configuration, Server
+from ....storage.raft.log.retention import Base
 from ....storage.raft.log.wal import INCOMPLETE_MARKER
+from ....storage.raft.log.witness import WITNESS_FILE_NAME
 from ....storage.raft.node_storage import REMOVED_MARKER
 from ....storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
 from ....storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from ....storage.repair.bad_blocks import copy_readable, find_unreadable
 from ....storage.repair.btree import KeyRange
 from ....storage.repair.check import UNREADABLE, check_location
+from ....storage.repair.exact_copy import NoExactCopy, is_intact, rebuild
 from ....storage.repair.header import reject_later_version
 from ....storage.repair.location import Location, file_errors
+from ....storage.repair.raft_files import find_lost_end, latest_configuration, read_log, read_position
 from ....storage.repair.replacement import finish_replacement, replace_files, work_directory
 from ....storage.repair.salvage import Salvage
 from ....storage.repair.sqlite_files import files_to_salvage
@@ -35,12 +39,12 @@ from . import membership
 from .entries import EntryRecovery
 from .keys import Credentials, KeyRecovery
 from .membership import ConfiguredNode
-from .outcome import Outcome, format_sections
+from .outcome import Fate, Outcome, format_sections
 from .snapshots import FallbackSnapshot
 
-_COPY_DIRECTORY_NAME = "readable"
+_COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME = "readable", "rebuilt"
 _NAMING_KEY = re.compile(r"core/namespaces/|namespaces/[^/]+/core/(mounts|auth)/")
-_CLUSTER_FILE_PATTERNS = ("spare*", REMOVED_MARKER, INCOMPLETE_MARKER)
+_CLUSTER_FILE_PATTERNS = (WITNESS_FILE_NAME, REMOVED_MARKER, INCOMPLETE_MARKER)
 """Files that belong to the old log or to the old membership."""
 
 
@@ -78,32 +82,47 @@ def repair(request: Request) -> Outcome:
             readable = copy_readable(source, work / _COPY_DIRECTORY_NAME) if unreadable else source
             reject_later_version(readable.database)
             outcome = Outcome([f"{file}: {UNREADABLE}" for file in unreadable])
-            with closing(Salvage(readable, work)) as salvage:
+            rebuilt = _rebuild(request, readable, work / _REBUILT_DIRECTORY_NAME, outcome) if location.is_raft else None
+            with closing(Salvage(readable, work, rebuilt)) as salvage:
                 if not unreadable:
                     outcome.problems = [str(finding) for finding in check_location(source)] or salvage.corrections
-                shutil.rmtree(work / _COPY_DIRECTORY_NAME, ignore_errors=True)
+                for name in (_COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME):
+                    shutil.rmtree(work / name, ignore_errors=True)
                 return _repair(request, source, salvage, work, outcome)
+
+
+def _rebuild(request: Request, location: Location, directory: Path, outcome: Outcome) -> Path | None:
+    """Return the state at the end of the log, unless there is no exact copy, or the state file may be newer."""
+    log, position, base = read_log(location), read_position(location.database), Base.load(location.directory)
+    if base and request.snapshot and is_intact(moved := base._replace(file=str(request.snapshot))):
+        base = moved
+    directory.mkdir(mode=0o700)
+    try:
+        members = latest_configuration(position, log) or Configuration()
+        rebuilt = rebuild(location, base, log.last_written_index, members, directory, lambda progress: None)
+    except NoExactCopy:
+        return None
+    if loss := find_lost_end(location, log, rebuilt):
+        has_data = any(file.stat().st_size for file in location.state_files())
+        if position.applied > log.last_written_index if position else has_data:
+            return None
+        outcome.lost_writes.append(loss)
+    return rebuilt
 
 
 def _repair(request: Request, source: Location, salvage: Salvage, work: Path, outcome: Outcome) -> Outcome:
     location = request.location
     copy = UnsealCopy.load(location.side_file(UNSEAL_COPY))
     servers = _plan_membership(request, salvage, outcome) if location.is_raft else []
-    if not (salvage.gaps or salvage.vanished or salvage.unreadable or any(salvage.entries())):
+    if not (salvage.gaps or salvage.unreadable or any(salvage.entries())):
         raise NoData(f"the server in {location.directory} is not initialized, so it has no data to repair")
     with closing(FallbackSnapshot(location, request.snapshot, salvage, work, outcome)) as snapshot:
         if snapshot.is_newer_than_salvage():  # a missing entry may then be lost, rather than deleted
             salvage.gaps = [KeyRange()]
-        if salvage.is_out_of_order or salvage.has_unreachable_entries or snapshot.shows_outdated_pages():
-            salvage.add_unreplayed_versions()
         barrier = KeyRecovery(salvage, copy, snapshot, outcome).run(request.credentials)
-        recovery = EntryRecovery(salvage, snapshot, barrier, outcome)
-        recovery.recover()
+        EntryRecovery(salvage, snapshot, barrier, outcome).recover()
     outcome.gaps, outcome.was_decrypted = salvage.gaps, barrier is not None
     outcome.lost_writes += salvage.lost_writes
-    if recovery.has_outdated_pages:
-        # An outdated page can have a revoked token, and nothing shows how old the other pages are.
-        outcome.lost_writes.append(f"some pages of {location.database.name} were outdated")
     _count_and_name(salvage, barrier, outcome)
     if request.dry_run:
         return outcome
@@ -111,7 +130,7 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path, ou
     if not (outcome.has_damage or outcome.revokes_tokens):
         return outcome
     salvage.finish(servers)
-    old_files = location.data_files() + ([] if source == location else [source.directory])
+    old_files = location.state_files() + location.log_files() + ([] if source == location else [source.directory])
     if copy and (copy.has_peers or outcome.was_decrypted):  # otherwise a second repair, with the keys, may need it
         old_files.append(location.side_file(UNSEAL_COPY))
     if location.is_raft:
@@ -126,7 +145,10 @@ def _save_alarm(location: Location, work: Path, outcome: Outcome) -> None:
     """Add the alarm to the new files, if it is needed. The server may not have run since an earlier repair."""
     if outcome.needs_alarm or outcome.revokes_tokens:
         earlier = Alarm.load(location)
-        alarm = Alarm(rfc3339(int(system_time())), outcome.revokes_tokens or bool(earlier and earlier.revoke_tokens))
+        revokes_tokens = outcome.revokes_tokens or bool(earlier and earlier.revoke_tokens)
+        is_older = outcome.snapshot_time and Fate.OLDER in outcome.fates.values()
+        data_time = f"Some entries are from {outcome.snapshot_time}." if is_older else ""
+        alarm = Alarm(rfc3339(int(system_time())), revokes_tokens, data_time=data_time)
         alarm.save(work / location.side_file(ALARM_FILE_NAME).name)
 
 

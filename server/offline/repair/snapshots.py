@@ -30,7 +30,6 @@ class FallbackSnapshot:
         self._location, self._named, self._salvage, self._outcome = location, named, salvage, outcome
         self._directory = work / "snapshot"
         self._commits: dict[str, object] = {}  # by store ID
-        self._index: object = None
         if named is not None:
             self.unpack()
 
@@ -49,12 +48,6 @@ class FallbackSnapshot:
             return False
         store, commits = self._salvage.commit_count
         return isinstance(in_snapshot := self._commits.get(str(store)), int) and in_snapshot > commits
-
-    def shows_outdated_pages(self) -> bool:
-        """Return whether the state file still has a value from the snapshot that the Raft log has replaced since."""
-        salvage = self._salvage
-        is_unchanged = any((stored := salvage.get(key)) and stored == self.get(key) for key in salvage.unreplayed)
-        return is_unchanged and isinstance(self._index, int) and self._index <= salvage.early_log_end
 
     def close(self) -> None:
         """Delete the unpacked snapshot."""
@@ -86,5 +79,5 @@ class FallbackSnapshot:
             raise InvalidRequest("this snapshot was taken from a different server")
         self._outcome.snapshot = f"{file}, taken at {archive.meta.get('time')}"
         self._commits = commits if isinstance(commits := archive.meta.get("commits"), dict) else {}
-        self._index = archive.meta.get("index")
+        self._outcome.snapshot_time = str(archive.meta.get("time"))
         return reader

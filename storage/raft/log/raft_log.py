@@ -42,6 +42,8 @@ class RaftLog:
         """The term, the vote or a configuration change is not durable, so even a leader's messages have to wait."""
         self.durable_index = entries[-1].index if entries else 0
         """The last entry that survives a crash."""
+        self.on_durable: Callable[[int], None] = lambda index: None
+        """Called on the thread of each flush with the last durable index, before that entry is acknowledged."""
         self._flushes_requested = self._flushes_completed = 0
         self._flush_error: BaseException | None = None
         self._flush_progress = Condition()  # guards the results of a flush
@@ -175,6 +177,7 @@ class RaftLog:
         """Sync the write-ahead log, free its segments before ``first_index``, and publish ``last_index`` as durable."""
         try:
             self.wal.flush()
+            self.on_durable(last_index)
             self.wal.compact(first_index)
         except BaseException as error:
             self._publish_flush(self._flushes_completed, self.durable_index, error)

@@ -7,7 +7,7 @@ flipped bit, so such a record is corrected.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterator
 from dataclasses import field
 from mmap import mmap
 from typing import NamedTuple
@@ -26,7 +26,7 @@ from .segment import (
     parse_header,
     parse_record_header,
 )
-from .wal import SEGMENT_SUFFIX, Entry, segment_name
+from .wal import Entry, segment_name
 
 _CRC_POLYNOMIAL = 0xEDB88320
 _MAX_CORRECTED_BYTES = 64 << 10
@@ -64,6 +64,8 @@ class SalvagedLog:
     """Entries after the last readable one may have been acknowledged."""
     last_written_index: int = 0
     """The index of the last entry, even if only its header is readable."""
+    restarted_at: int = 0
+    """The last index at which the log does not continue the entries before it."""
     damaged_records_after: set[int] = field(default_factory=set)
     """The indexes of the entries that a damaged record follows."""
 
@@ -80,15 +82,9 @@ class SalvagedLog:
         return not self.end_is_lost and self.last_written_index >= index and not self.missing_after(index)
 
 
-def segment_numbers(names: Iterable[str]) -> list[int]:
-    """Return the numbers of the segments among these file names, in order."""
-    return sorted(int(name.removesuffix(SEGMENT_SUFFIX), 16) for name in names if name.endswith(SEGMENT_SUFFIX))
-
-
-def salvage_log(names: Iterable[str], read: Callable[[str], SegmentData]) -> SalvagedLog:
-    """Read the segments among the files ``names``. A torn write at the end is ignored, and does not count as damage."""
+def salvage_segments(numbers: list[int], read: Callable[[str], SegmentData]) -> Iterator[SalvagedLog]:
+    """Yield one growing log after each of these segments, and at the end. A torn write at the end is no damage."""
     log = SalvagedLog()
-    numbers = segment_numbers(names)
     expected_number = chain = None
     for number in numbers:
         if expected_number is not None and number != expected_number:
@@ -106,9 +102,10 @@ def salvage_log(names: Iterable[str], read: Callable[[str], SegmentData]) -> Sal
         if not continues and number != numbers[-1] and _has_records(read, number + 1, numbers):
             _record_loss(log, number, "its end is missing, although later segments exist")
         expected_number = number + 1 if continues else None
+        yield log
     if expected_number is not None:
         _record_loss(log, expected_number, "it is missing, although the previous segment refers to it", missing=True)
-    return log
+    yield log
 
 
 def _has_records(read: Callable[[str], SegmentData], number: int, numbers: list[int]) -> bool:
@@ -142,6 +139,7 @@ class _SegmentSalvage:
         try:
             self._chain = parse_header(self._data, self._number)
             if previous_chain not in (None, self._chain):
+                self._log.restarted_at = self._log.last_written_index + 1
                 self._note("it does not continue the previous segment")
         except ValueError as error:
             self._chain = previous_chain
@@ -226,6 +224,7 @@ class _SegmentSalvage:
         log = self._log
         while log.entries and (kind is RecordKind.BASE or next(reversed(log.entries)) >= index):
             log.entries.popitem()
+        log.restarted_at = index if kind is RecordKind.BASE else log.restarted_at
         log.last_written_index, log.end_is_lost = index, False
 
 

@@ -104,6 +104,9 @@ class Wal:
         self._preallocating = False
         self._preallocated_after = 0  # the last segment whose successor was considered
         self._write_error: OSError | None = None
+        self._must_roll_over = False
+        self.retain: Callable[[str], bool] = lambda name: False
+        """Is offered each obsolete segment, and returns whether it has taken the file away."""
         self.last_flush = FlushTimings()
         self.durable_end = (0, 0)
         """The segment number and the offset up to which the log is on disk. Any thread can read the pair."""
@@ -159,6 +162,14 @@ class Wal:
             self._raise_if_failed()
         self.last_flush = FlushTimings(written_at - started_at, self._clock() - written_at)
 
+    def start_again(self, entry: Entry) -> int:
+        """Durably replace the log with ``entry`` in a new segment, and return its number. Raises StoreError."""
+        self.flush()
+        self._must_roll_over = True
+        self.reset(entry)
+        self.flush()
+        return self._segment_number
+
     def _raise_if_failed(self) -> None:
         """Raise StoreError if a flush has failed. Its cause shows whether the disk is merely full."""
         if (error := self._write_error) is not None:
@@ -194,7 +205,9 @@ class Wal:
             retired: list[tuple[str, str]] = []
             while self._obsolete_segments:
                 name = segment_name(self._obsolete_segments[0])
-                if free_names and self._is_recyclable(name):
+                if self.retain(name):
+                    pass
+                elif free_names and self._is_recyclable(name):
                     retired.append((_RETIRED_NAMES[len(retired)], free_names.pop()))
                     self._disk.rename(name, retired[-1][0])
                 else:
@@ -236,7 +249,9 @@ class Wal:
         while self._queue:
             record = self._queue.popleft()
             record_bytes = RECORD_HEADER_BYTES + len(record.payload)
-            if offset + record_bytes + RECORD_HEADER_BYTES > self._active_file().size:  # leave space for NEXT
+            is_full = offset + record_bytes + RECORD_HEADER_BYTES > self._active_file().size  # leave space for NEXT
+            if is_full or self._must_roll_over:
+                self._must_roll_over = False
                 self._write_records(encoded_records, offset)
                 self._roll_over(record_bytes)
                 encoded, self._chain = encode_record(

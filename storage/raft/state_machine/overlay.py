@@ -109,6 +109,9 @@ class Overlay:
         """Check the file. See ``check_structure``."""
         check_structure(self._table, pause)
 
+    def drop_cached_pages(self) -> None:
+        self._table.drop_cached_pages()
+
     def neighbors(self, key: str) -> Sequence[str]:
         """Return the keys next to ``key`` in the file. See ``Table.neighbors``."""
         return self._table.neighbors(key)

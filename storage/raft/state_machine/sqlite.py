@@ -23,9 +23,10 @@ from typing import BinaryIO
 
 from ....framework.errors import DamagedFile, StorageDamaged, StoreError
 from ....framework.host.files import sync_data, sync_path
+from ... import digest
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database, remove_gradually
-from ...sqlite_wal import has_wal
+from ...sqlite_wal import has_wal, wal_path
 from ...table import Table, connect, sqlite_store_error
 from ..interface import Configuration
 from ..log import commands
@@ -73,6 +74,8 @@ class SqliteStateMachine:
         self.index, self.term, self.snapshot_index = INITIAL_INDEX, 0, 0
         self.configuration = Configuration()
         self.size_bytes = 0
+        self.has_crashed = False
+        """Whether the file had not been closed when it was opened."""
 
     @property
     def unseal_copy(self) -> UnsealCopy | None:
@@ -84,6 +87,7 @@ class SqliteStateMachine:
         """Open the newest state file or create an empty one, and delete leftover files. Raises StoreError."""
         try:
             state_paths = sorted(self._path.glob("state-*.sqlite3"))
+            self.has_crashed = any(wal_path(path).exists() for path in state_paths)
             for leftover in self._path.glob("*.part*"):
                 leftover.unlink()
             if not state_paths:
@@ -128,9 +132,21 @@ class SqliteStateMachine:
                     self._writer.path,
                     len(rows),
                 )
-                self._writer.write(rows, (self.index, self.term))
+                with digest.undoing_damage(self._writer.connection):
+                    self._writer.write(rows, (self.index, self.term))
                 self.checkpoint()
                 self._copy_file.update(rows, self.configuration)
+
+    def switch_files(self, replace: Callable[[], None]) -> None:
+        """Continue with the file that ``replace`` puts in place of the open one, at the same index."""
+        with self._checkpoint_lock, self._write_lock:
+            replace()
+            self._switch_to(int(max(self._path.glob("state-*.sqlite3")).stem.removeprefix("state-"), 16))
+
+    def reset_digest(self) -> None:
+        """Declare the stored entries to be the right ones. Thread-safe. Raises StoreError."""
+        with self._translate_errors(), self._write_lock:
+            self._writer.execute([(digest.reset_statement(digest.RAFT_POSITION), [()])])
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Durably set the initial configuration of a new cluster. Raises StoreError if this node is not new."""

@@ -13,6 +13,7 @@ from threading import Thread
 
 from ....framework.errors import StoreError
 from ....framework.host.files import sync_path
+from ... import digest
 from ...large_files import truncate_and_close
 from ...schema import CREATE, FORMAT, version
 from ..interface import Configuration
@@ -20,7 +21,6 @@ from ..log import commands
 
 APPLICATION_ID = 0x43415652  # "CAVR", for SQLite's application_id
 _SCHEMA = (
-    *CREATE,
     # Has one row during a restore: the index at which it began, and the last index that is staged.
     "CREATE TABLE staged (k TEXT PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID",
     "CREATE TABLE about (position BLOB NOT NULL, installed INTEGER NOT NULL, members BLOB NOT NULL,"
@@ -40,16 +40,23 @@ def create(path: Path, index: int) -> None:
     """Create an empty state machine at ``index``, replacing any file at ``path``."""
     remove(path)
     create_empty(path)
+    initialize(path, index, Configuration())
+
+
+def initialize(path: Path, index: int, configuration: Configuration) -> None:
+    """Turn an empty file, or the unpacked entries of a snapshot, into a state machine at ``index``."""
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         connection.execute("PRAGMA journal_mode = WAL")
         connection.execute("PRAGMA synchronous = FULL")
         connection.execute("BEGIN IMMEDIATE")
-        for statement in _SCHEMA:
+        for statement in _SCHEMA if version(connection) else (*CREATE, *_SCHEMA):
             connection.execute(statement)
         connection.execute(
             "INSERT INTO about VALUES (?, ?, ?, ?)",
-            (POSITION.pack(index, 0), 0, *configuration_columns(Configuration())),
+            (POSITION.pack(index, 0), 0, *configuration_columns(configuration)),
         )
+        for statement in digest.create_statements(digest.RAFT_POSITION):
+            connection.execute(statement)
         connection.execute("COMMIT")
 
 

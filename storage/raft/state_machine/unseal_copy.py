@@ -20,6 +20,7 @@ import msgpack
 
 from ....framework.host.files import sync_path, write_private
 from ....framework.records import dataclass
+from ...digest import undoing_damage
 from ...schema import FORMAT
 from ...seal_keys import KEYRING, STORED_ROOT
 from ..interface import Configuration
@@ -129,7 +130,8 @@ class UnsealCopyFile:
             if key := copy.find_damaged_key(stored):
                 _log.warning("the entry %r was damaged, and is repaired from its second copy in %s", key, self.path)
                 stored[key] = copy.rows[key]
-                write({key: stored[key]})
+                with undoing_damage(database):
+                    write({key: stored[key]})
             # Unless the root key was replaced, a difference is probably damage, and the repair will need the copy. It
             # could also be a keyring that an earlier release has stored, which the same unseal keys open.
             copied = {key: copy.rows[key] for key in _ROOT_KEY_ENTRIES if key in copy.rows}

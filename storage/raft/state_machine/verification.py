@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from ....framework.errors import DamagedFile, StoreError
+from ... import digest
 
 EntryCheck = Callable[[str, bytes], None]
 """Takes the key and the value of an entry, and raises StorageDamaged if they do not belong together."""
@@ -16,10 +17,12 @@ _ENTRIES_PER_YIELD = 50
 
 
 def check_structure(path: Path, state: sqlite3.Connection) -> None:
-    """Run SQLite's integrity check. Raises DamagedFile that names ``path``, and sqlite3.Error."""
+    """Check the pages and the digest. Raises DamagedFile that names ``path``, and sqlite3.Error."""
     ((verdict,),) = state.execute("PRAGMA integrity_check(1)")
     if verdict != "ok":
         raise DamagedFile(path, f"{path} is damaged: SQLite reports: {verdict.splitlines()[-1]}")
+    if not digest.matches(state):
+        raise digest.DigestMismatch(path)
 
 
 def check_entries(

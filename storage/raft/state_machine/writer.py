@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from ....framework.host.files import sync_path
+from ... import digest
 from ...checkpointer import Checkpointer
 from ...large_files import TRUNCATE_STEP_BYTES
 from ...schema import convert
@@ -46,6 +47,7 @@ class Writer:
         try:
             state_file.check(path, self.connection)
             convert(self.connection)
+            digest.create_if_absent(self.connection, digest.RAFT_POSITION)
         except BaseException:
             self.connection.close()
             raise

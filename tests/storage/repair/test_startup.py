@@ -10,8 +10,8 @@ from caveau.storage import checkpoint_scheduler
 from caveau.storage.raft.log.wal import Wal
 from caveau.storage.raft.repair import force
 from caveau.storage.repair.alarm import Alarm
+from caveau.storage.repair.healing import prepare_single_node
 from caveau.storage.repair.location import Location, RepairNeeded
-from caveau.storage.repair.raft_files import prepare_single_node
 from caveau.storage.sqlite import SqliteStore
 from caveau.storage.sqlite_wal import has_wal, read_only
 from caveau.tests.waiting import until

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from caveau.storage.sqlite_wal import PAGE_BYTES, read_wal, wal_path
 from caveau.tests.cli.setup.test_recovery import Home
-from caveau.tests.released import V0_2
+from caveau.tests.released import V0_2, V0_3
 from caveau.tests.storage.repair.stores import flip
 
 from .comparison import compared_with
@@ -258,6 +258,36 @@ def test_a_flipped_bit_in_a_page_number_of_the_write_ahead_log_loses_nothing(nod
     flip(wal_path(node.database), frame.offset - 24)
     node.repair_files()
     assert all(node.entries(f"*/logical/*/{name}") for name in ("wifi", "later"))
+
+
+# The digest
+
+
+@compared_with(V0_3)
+def test_an_outdated_value_is_reported(release, node):
+    versions = []
+    for capability in ("read", "deny"):
+        with node.running() as api:
+            api.write("sys/policies/acl/kids", {"policy": f'path "*" {{ capabilities = ["{capability}"] }}'})
+        versions += node.entries("*/policy/kids").values()
+    with closing(sqlite3.connect(node.database)) as database, database:  # like a disk, it changes nothing else
+        ((row_id,),) = database.execute("SELECT rowid FROM commits")
+        database.execute("UPDATE kv SET v = ? WHERE v = ?", versions)
+        database.execute("UPDATE commits SET rowid = ?", (row_id,))
+    with node.running() as api:
+        health = api.require("GET", "sys/health").body
+    with release.fixed():
+        assert health.get("storage_writes_lost")
+
+
+@compared_with(V0_3)
+def test_a_file_that_sqlite_has_compacted_is_intact(node):
+    with node.running() as api:
+        mount(api, "kv")
+    with closing(sqlite3.connect(node.database)) as database:
+        database.execute("VACUUM")
+    with node.running():
+        node.succeed("operator", "verify")
 
 
 # Backups

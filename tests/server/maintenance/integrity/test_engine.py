@@ -78,18 +78,18 @@ async def server():
     ("key", "stored", "copy", "choice", "fate", "value", "has_alarm"),
     [
         (POLICY, GARBAGE, Fate.REPAIRED, None, Fate.REPAIRED, b"copy", False),
-        (POLICY, GARBAGE, Fate.OLDER, None, Fate.DENIED, DAMAGED, False),
-        (POLICY, GARBAGE, None, None, Fate.DENIED, DAMAGED, True),
-        (POLICY, PLACEHOLDER, None, None, Fate.DENIED, DAMAGED, False),
-        (POLICY, GARBAGE, Fate.OLDER, "allow_older", Fate.REQUESTED, b"copy", False),
+        (POLICY, GARBAGE, Fate.OLDER, None, Fate.LOST, DAMAGED, False),
+        (POLICY, GARBAGE, None, None, Fate.LOST, DAMAGED, True),
+        (POLICY, PLACEHOLDER, None, None, Fate.LOST, DAMAGED, False),
+        (POLICY, GARBAGE, Fate.OLDER, "allow_older", Fate.OLDER, b"copy", False),
         (POLICY, GARBAGE, None, "discard", Fate.DISCARDED, None, True),
-        (WEBHOOK, GARBAGE, Fate.OLDER, None, Fate.DENIED, DAMAGED, False),
-        (WEBHOOK, GARBAGE, None, None, Fate.DENIED, DAMAGED, False),
-        (WEBHOOK, PLACEHOLDER, Fate.OLDER, None, Fate.WITHHELD, None, True),
-        (QUOTA, GARBAGE, Fate.FROM_SNAPSHOT, None, Fate.FROM_SNAPSHOT, b"copy", True),
+        (WEBHOOK, GARBAGE, Fate.OLDER, None, Fate.LOST, DAMAGED, False),
+        (WEBHOOK, GARBAGE, None, None, Fate.LOST, DAMAGED, False),
+        (WEBHOOK, PLACEHOLDER, Fate.OLDER, None, Fate.DISCARDED, None, True),
+        (QUOTA, GARBAGE, Fate.OLDER, None, Fate.OLDER, b"copy", True),
         (QUOTA, GARBAGE, None, None, Fate.LOST, DAMAGED, False),
         (AUDIT, GARBAGE, Fate.OLDER, None, Fate.OLDER, b"copy", True),
-        (AUDIT, GARBAGE, None, None, Fate.RESET, None, True),
+        (AUDIT, GARBAGE, None, None, Fate.DISCARDED, None, True),
         (QUOTA, None, Fate.OLDER, "discard", None, None, False),  # a request has deleted it in the meantime
     ],
     ids=lambda value: "garbage" if value == GARBAGE else getattr(value, "name", None),
@@ -126,7 +126,7 @@ async def test_a_version_whose_secret_has_no_metadata_is_obsolete_only_if_it_may
     assert await entries.incomplete() == {(metadata := key.replace("versions/deleted/2", "metadata/deleted")): key}
     engine = RepairEngine(entries, 0, Choices())
     await engine.repair([key], {})
-    assert (engine.fates, await entries.value(key), await entries.value(metadata)) == ({key: Fate.OBSOLETE}, None, None)
+    assert (engine.fates, await entries.value(key), await entries.value(metadata)) == ({key: Fate.REPAIRED}, None, None)
 
 
 async def test_an_object_with_two_damaged_entries_stays_damaged(server):
@@ -150,7 +150,7 @@ async def test_without_keys_nothing_is_rebuilt_and_the_data_of_mounts_is_left_al
     entries.has_keys, entries.older[version] = False, [Copy(entries.entries[version], Fate.OLDER)]
     for key in (version, token):
         entries.restore(entries, key, GARBAGE)
-    assert (await entries.repair(version, token, discard=[version])).fates == {version: Fate.DENIED, token: Fate.DENIED}
+    assert (await entries.repair(version, token, discard=[version])).fates == {version: Fate.LOST, token: Fate.LOST}
 
 
 async def test_a_missing_version_is_named_and_can_be_discarded(server):
@@ -239,9 +239,10 @@ async def test_the_rules_of_a_lost_mount_apply_to_its_data(server):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "auth/userpass/users/ann", {"password_hash": "$2a$05$" + "a" * 53})
     entries = Entries(server)
-    user = entries.key("/user/ann")
+    user = entries.key("/user/ann").replace("/user/", "/uid/")
+    entries.entries[user] = server.core.seal.barrier.encrypt(user, b"ann")
     mount = entries.key(f"/core/auth/{user.split('/')[3]}")
     for key in (mount, user):
-        entries.older[key] = [Copy(entries.entries[key], Fate.FROM_SNAPSHOT)]
+        entries.older[key] = [Copy(entries.entries[key], Fate.OLDER)]
         entries.restore(entries, key, PLACEHOLDER)
-    assert (await entries.repair(user, mount)).fates == {mount: Fate.DETACHED, user: Fate.WITHHELD}
+    assert (await entries.repair(user, mount)).fates == {mount: Fate.DETACHED, user: Fate.DISCARDED}

@@ -65,7 +65,7 @@ async def test_the_next_write_does_not_prune_the_rebuilt_versions(numbers, limit
     [
         ((), None, True, Fate.REBUILT, secret(created_time=rfc3339(NOW))),
         ((), secret(LIVE), True, Fate.REBUILT, secret(DESTROYED, oldest_version=1)),
-        ((), secret(LIVE), False, Fate.OBSOLETE, None),  # the secret was deleted after the snapshot
+        ((), secret(LIVE), False, Fate.REPAIRED, None),  # the secret was deleted after the snapshot
         ((), secret(DESTROYED), False, None, b"lost"),
         ((1,), secret(LIVE), True, None, b"lost"),  # the older entry is as good as a rebuilt one
     ],
@@ -77,7 +77,7 @@ async def test_the_stored_versions_show_whether_a_secret_still_exists(stored, ol
 
 
 @pytest.mark.parametrize(
-    ("state", "existed", "fate"), [(DESTROYED, False, Fate.OBSOLETE), (DESTROYED, True, None), (DELETED, False, None)]
+    ("state", "existed", "fate"), [(DESTROYED, False, Fate.REPAIRED), (DESTROYED, True, None), (DELETED, False, None)]
 )
 async def test_a_destroyed_version_does_not_come_back(state, existed, fate):
     (key,) = entries = versions(1)

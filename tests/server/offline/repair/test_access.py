@@ -15,14 +15,14 @@ ROOT = "namespaces/root/"
 @pytest.mark.parametrize(
     ("key", "fate"),
     [
-        (f"{ROOT}logical/ssh/otp/consumed", Fate.DENIED),
-        (f"{ROOT}logical/pki/acme/eab/consumed", Fate.DENIED),
-        (f"{ROOT}logical/pki/role/declared-by-nobody", Fate.DENIED),
-        (f"{ROOT}logical/x/v1/otp/secret", Fate.FROM_SNAPSHOT),
-        (f"{ROOT}sys/token/batch-keys", Fate.DENIED),
-        (f"{ROOT}identity/refresh-grant/entity/rotated", Fate.DENIED),
-        (f"{ROOT}identity/mfa/enforcement/admins", Fate.DENIED),
-        ("core/declared-by-nobody", Fate.DENIED),
+        (f"{ROOT}logical/ssh/otp/consumed", Fate.LOST),
+        (f"{ROOT}logical/pki/acme/eab/consumed", Fate.LOST),
+        (f"{ROOT}logical/pki/role/declared-by-nobody", Fate.LOST),
+        (f"{ROOT}logical/x/v1/otp/secret", Fate.OLDER),
+        (f"{ROOT}sys/token/batch-keys", Fate.LOST),
+        (f"{ROOT}identity/refresh-grant/entity/rotated", Fate.LOST),
+        (f"{ROOT}identity/mfa/enforcement/admins", Fate.LOST),
+        ("core/declared-by-nobody", Fate.LOST),
     ],
 )
 def test_an_entry_comes_from_a_snapshot_only_if_that_cannot_widen_access(history, files, tmp_path, key, fate):
@@ -34,7 +34,7 @@ def test_an_entry_comes_from_a_snapshot_only_if_that_cannot_widen_access(history
     location = replace(history, batches=[history.entries | {key: new}]).write("sqlite", tmp_path / "damaged")
     overwrite(location.database, new, bytes(len(new)))
     assert history.repair(location, snapshot=tmp_path / "old.snap").fates == {key: fate}
-    assert history.stored(location).get(key) == (old if fate is Fate.FROM_SNAPSHOT else bytes(len(new)))
+    assert history.stored(location).get(key) == (old if fate is Fate.OLDER else bytes(len(new)))
 
 
 @pytest.mark.parametrize("has_keys", [True, False])
@@ -48,7 +48,7 @@ def test_the_unseal_key_from_before_a_rekey_does_not_come_back(history, files, t
     location = replace(history, batches=[history.entries]).write("sqlite", tmp_path / "damaged")
     overwrite(location.database, history.entries[SHAMIR_KEY], bytes(len(history.entries[SHAMIR_KEY])))
     outcome = history.repair(location, snapshot=tmp_path / "old.snap", keys=None if has_keys else [])
-    assert outcome.fates == {SHAMIR_KEY: Fate.REPAIRED if has_keys else Fate.DENIED}
+    assert outcome.fates == {SHAMIR_KEY: Fate.REPAIRED if has_keys else Fate.LOST}
     if not has_keys:
         assert history.repair(location).fates == {SHAMIR_KEY: Fate.REPAIRED}
     history.run(location, lambda server: server.call("update", "sys/rotate/root"))

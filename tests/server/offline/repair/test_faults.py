@@ -25,8 +25,8 @@ from caveau.storage.raft.state_machine.base import to_updates
 from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.repair.bad_blocks import BLOCK_BYTES
 from caveau.storage.repair.check import check_files
+from caveau.storage.repair.healing import prepare_single_node
 from caveau.storage.repair.location import Location, RepairNeeded
-from caveau.storage.repair.raft_files import prepare_single_node
 from caveau.storage.repair.sqlite_files import prepare_sqlite
 from caveau.storage.sqlite_wal import wal_path
 from caveau.tests.peers import CAVEAU

@@ -5,12 +5,13 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from caveau.server.access.tokens.tokens import BATCH_GENERATION_KEY
 from caveau.server.maintenance.integrity.engine import PLACEHOLDER
 from caveau.server.offline.repair.outcome import Fate
 from caveau.storage.repair.btree import TreeReader
+from caveau.storage.repair.healing import prepare_single_node
 from caveau.storage.repair.location import Location, RepairNeeded
 from caveau.storage.repair.pages import INDEX_LEAF, PageFile
-from caveau.storage.repair.raft_files import prepare_single_node
 from caveau.storage.repair.sqlite_files import prepare_sqlite
 from caveau.storage.sqlite_wal import PAGE_BYTES
 from caveau.tests.storage.repair.stores import batches, overwrite, write_raft, write_sqlite
@@ -40,7 +41,7 @@ def snapshot_of(directory, entries, **fields):
 
 
 @pytest.mark.parametrize("is_old_first", [True, False])
-@pytest.mark.parametrize(("key", "fate"), [(SECRET, Fate.AMBIGUOUS), (POLICY, Fate.DENIED), (TOKEN, Fate.WITHHELD)])
+@pytest.mark.parametrize(("key", "fate"), [(SECRET, Fate.OLDER), (POLICY, Fate.LOST), (TOKEN, Fate.DISCARDED)])
 def test_two_versions_of_an_entry_are_reported(history, encrypt, tmp_path, key, fate, is_old_first):
     old, new, _ = encrypt(key)
     first, second = (old, new) if is_old_first else (new, old)
@@ -83,8 +84,9 @@ def test_entries_that_a_page_from_another_time_hides_come_from_the_snapshot(hist
         page = page.replace(key.encode() + secrets[key], earlier_key.encode() + secrets[earlier_key])
     overwrite(location.database, (number - 1) * PAGE_BYTES, page)
     outcome = history.repair(location, snapshot=snapshot_of(tmp_path, secrets))
-    assert (outcome.needs_alarm, outcome.fates) == (True, dict.fromkeys(keys[-2:], Fate.FROM_SNAPSHOT))
-    assert history.stored(location) == history.entries | secrets
+    assert outcome.needs_alarm
+    assert outcome.fates == dict.fromkeys(keys[-2:], Fate.OLDER) | {BATCH_GENERATION_KEY: Fate.REVOKED}
+    assert history.stored(location).items() > (history.entries | secrets).items()
 
 
 @pytest.mark.parametrize("kind", ["raft", "sqlite"])
@@ -148,9 +150,11 @@ def test_a_log_that_ends_early_has_another_version_of_what_is_on_outdated_pages(
     assert (stored[POLICY], stored.get(TOKEN)) == (PLACEHOLDER, None)
 
 
-@pytest.mark.parametrize(("snapshot_index", "is_outdated"), [(1, True), (100, False)])
-def test_a_snapshot_shows_whether_the_log_is_newer_than_a_page(history, encrypt, tmp_path, snapshot_index, is_outdated):
+@pytest.mark.parametrize("is_outdated", [True, False])
+def test_the_digest_shows_whether_the_log_is_newer_than_a_page(history, encrypt, tmp_path, is_outdated):
     stored, logged, _ = encrypt(SECRET)
-    location = write_node_whose_log_ends_early(history, tmp_path, [{SECRET: stored}], [{SECRET: logged}])
-    history.repair(location, snapshot=snapshot_of(tmp_path, {SECRET: stored}, index=snapshot_index))
-    assert history.stored(location)[SECRET] == (logged if is_outdated else stored)
+    written = logged if is_outdated else stored
+    location = write_node_whose_log_ends_early(history, tmp_path, [{SECRET: written}], [{SECRET: logged}])
+    location.database.write_bytes(location.database.read_bytes().replace(written, stored))
+    history.repair(location, snapshot=snapshot_of(tmp_path, {SECRET: stored}))
+    assert history.stored(location)[SECRET] == written

@@ -40,7 +40,7 @@ def test_a_token_whose_lease_was_deleted_does_not_survive(history, files, revoca
     location, (key, entries) = files(kind), revocation
     put_back(location, {key: entries[key]})
     assert history.run(location, lambda server: server.alive(history.revoked))
-    assert history.repair(location).fates == {key: Fate.WITHHELD}
+    assert history.repair(location).fates == {key: Fate.DISCARDED}
     assert_revoked(history, location)
 
 
@@ -56,7 +56,7 @@ def test_a_token_that_a_damaged_log_revokes_does_not_survive(history, revocation
         put_back(location, entries)
         (segment,) = location.directory.glob("*.wal")
         overwrite(segment, b"lost" * 9, bytes(RECORD_HEADER_BYTES))
-    assert history.repair(location, keys=None if has_keys else []).fates[key] is Fate.WITHHELD
+    assert history.repair(location, keys=None if has_keys else []).fates[key] is Fate.DISCARDED
     assert_revoked(history, location)
 
 
@@ -69,7 +69,7 @@ def test_other_credentials_that_a_damaged_log_revokes_do_not_survive(history, fi
 
     entries = history.run(files("sqlite"), encrypt)
     location = write_node_whose_log_ends_early(history, tmp_path, [entries], [dict.fromkeys(entries)])
-    assert history.repair(location).fates[key] is Fate.WITHHELD
+    assert history.repair(location).fates[key] is Fate.DISCARDED
     assert key not in history.stored(location)
 
 
@@ -84,8 +84,10 @@ def test_the_log_corrects_an_outdated_value(history, files):
     assert history.stored(location) == history.entries
 
 
-def test_a_page_that_the_tree_leaves_out_raises_the_alarm(history, files):
+def test_without_a_digest_a_page_that_the_tree_leaves_out_raises_the_alarm(history, files):
     location = files("sqlite")
+    with closing(sqlite3.connect(location.database)) as database:
+        database.execute("DROP TRIGGER digest_insert")
     content = location.database.read_bytes()
     start = content.index(history.entries[history.key("/late-11")]) // PAGE_BYTES * PAGE_BYTES
     overwrite(location.database, len(content), content[start : start + PAGE_BYTES])
@@ -160,4 +162,4 @@ def test_a_revoked_token_whose_lease_would_be_in_a_gap_does_not_survive(many_tok
     revoked = {key: value for key, value in history.entries.items() if "/sys/expire/" not in key}
     location = replace(history, batches=[revoked]).write("sqlite", tmp_path / "damaged")
     token_key = zero_page_of_leases(location)[0][-32:]
-    assert history.repair(location).fates[history.key(f"/token/id/{token_key}")] is Fate.WITHHELD
+    assert history.repair(location).fates[history.key(f"/token/id/{token_key}")] is Fate.DISCARDED

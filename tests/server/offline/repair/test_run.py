@@ -102,7 +102,7 @@ def test_a_lost_secret_comes_from_the_newest_good_snapshot_and_is_named(history,
         return await read_secret(server, "kv/changed"), server.core.storage_health.has("lost_writes")
 
     assert history.run(location, read) == ({"value": "old"}, True)
-    assert "kv/changed" in dict(outcome.sections())[Fate.FROM_SNAPSHOT]
+    assert "kv/changed" in dict(outcome.sections())[Fate.OLDER]
     assert len(outcome.skipped_snapshots) == 2
     assert (outcome.saved_in / "report.txt").read_text() == f"{format_sections(outcome)}\n"
 
@@ -126,7 +126,7 @@ def test_a_snapshot_brings_back_no_token_policy_or_user(history, files, kind):
         assert (await server.call("read", "kv/001", token=token)).data
 
     history.run(location, check)
-    assert "policy kept" in dict(outcome.sections())[Fate.DENIED]
+    assert "policy kept" in dict(outcome.sections())[Fate.LOST]
 
 
 @both_kinds
@@ -158,11 +158,12 @@ def test_a_repair_still_works_after_sqlite_has_started_without_a_file(history, f
     assert (history.key("/late-11") in stored) == (suffix == "")  # it is only in the WAL
 
 
-def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_path):
-    location = Location.find(write_raft(tmp_path, history.batches[:20]))
+@pytest.mark.parametrize("has_witness", [True, False])
+def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_path, has_witness):
+    location = Location.find(write_raft(tmp_path, history.batches[:20], has_witness=has_witness))
     expected = history.stored(location)
     location.database.unlink()
-    assert not history.repair(location).has_loss
+    assert history.repair(location).needs_alarm != has_witness
     assert history.stored(location) == expected
     assert [server.id for server in read_position(location.database).configuration.servers] == ["one"]
 
@@ -250,7 +251,7 @@ def test_a_snapshot_fills_in_for_lost_commits_only_if_it_has_some_of_them(histor
     copy.replace(location.database)
     outcome = history.repair(location, keys=keys, snapshot=snapshot)
     assert outcome.lost_writes
-    assert (Fate.FROM_SNAPSHOT in outcome.fates.values()) == is_snapshot_newer
+    assert (Fate.OLDER in outcome.fates.values()) == is_snapshot_newer
 
 
 def test_all_tokens_are_revoked_once_and_the_alarm_lasts_until_it_is_acknowledged(history, files):

@@ -1,0 +1,77 @@
+"""Retains compacted segments back to the last verified snapshot. Together, the two are an exact copy of the data.
+
+A retained segment has another suffix, so that neither a starting node nor an earlier release reads it.
+"""
+
+from __future__ import annotations
+
+import json
+import shutil
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from ....framework.host.files import sync_path, write_private
+
+RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"
+MAX_RETAINED_BYTES = 256 << 20
+_MIN_FREE_BYTES, _MIN_FREE_STATE_COPIES = 256 << 20, 4
+"""The space that is left for snapshots and restores, which matter more than the retained log."""
+
+
+class Base(NamedTuple):
+    """A verified snapshot. The checksum of its last entry, which is in ``segment``, ties it to one log."""
+
+    file: str
+    sha256: str
+    last_index: int
+    entry_checksum: int
+    segment: int
+
+    @classmethod
+    def load(cls, directory: Path) -> Base | None:
+        with suppress(OSError, ValueError):
+            match json.loads((directory / BASE_FILE_NAME).read_bytes()):
+                case [str(file), str(sha256), int(index), int(checksum), int(segment)] if "\0" not in file:
+                    return cls(file, sha256, index, checksum, segment)
+        return None
+
+
+class Retention:
+    """The retained segments of one node. The methods block, and raise OSError."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self.base: Base | None = None
+        self.awaits_snapshot = False
+        """Whether a snapshot is being taken that will need the segments from now on."""
+
+    def take(self, name: str) -> bool:
+        """Retain a compacted segment if it is needed, and return whether the log is rid of it."""
+        segment = self._directory / name
+        if segment.exists() and (self.awaits_snapshot or (self.base and int(segment.stem, 16) >= self.base.segment)):
+            segment.rename(segment.with_suffix(RETAINED_SUFFIX))
+            self.enforce_limit()
+        return not segment.exists()
+
+    def enforce_limit(self) -> None:
+        """Give up the copy if it takes too much space. A part of the log would be of no use."""
+        retained_bytes, state_bytes = (
+            sum(file.stat().st_size for file in self._directory.glob(pattern))
+            for pattern in (f"*{RETAINED_SUFFIX}", "state-*.sqlite3")
+        )
+        is_scarce = shutil.disk_usage(self._directory).free < _MIN_FREE_BYTES + _MIN_FREE_STATE_COPIES * state_bytes
+        if retained_bytes > (0 if is_scarce or not (self.base or self.awaits_snapshot) else MAX_RETAINED_BYTES):
+            self.set_base(None)
+
+    def set_base(self, base: Base | None) -> None:
+        """Record the snapshot from which the log is retained, and delete the segments that it does not need."""
+        if base is None:
+            (self._directory / BASE_FILE_NAME).unlink(missing_ok=True)
+        else:
+            write_private(self._directory / BASE_FILE_NAME, json.dumps(base).encode())
+            sync_path(self._directory)
+        self.base = base
+        for segment in self._directory.glob(f"*{RETAINED_SUFFIX}"):
+            if base is None or int(segment.stem, 16) < base.segment:
+                segment.unlink(missing_ok=True)
