@@ -204,7 +204,7 @@ class NodeStorage:
     def _recover(self, disk: Disk) -> RaftLog:
         """Recover and flush the log, and make the state machine's writes wait for it from now on."""
         log = recover_log(Wal(disk, run_later=self.background_worker.submit_detached), self.state_machine)
-        self._witness.close()  # its file may have been set aside
+        self._witness.open()
         self.retention.base = Base.load(self._path)
         log.wal.retain = self.retention.take
         log.on_durable = lambda index: self._witness.write(index) if len(log.configuration.voters) == 1 else None

@@ -34,13 +34,17 @@ class Witness:
         self._path = directory / WITNESS_FILE_NAME
         self._descriptor: int | None = None
 
-    def write(self, index: int) -> None:
+    def open(self) -> None:
+        self.close()
         with suppress(OSError):
-            if self._descriptor is None:
-                if witnessed_index(self._path.parent) is None:
-                    self._path.unlink(missing_ok=True)  # its block may be unreadable
-                self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
-            os.pwrite(self._descriptor, _encode(index), 0)
+            if witnessed_index(self._path.parent) is None:
+                self._path.unlink(missing_ok=True)  # its block may be unreadable
+            self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+
+    def write(self, index: int) -> None:
+        if self._descriptor is not None:
+            with suppress(OSError):
+                os.pwrite(self._descriptor, _encode(index), 0)
 
     def close(self) -> None:
         if self._descriptor is not None:

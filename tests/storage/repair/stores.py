@@ -51,6 +51,7 @@ def write_raft(path, writes, applied=None, servers=ALONE, segment_bytes=1 << 16,
                 wal.flush()
     if has_witness:
         with closing(Witness(path)) as witness:
+            witness.open()
             witness.write(log.last_index)
     (path / "node-id").write_text("one\n")
     return path

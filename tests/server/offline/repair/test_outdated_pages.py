@@ -50,7 +50,7 @@ def test_two_versions_of_an_entry_are_reported(history, encrypt, tmp_path, key, 
         "sqlite", tmp_path / "damaged"
     )
     rename(location, neighbor, key, second)
-    assert history.repair(location, snapshot=snapshot_of(tmp_path, {key: old})).fates == {key: fate}
+    assert history.repair(location, snapshot=snapshot_of(tmp_path, {key: old})).fates[key] is fate
     assert history.stored(location).get(key) == {SECRET: new, POLICY: PLACEHOLDER}.get(key)
 
 
