@@ -53,8 +53,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "storage_no_copy": ProblemKind(
         "This node has no copy from which to heal itself",
-        "Schedule local snapshots, or save the schedule again to take one now. If this recurs, free some disk space "
-        "or take snapshots more often.",
+        "Make sure that the disk has free space, and that local snapshots are scheduled. The next one is a new copy.",
     ),
     "storage_scrub": ProblemKind(
         "The storage could not be verified", "Fix the cause, and then run `caveau operator verify`."

@@ -205,6 +205,7 @@ class Core:
             if raft is not None:
                 self.role.healer, raft.healer.transfer_leadership = raft.healer, self.role.step_down
                 raft.healer.local.reload = self.role.reload
+                raft.healer.local.raise_alarm = lambda: self.lost_writes.raise_alarm(self.clock.time())
         elif role is Role and isinstance(physical, ExclusiveStore) and physical.waits:
             self.role = HaLock(self, physical)
         elif role is Role and isinstance(physical, ReconnectingStore):

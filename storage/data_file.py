@@ -143,8 +143,8 @@ class HasDataFile(Protocol):
     async def drop_cached_pages(self) -> None:
         """Empty SQLite's caches, which hide damage."""
 
-    async def reset_digest(self) -> None:
-        """Declare the stored entries to be the right ones. Raises StoreError."""
+    async def reset_digest(self, error: int | None = None) -> None:
+        """Run ``digest.reset_statement``. Raises StoreError."""
 
     def stored_rows(self) -> StoredRows:
         """Open the current state without writing anything. Until it is closed, SQLite's WAL can only grow. Raises
@@ -189,7 +189,8 @@ def check_structure(table: Table, pause: Callable[[], bool]) -> None:
 
     ``pause`` is called regularly. It may sleep, and it aborts the check by returning True.
     """
-    path = table.path
+    if not (path := table.path).exists():
+        raise damaged_file(path, "it was deleted")
     try:
         with table.check_connection() as reader:
             reader.set_progress_handler(pause, _STEPS_PER_PAUSE)

@@ -20,6 +20,7 @@ from .schema import run_in_transaction
 RAFT_POSITION, SQLITE_POSITION = "about", "commits"
 """The table that has the position, for each kind of storage."""
 NO_DIGEST = 1
+_PRIME = 4294967291  # the largest of 32 bits
 MISMATCH = "its entries do not match their digest, so some are missing, outdated or damaged"
 
 
@@ -32,14 +33,12 @@ class DigestMismatch(DamagedFile):
     SUBJECT = "digest"
 
     def __init__(self, file: object) -> None:
-        super().__init__(
-            self.SUBJECT, f"{file}: {MISMATCH}. If this lasts, stop the server and run `caveau operator repair`"
-        )
+        super().__init__(self.SUBJECT, f"{file}: {MISMATCH}. If this lasts, see `caveau operator repair -dry-run`")
 
 
 def _number(value: str) -> str:
     # SQLite cannot convert bytes to a number, but the character codes of hexadecimal digits have only decimal digits.
-    return f"(typeof({value}) = 'blob') * (CAST(hex(hex(substr({value}, -4))) AS INTEGER) % 4294967291)"
+    return f"(typeof({value}) = 'blob') * (CAST(hex(hex(substr({value}, -4))) AS INTEGER) % {_PRIME})"
 
 
 _SUM = (
@@ -64,9 +63,9 @@ def _triggers(table: str) -> list[str]:
     ]
 
 
-def reset_statement(table: str) -> str:
-    """Return the statement that declares the current entries to be the right ones."""
-    return f"UPDATE {table} SET rowid = ({_SUM})"
+def reset_statement(table: str, error: int | None = None) -> str:
+    """Return the statement that accepts the current entries. With ``error``, only if the digest is off by that much."""
+    return f"UPDATE {table} SET rowid = ({_SUM})" + ("" if error is None else f" WHERE rowid = ({_SUM}) + {error:d}")
 
 
 def create_statements(table: str) -> tuple[str, ...]:
@@ -96,8 +95,8 @@ def compute(connection: sqlite3.Connection) -> int:
     return int(connection.execute(_SUM).fetchone()[0])
 
 
-def of_value(connection: sqlite3.Connection, value: bytes | None) -> int:
-    return int(connection.execute(f"SELECT {_number(':value')}", {"value": value}).fetchone()[0])
+def of_value(value: object) -> int:
+    return int(value[-4:].hex().upper().encode().hex() or 0) % _PRIME if isinstance(value, bytes) else 0
 
 
 def matches(connection: sqlite3.Connection) -> bool:

@@ -73,7 +73,7 @@ class Scrub:
         store = self._physical
         if not isinstance(store, HasDataFile):
             return
-        path = store.data_file()
+        path, write_requests = store.data_file(), self._health.write_requests
         try:
             await self._run_in_thread(store.check_structure)
         except DamagedFile as error:
@@ -82,6 +82,7 @@ class Scrub:
         else:
             self._health.clear("file", str(path))
             self._health.clear("file", DigestMismatch.SUBJECT)
+            self._health.checked_write_requests = write_requests
 
     async def _check_log(self) -> None:
         """Check the store's Raft log, if it has one, and clear the findings about files that it no longer uses."""

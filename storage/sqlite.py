@@ -176,11 +176,11 @@ class SqliteStore:
         if self._prefetch_reader is not None:
             await self._prefetch_reader.execute("PRAGMA shrink_memory")
 
-    async def reset_digest(self) -> None:
+    async def reset_digest(self, error: int | None = None) -> None:
         async def reset() -> None:
             assert self._writer is not None
             with file_errors(self._path):
-                await self._writer.execute(digest.reset_statement(digest.SQLITE_POSITION))
+                await self._writer.execute(digest.reset_statement(digest.SQLITE_POSITION, error))
 
         self._require_table()
         await self._groups.run_exclusively(reset)

@@ -114,6 +114,7 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
         status = _scrub(run)
     actions = {repair["action"] for repair in repairs.values()}
     notes = [f"The verification was not completed: {status['last_error']}"] if status["last_error"] else []
+    notes += [f"Warning: {note}" for note in status.get("notes", ())]
     notes += [note for action, note in _NOTES.items() if action in actions]
     # The repair has succeeded, even if it has raised the alarm.
     new_alarms = [problem for problem in status["problems"] if problem["kind"] == "lost_writes" and not had_alarm]

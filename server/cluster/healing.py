@@ -46,7 +46,7 @@ class Healer:
     def __init__(self, store: ClusterStore, seal: SealCore) -> None:
         engine = self._engine = store.driver
         self._seal = seal
-        self.local = LocalHealer(store)
+        self.local = LocalHealer(store, seal.barrier)
         self._health = seal.barrier.health
         self._marker = str(engine.path / INCOMPLETE_MARKER)  # the subject of the finding for an incomplete log
         self.transfer_leadership: Callable[[], Awaitable[None]] = engine.transfer_leadership

@@ -386,6 +386,7 @@ class Leadership(Role):
             if not (is_current and engine.is_leader and epoch == self._switcher.epoch):
                 raise NeedsLeader
         term = self._term
+        self._seal.barrier.health.write_requests += not reads
         try:
             response = await self._server.handle(request)
         except OutcomeUnknown:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Self
 
@@ -19,7 +20,7 @@ from ...storage.raft.transport.base import Receiver, Transport
 from ...storage.raft.transport.messages import Message
 from ...storage.raft.transport.tls import ALPN, TlsTransport
 from ...storage.repair.exact_copy import describe_snapshot
-from ...storage.repair.healing import Suspects, heal_state, prepare_single_node
+from ...storage.repair.healing import heal_state, prepare_single_node
 from ...storage.repair.location import Location
 from ...storage.table import DATABASE_FILE_NAME, sqlite_store_error
 from ..mounts.layout import TOKEN_SALT_KEY
@@ -53,7 +54,7 @@ class ClusterStore(RaftStore):
         super().__init__(
             Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=_CRITICAL_KEYS)
         )
-        self.driver.heal_with(self.heal_state)
+        self.driver.heal_with(partial(self.heal_state, approve=Path.exists))
 
     @classmethod
     def from_config(cls, options: Mapping[str, str]) -> Self:
@@ -84,8 +85,8 @@ class ClusterStore(RaftStore):
                 'from there with "caveau operator migrate"'
             )
 
-    def heal_state(self, state: SqliteStateMachine, cause: str, suspects: Suspects | None = None) -> bool:
-        return heal_state(self.location, self.driver.retention.base, state, cause, suspects or {})
+    def heal_state(self, state: SqliteStateMachine, cause: str, approve: Callable[[Path], bool]) -> bool:
+        return heal_state(self.location, self.driver.retention.base, state, cause, approve)
 
     @contextmanager
     def taking_snapshot(self) -> Iterator[None]:

@@ -70,6 +70,11 @@ class StorageHealthRoutes(SystemRoutes):
             "entries_total": scrub.total if scrub else monitor.last_entries,
             "last_end": optional_rfc3339(monitor.last_end),
             "last_error": monitor.last_error,
+            "notes": [
+                f"{problem.cause}. {problem.advice}"
+                for problem in monitor.health.problems.current()
+                if problem.kind in ("storage_replaced", "storage_no_copy")
+            ],
             "problems": [
                 {
                     "kind": finding.kind,

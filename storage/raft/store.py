@@ -62,8 +62,8 @@ class RaftStore:
     async def drop_cached_pages(self) -> None:
         self.driver.table.drop_cached_pages()
 
-    async def reset_digest(self) -> None:
-        await asyncio.to_thread(self.driver.state_machine.reset_digest)
+    async def reset_digest(self, error: int | None = None) -> None:
+        await asyncio.to_thread(self.driver.state_machine.reset_digest, error)
 
     def check_log(self, pause: Callable[[], bool]) -> dict[Path, str]:
         return self.driver.check_log(pause)

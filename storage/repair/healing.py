@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import logging
 import sqlite3
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Callable, Mapping
+from contextlib import closing, suppress
 from pathlib import Path
 
 from ...framework.clock import rfc3339, system_time
@@ -26,7 +26,7 @@ from ..raft.state_machine.sqlite import SqliteStateMachine
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy, read_rows
 from ..schema import FORMAT
 from ..sqlite_wal import has_wal, read_only, wal_path
-from ..table import sqlite_store_error
+from ..table import as_ciphertext, connect, sqlite_store_error
 from .alarm import ALARM_FILE_NAME, Alarm
 from .exact_copy import NoExactCopy, rebuild
 from .location import Location, RepairNeeded, file_errors
@@ -48,14 +48,24 @@ Suspects = Mapping[str, bytes | None]
 
 
 def heal_state(
-    location: Location, base: Base | None, state: SqliteStateMachine, cause: str, suspects: Suspects
+    location: Location, base: Base | None, state: SqliteStateMachine, cause: str, approve: Callable[[Path], bool]
 ) -> bool:
-    """Rebuild the state of a paused node, unless that changes none of ``suspects``. Raises StoreError."""
+    """Rebuild the state of a paused node, and use the new file if ``approve`` accepts it. Raises StoreError."""
     with file_errors(location.directory), work_directory(location) as work:
-        if not _changes(rebuild(location, base, state.index, state.configuration, work), suspects):
-            return False
-        state.switch_files(lambda: _replace(location, location.state_files(), cause))
-    return True
+        if is_approved := approve(rebuild(location, base, state.index, state.configuration, work)):
+            state.switch_files(lambda: _replace(location, location.state_files(), cause))
+    return is_approved
+
+
+def was_misleading(damaged: Path, rebuilt: Path, is_intact: Callable[[str, bytes], bool]) -> bool:
+    """Return whether a file had missing or outdated entries, which unlike other damage make no request fail."""
+    with suppress(sqlite3.Error), closing(connect(damaged)) as old, read_only(rebuilt) as new:
+        if (expected := digest.stored(old)) is not None and (error := expected - digest.compute(old)):
+            for key, value in old.execute("SELECT CAST(k AS TEXT), v FROM entries"):
+                if not is_intact(key, as_ciphertext(value)):
+                    error -= digest.of_value(read_rows(new, [key]).get(key, value)) - digest.of_value(value)
+            return error != 0
+    return False
 
 
 def heal_log(location: Location, state: SqliteStateMachine, log: RaftLog, cause: str) -> bool:
@@ -128,15 +138,15 @@ def _prepare(location: Location, node_id: str, is_configured_id: bool) -> None:
 def _heal_stopped_state(location: Location, position: StatePosition | None, log: SalvagedLog, copy: UnsealCopy) -> bool:
     """Rebuild the state if the node could not unseal with it. Other damage is found and healed later."""
     database, suspects = location.database, dict[str, bytes | None]()
-    cause = find_loss(location, position, log)
+    # A damaged log is about to be replaced, and only keys could show that the state does not need it.
+    cause = find_loss(location, position, log) or ("the Raft log is damaged" if log.damage else "")
     if position and not cause:
         own = position.configuration
         cause = f"{database} is damaged"
         with suppress(sqlite3.Error, UnicodeDecodeError), read_only(database) as state:
             stored = read_rows(state, copy.rows)
-            # A damaged log is about to be replaced, so this is the last chance to use it.
-            is_intact = not (_has_outdated_wal(database, position) or (log.damage and not digest.matches(state)))
-            if is_intact and (own == copy.configuration or own.index != copy.configuration.index):
+            has_same_members = own == copy.configuration or own.index != copy.configuration.index
+            if has_same_members and not _has_outdated_wal(database, position):
                 suspects = {key: stored.get(key) for key, value in copy.rows.items() if stored.get(key) != value}
                 cause = cause if suspects else ""
     if not cause:
@@ -145,7 +155,7 @@ def _heal_stopped_state(location: Location, position: StatePosition | None, log:
         file = rebuild(location, Base.load(location.directory), log.last_written_index, copy.configuration, work)
         if loss := find_lost_end(location, log, file):
             raise NoExactCopy(loss)
-        if is_healed := _changes(file, suspects):
+        if is_healed := changes(file, suspects):
             _replace(location, location.state_files(), cause)
     return is_healed
 
@@ -189,11 +199,15 @@ def _is_intact(database: Path) -> bool:
     return False
 
 
-def _changes(rebuilt: Path, suspects: Suspects) -> bool:
+def changes(rebuilt: Path, suspects: Suspects) -> bool:
     with read_only(rebuilt) as state:
         return not suspects or dict.fromkeys(suspects) | read_rows(state, suspects) != suspects
 
 
 def _replace(location: Location, damaged_files: list[Path], cause: str) -> None:
     saved = replace_files(location, damaged_files, cause)
-    _log.warning("the storage was damaged, and has healed itself. No data was lost. The damaged files are in %s", saved)
+    _log.warning(
+        "the storage was damaged, and has healed itself. No data was lost. The disk is failing: replace it. "
+        "The damaged files are in %s",
+        saved,
+    )

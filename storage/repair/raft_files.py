@@ -21,11 +21,12 @@ from ..raft.log.witness import witnessed_index
 from ..raft.quarantine import is_caused_by_damage
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID, POSITION
-from ..sqlite_wal import describe_foreign_wal, has_wal, read_only
+from ..sqlite_wal import describe_foreign_wal, has_wal, read_only, read_wal
 from .bad_blocks import read_segment
-from .btree import only_looks_empty
+from .btree import TreeReader, only_looks_empty
 from .header import has_damaged_header
 from .location import Location
+from .pages import PageFile
 
 _SUFFIXES = SEGMENT_SUFFIX, RETAINED_SUFFIX
 
@@ -159,6 +160,9 @@ def find_lost_end(location: Location, log: SalvagedLog, rebuilt: Path) -> str:
     """Describe why the log, from which the state ``rebuilt`` results, may lack its last entries, or return ""."""
     end, witnessed = log.last_written_index, witnessed_index(location.directory)
     positions = [read_position(location.database, with_wal=with_wal) for with_wal in (True, False)]
+    if positions[0] is None:  # the page with the position may have survived
+        with suppress(OSError), closing(PageFile(location.database, read_wal(location.database).frames)) as file:
+            positions += map(StatePosition.parse, TreeReader(file).other_rows)
     applied = max((position.applied for position in positions if position), default=None)
     if applied is not None and applied > end:
         with suppress(sqlite3.Error), read_only(location.database) as damaged, read_only(rebuilt) as state:

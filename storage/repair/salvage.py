@@ -179,7 +179,7 @@ class Salvage:
         """Drop all suspicions if the digest shows that no entry is missing or outdated."""
         if self._digest is not None:
             misplaced = [*self.unreadable.values(), *chain.from_iterable(self.duplicates.values())]
-            found = digest.compute(self._connection) + sum(digest.of_value(self._connection, v) for v in misplaced)
+            found = digest.compute(self._connection) + sum(map(digest.of_value, misplaced))
             if found == self._digest:
                 self.gaps, self.has_mixed_pages, self._digest = [], False, None
 

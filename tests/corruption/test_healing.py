@@ -175,9 +175,39 @@ def test_a_difference_that_cannot_be_healed_raises_the_alarm_until_it_is_accepte
     owner.garble("secret-02", slice(-4, None))
     assert owner.start()
     owner.call("DELETE", "kv/secret-02")
-    assert owner.problems().keys() == {"storage_file", "storage_lost_writes", "storage_no_copy"}
+    until(lambda: owner.problems().keys() == {"storage_file", "storage_lost_writes", "storage_no_copy"})
     owner.call("DELETE", "sys/storage/lost-writes")
     until(lambda: owner.problems().keys() == {"storage_no_copy"})
+
+
+@pytest.mark.parametrize(("value", "has_alarm"), [("NULL", True), ("zeroblob(60)", False)])
+def test_healing_raises_the_alarm_only_if_a_request_may_have_missed_an_entry(owner, value, has_alarm):
+    assert owner.start()
+    with closing(sqlite3.connect(owner.file(), timeout=60)) as state, state:  # like a disk, it keeps the digest
+        state.execute("BEGIN IMMEDIATE")
+        ((digest,),) = state.execute("SELECT rowid FROM about")
+        state.execute(f"INSERT INTO entries SELECT k, {value} FROM kv WHERE k LIKE '%/secret-02'")
+        state.execute("UPDATE about SET rowid = ?", (digest,))
+    owner.call("PUT", "kv/new", {"value": "new"})
+    assert owner.problems().keys() - HEALED == ({"storage_lost_writes"} if has_alarm else set())
+    owner.assert_data()
+
+
+def test_a_state_without_a_header_still_shows_that_the_log_and_its_witness_are_old(owner):
+    for name in (owner.file("*.wal").name, "log-end"):
+        shutil.copy(owner.deployment.image("crashed-2", owner.node) / name, owner.node.data)
+    overwrite(owner.file(), 0, bytes(100))
+    assert not owner.start()
+    owner.repair()
+    assert owner.start()
+    owner.assert_data()
+
+
+def test_a_damaged_log_heals_the_state_before_it_is_replaced(owner):
+    flip(owner.file("*.wal"), owner.deployment.ciphertexts["secret-06"], 20)
+    owner.garble("secret-03")
+    assert owner.start()
+    owner.assert_data()
 
 
 def test_a_damaged_position_is_no_lost_write(owner):

@@ -26,7 +26,8 @@ def test_the_writes_of_an_earlier_release_keep_the_digest(database):
     with closing(sqlite3.connect(database, isolation_level=None)) as connection:
         for batch in WRITES:
             connection.executemany("INSERT INTO entries VALUES (?, ?)", batch.items())
-            assert digest.stored(connection) == digest.compute(connection)
+            values = [value for (value,) in connection.execute("SELECT v FROM entries")]
+            assert digest.stored(connection) == digest.compute(connection) == sum(map(digest.of_value, values))
 
 
 @pytest.mark.parametrize("current", [b"value 5555", b"value 6666"])

@@ -397,7 +397,7 @@ LISTED = {
     "A server reports lost writes if its entries do not match their digest": Change(
         "test_repair",
         "test_an_outdated_value_is_reported",
-        "test_a_file_that_sqlite_has_compacted_is_intact",
+        "test_a_flipped_bit_in_the_tag_of_an_entry_raises_no_alarm",
     ),
     "A repair restores whole objects": Change(
         "test_repair",

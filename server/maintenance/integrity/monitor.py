@@ -69,18 +69,17 @@ class StorageMonitor:
 
         A file that is small or was not closed is checked immediately, because damage can hide a policy from requests.
         """
-        store = self._seal.physical
+        store, is_checked = self._seal.physical, True
         with suppress(StoreError, OSError):  # the scrub will report it
             if isinstance(store, HasDataFile):
                 size = (await asyncio.to_thread(store.data_file().stat)).st_size
-                if size <= _MAX_UNSEAL_CHECK_BYTES or store.has_crashed():
+                if is_checked := size <= _MAX_UNSEAL_CHECK_BYTES or store.has_crashed():
                     await Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
                 await self.health.heal()
-                await self._report_unhealed_difference()
         if self._scheduled:
             await self.seal_check.remember()
         if self._scheduled and self._scheduler is None and self._server.config.storage_scrub_interval:
-            self._scheduler = asyncio.create_task(self._run_schedule(), name="storage scrub schedule")
+            self._scheduler = asyncio.create_task(self._run_schedule(is_checked), name="storage scrub schedule")
 
     async def stop(self) -> None:
         await tasks.cancel_and_wait(self._scheduler, self._scrubbing)
@@ -107,10 +106,14 @@ class StorageMonitor:
         for key in keys:
             await self._check_object(key)
 
-    async def _run_schedule(self) -> None:
+    async def _run_schedule(self, is_checked: bool) -> None:
         """Scrub soon after the unseal, and then regularly. The time is not stored, so that nothing is written."""
         interval = self._server.config.storage_scrub_interval
-        await asyncio.sleep(min(interval, _FIRST_SCRUB_DELAY_SECONDS))
+        if not is_checked:
+            with suppress(StoreError):  # the scrub will report it
+                await Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
+        if not self.health.has("file", DigestMismatch.SUBJECT):
+            await asyncio.sleep(min(interval, _FIRST_SCRUB_DELAY_SECONDS))
         while True:
             await self.verify(throttled=True)
             await asyncio.sleep(interval)
@@ -145,7 +148,8 @@ class StorageMonitor:
             self._problems.replace("storage_replaced", {str(path): f"{_REPLACED} {path}" for path in kept}, log=False)
 
     async def _report_unhealed_difference(self) -> None:
-        is_final = self._server.role.is_leader and not self.health.can_fail_over()
+        """Raise the alarm for a digest that does not match, once no peer and no repair of an entry can correct it."""
+        is_final = self._server.role.is_leader and not (self.health.can_fail_over() or self.health.count("entry"))
         if is_final and self.health.has("file", DigestMismatch.SUBJECT) and not self.health.has("lost_writes"):
             await self._server.lost_writes.raise_alarm(self._seal.clock.time())
 
@@ -176,12 +180,13 @@ class StorageMonitor:
         """Log a new or cleared finding, and publish an event for it."""
         namespaces = self._server.namespaces
         name = finding.subject
+        note = " (this node tries to heal itself, so wait before you act)" if self.health.can_fail_over() else ""
         if finding.kind == "entry":
             name = entry_name(namespaces, finding.subject)
             if present:
-                _log.error("storage damage in %s: %s", name, finding.detail)
+                _log.error("storage damage in %s%s: %s", name, note, finding.detail)
         elif finding.kind == "file" and present:
-            _log.error("storage damage: %s", finding.detail)
+            _log.error("storage damage%s: %s", note, finding.detail)
             if namespaces is not None:
                 namespaces.store.invalidate()  # the caches may say that a hidden policy does not exist
         if namespaces is not None:

@@ -16,6 +16,8 @@ from ....framework.host.files import sync_path, write_private
 from ....framework.repair import Fate, Risk
 from ....framework.storage import View
 from ....storage.barrier import KEYRING, ROOT, Barrier
+from ....storage.data_file import HasDataFile
+from ....storage.digest import of_value
 from ....storage.repair.location import file_errors, location_of
 from ....storage.repair.replacement import new_damaged_directory
 from ....storage.seals.shamir import ShamirSeal
@@ -57,6 +59,7 @@ class _RunningServer:
         self._lost_writes, self._has_raised_alarm = lost_writes, False
         self.view = UncachedView(self._barrier.physical, self._barrier.decrypt)
         self._saved_in: Path | None = None
+        self.intact: dict[str, bytes] = {}
         self.restored: set[tuple[str, bytes]] = set()
         """The keys and ciphertexts of the copies that were used. An index entry has no value, so it needs none."""
 
@@ -72,6 +75,7 @@ class _RunningServer:
 
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None:
         storage.put(key, value := self._barrier.decrypt(key, ciphertext))
+        self.intact[key] = ciphertext
         if value:
             self.restored.add((key, ciphertext))
 
@@ -142,7 +146,12 @@ async def repair_entries(
     kept = {key for key in older_entries.keys() & lost if await objects.risk(target.view, key) is Risk.RESTRICTS}
     choices = Choices(allow_older, {*lost} - kept - {SHAMIR_KEY} if discard else ())
     engine = RepairEngine(target, namespaces.clock.time(), choices)
+    before = {key: await barrier.physical.get(key) for key in lost}
     await engine.repair(keys, monitor.incomplete)
+    # The commits have subtracted the damaged values from the digest, instead of those that were once added.
+    error = sum(of_value(target.intact[key]) - of_value(before[key]) for key in before.keys() & target.intact)
+    if error and isinstance(barrier.physical, HasDataFile):
+        await barrier.physical.reset_digest(error)
     await monitor.check_incomplete_again()
     fates |= {key: fate for key, fate in engine.fates.items() if fate is not Fate.LOST or key in engine.withheld}
     if STORED_ROOT in damaged:

@@ -80,15 +80,12 @@ class EntryRecovery:
 
     def recover(self) -> None:
         salvage, barrier, fates = self._salvage, self._barrier, self._outcome.fates
-        has_lost_keys = bool(fates)
         for key in salvage.duplicates.keys() - _UNVERIFIABLE_KEYS:
             self._resolve_duplicates(key)
         repeat_logged_revocations(salvage, fates)
         damaged = self._find_damaged()
-        # Entries may be missing anywhere, unless known damage can explain the symptom. Assuming that needlessly would
-        # bring back the secrets that were deleted since the snapshot.
-        is_unexplained = barrier and salvage.differs_from_digest() and not (damaged or salvage.gaps or has_lost_keys)
-        if is_unexplained or self._conflicting or (salvage.has_mixed_pages and Fate.REPAIRED not in fates.values()):
+        # A key with a flipped bit also makes the pages seem out of order.
+        if self._conflicting or (salvage.has_mixed_pages and Fate.REPAIRED not in fates.values()):
             salvage.lost_writes.append("some pages were outdated")
             salvage.gaps = [KeyRange()]
         missing = self._find_missing()
@@ -104,6 +101,7 @@ class EntryRecovery:
         self._outcome.is_uncertain |= Fate.DISCARDED in fates.values()
         if differs and not salvage.gaps:
             salvage.lost_writes.append("the entries do not match their digest")
+            self._outcome.absent = [key for key in self._snapshot.keys(KeyRange()) if salvage.get(key) is None]
 
     def _run_engine(self, damaged: set[str]) -> None:
         incomplete = asyncio.run(self._find_incomplete()) if self.has_keys else {}

@@ -27,6 +27,7 @@ class Outcome:
     problems: list[str] = field(default_factory=list)
     fates: dict[str, Fate] = field(default_factory=dict)
     gaps: list[KeyRange] = field(default_factory=list)
+    absent: list[str] = field(default_factory=list)
     lost_writes: list[str] = field(default_factory=list)
     names: EntryNames = field(default_factory=EntryNames)
     entries: int = 0
@@ -65,6 +66,8 @@ class Outcome:
             names = Counter(self.names.describe(key) for key in sorted(self.fates) if self.fates[key] is fate)
             sections[fate] = [name if count == 1 else f"{name} ({count} entries)" for name, count in names.items()]
         sections["Other entries may be missing, in the order of storage keys"] = [*map(self._describe, self.gaps)]
+        absent = sorted({*map(self.names.describe, self.absent)})
+        sections["Only in the snapshot, because they were lost, or deleted on purpose"] = absent
         sections["Writes may have been lost, and it is unknown which entries they changed"] = self.lost_writes
         return ((heading, lines) for heading, lines in sections.items() if lines)
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import json
 import shutil
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -45,6 +46,8 @@ class Retention:
         self.base: Base | None = None
         self.awaits_snapshot = False
         """Whether a snapshot is being taken that will need the segments from now on."""
+        self.is_needed: Callable[[], bool] = lambda: False
+        """Whether the node is damaged. It may be waiting for free space in which to heal."""
 
     def take(self, name: str) -> bool:
         """Retain a compacted segment if it is needed, and return whether the log is rid of it."""
@@ -61,7 +64,8 @@ class Retention:
             for pattern in (f"*{RETAINED_SUFFIX}", "state-*.sqlite3")
         )
         is_scarce = shutil.disk_usage(self._directory).free < _MIN_FREE_BYTES + _MIN_FREE_STATE_COPIES * state_bytes
-        if retained_bytes > (0 if is_scarce or not (self.base or self.awaits_snapshot) else MAX_RETAINED_BYTES):
+        is_unused = not (self.base or self.awaits_snapshot)
+        if retained_bytes > (0 if (is_scarce and not self.is_needed()) or is_unused else MAX_RETAINED_BYTES):
             self.set_base(None)
 
     def set_base(self, base: Base | None) -> None:

@@ -143,10 +143,10 @@ class SqliteStateMachine:
             replace()
             self._switch_to(int(max(self._path.glob("state-*.sqlite3")).stem.removeprefix("state-"), 16))
 
-    def reset_digest(self) -> None:
+    def reset_digest(self, error: int | None = None) -> None:
         """Declare the stored entries to be the right ones. Thread-safe. Raises StoreError."""
         with self._translate_errors(), self._write_lock:
-            self._writer.execute([(digest.reset_statement(digest.RAFT_POSITION), [()])])
+            self._writer.execute([(digest.reset_statement(digest.RAFT_POSITION, error), [()])])
 
     def bootstrap(self, configuration: Configuration) -> None:
         """Durably set the initial configuration of a new cluster. Raises StoreError if this node is not new."""

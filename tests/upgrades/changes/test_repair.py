@@ -275,9 +275,23 @@ def test_an_outdated_value_is_reported(release, node):
         database.execute("UPDATE kv SET v = ? WHERE v = ?", versions)
         database.execute("UPDATE commits SET rowid = ?", (row_id,))
     with node.running() as api:
+        node.caveau("operator", "verify")
         health = api.require("GET", "sys/health").body
     with release.fixed():
         assert health.get("storage_writes_lost")
+
+
+@compared_with(V0_3)
+def test_a_flipped_bit_in_the_tag_of_an_entry_raises_no_alarm(node):
+    with node.running() as api:
+        mount(api, "kv")
+        api.write("kv/wifi", {"value": "x"})
+    (value,) = node.entries("*/wifi").values()
+    node.database.write_bytes(node.database.read_bytes().replace(value, value[:-1] + bytes([value[-1] ^ 1])))
+    with node.running() as api:
+        node.succeed("operator", "verify", "-repair")
+        node.succeed("operator", "verify")
+        assert api.read("kv/wifi") == {"value": "x"}
 
 
 @compared_with(V0_3)

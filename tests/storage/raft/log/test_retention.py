@@ -24,6 +24,15 @@ def test_only_the_segments_since_a_snapshot_are_retained(tmp_path):
     assert [int(file.stem) for file in tmp_path.glob("*.retained")] == [3]
 
 
+def test_a_damaged_node_keeps_its_copy_until_there_is_space_to_heal(tmp_path, monkeypatch):
+    monkeypatch.setattr(retention, "_MIN_FREE_BYTES", shutil.disk_usage(tmp_path).total)
+    log = Retention(tmp_path)
+    log.is_needed = lambda: True
+    log.set_base(BASE)
+    offer(tmp_path, log, 2)
+    assert (log.base, len(list(tmp_path.glob("*.retained")))) == (BASE, 1)
+
+
 @pytest.mark.parametrize("limit", ["MAX_RETAINED_BYTES", "_MIN_FREE_BYTES"])
 def test_the_copy_is_given_up_if_it_takes_too_much_space(tmp_path, monkeypatch, limit):
     log = Retention(tmp_path)
