@@ -27,7 +27,7 @@ MEASURED = """
     server/namespaces/test_intents.py server/namespaces/test_namespaces.py server/namespaces/test_server.py
     server/offline/repair/test_revoked_tokens.py server/offline/repair/test_unfinished_revocations.py
     server/sys/test_client_counting.py server/sys/test_grants.py server/sys/test_metrics.py server/sys/test_moves.py
-    server/sys/test_policies.py server/sys/test_sealed_api.py
+    server/sys/test_policies.py server/sys/test_sealed_api.py server/test_saved_settings.py
     storage/raft/consensus storage/seals storage/test_barrier.py storage/test_barrier_at_rest.py
     storage/test_barrier_damage.py storage/test_keyring.py storage/test_shamir.py
 """.split()  # noqa: SIM905

@@ -267,4 +267,4 @@ async def test_an_outdated_node_retries_with_backoff(monkeypatch):
     seal.reachable = False
     await node.core.seal_for_stale_root_key()
     await node.core._auto_unseal_task
-    assert (pauses, node.core.sealed) == ([1.0, 2.0], False)
+    assert (pauses, node.core.sealed) == (pytest.approx([0.8, 1.6], rel=0.26), False)

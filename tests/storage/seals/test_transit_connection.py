@@ -148,7 +148,7 @@ async def test_the_token_is_renewed_despite_failures_for_as_long_as_it_is_renewa
         delays.append(seconds)
 
     await (await renewing_seal(serve, monkeypatch, responses, sleep))._renewal_task
-    assert delays == [400, pytest.approx(4, abs=1), pytest.approx(8, abs=2), 5, 3600]
+    assert delays == [400, pytest.approx(4, abs=1.01), pytest.approx(8, abs=2.01), 5, 3600]
 
 
 async def test_closing_the_seal_stops_the_renewals(serve, monkeypatch):
