@@ -1,4 +1,4 @@
-"""Renews the root CA that signs the server's own certificate, and reports the CA certificates that expire soon."""
+"""Renews the root CA of ``caveau setup``, and reports the CA certificates that expire soon."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from ....framework.concurrency.tasks import wait_at_most
 from ....framework.errors import CaveauError
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...maintenance.problems.sources import expiry_notice
+from .setup_ca import is_created_by_setup
 
 if TYPE_CHECKING:
     from cryptography import x509
@@ -34,7 +35,7 @@ _TOKEN_TTL_SECONDS: Final = 60
 
 
 async def renew_root_if_due(tenant: Tenant | None, path: str) -> None:
-    """Renew the default issuer of the mount at ``path`` if it is a long-lived root that expires soon or has expired."""
+    """Renew the default issuer of the mount at ``path`` if it is the setup's CA, and expires soon or has expired."""
     point = f"{path.strip('/')}/"
     if tenant is None or not tenant.namespaces.active or (mount := tenant.router.get(point)) is None:
         return
@@ -42,6 +43,8 @@ async def renew_root_if_due(tenant: Tenant | None, path: str) -> None:
         root = await _read_certificate(tenant, mount, "ca/pem")
         if root is None or root.issuer != root.subject or not (expiry := _new_expiry(*_validity(root), tenant.clock)):
             return
+        if not await is_created_by_setup(tenant, point, root):
+            return  # an operator has chosen its lifetime
         token = await tenant.create_internal_token("certificate", _TOKEN_TTL_SECONDS)
         data = {"not_after": rfc3339(int(expiry))}
         await tenant.hooks.handle(
@@ -57,10 +60,12 @@ def _new_expiry(not_before: float, not_after: float, clock: Clock) -> float:
     now = clock.time()
     if not_after - not_before < _MIN_LIFETIME_SECONDS or not_after - now > _RENEW_BEFORE_SECONDS:
         return 0.0
-    # A renewal destroys nothing, and so does not wait for a time in doubt to be confirmed: after years without power,
-    # nobody could connect to confirm it. But a clock that is decades ahead must not extend the CA by decades.
-    expiry = (min(now, not_after) if clock.is_in_doubt else now) + _RENEWED_LIFETIME_SECONDS
-    return expiry if expiry - now > _RENEW_BEFORE_SECONDS else 0.0
+    if not clock.is_in_doubt:
+        return now + _RENEWED_LIFETIME_SECONDS
+    # Wait until the time is confirmed, unless the CA has expired: then nobody could connect to confirm it. Even so, a
+    # clock that is decades ahead must not extend the CA by decades.
+    expiry = not_after + _RENEWED_LIFETIME_SECONDS
+    return expiry if not_after <= now < expiry - _RENEW_BEFORE_SECONDS else 0.0
 
 
 async def watch_expiry(core: Core, wakeup: asyncio.Event) -> None:

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import subprocess
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.config import ConfigError
+from caveau.server.config.init_requests import InitRequest
 from caveau.server.process.certificates.authorities import renew_root_if_due, report_expiry
 from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
@@ -20,6 +22,21 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 YEAR = 365 * DAY
 LATER = {"not_after": "2060-01-01T00:00:00Z"}
+
+
+FIRST_SETUP = {"common_name": "Home CA", "key_type": "ec", "ttl": "87600h"}
+SETUP = FIRST_SETUP | {"not_before_duration": "24h", "permitted_dns_domains": ["a.example", "lan"]}
+OTHER_NAMES = SETUP | {"permitted_dns_domains": ["b.example", "lan"]}
+
+
+async def home_root(server, configured=FIRST_SETUP, generated=FIRST_SETUP):
+    """Generate a root on a server whose configuration has the request of ``caveau setup``, if ``configured``."""
+    path = "pki/root/generate/internal"
+    request = InitRequest(block="setup", name="authority", fields={"path": path, "data": configured})
+    server.core.config = replace(server.core.config, first_requests=(request,) if configured else ())
+    await server.call("update", "sys/mounts/pki/tune", {"max_lease_ttl": "87600h"})
+    await server.call("update", path, generated)
+    return await current_root(server)
 
 
 async def current_root(server):
@@ -40,7 +57,7 @@ async def test_devices_connect_with_either_root_and_are_reminded_in_time(server,
         await renewer.renew_if_due()
         await report_expiry(server.core)
 
-    first = await generate_root(server)
+    first = await home_root(server)
     async with with_renewer(server, tmp_path) as (listener, renewer):
         await pass_years(6.9)
         assert await current_root(server) == first
@@ -95,10 +112,10 @@ async def test_a_renewal_requires_sudo_a_later_date_and_an_unrevoked_root(server
         await server.call("update", "pki/root/renew", LATER)
 
 
-@pytest.mark.parametrize(("years", "extension"), [(11, 10), (60, 0)])
+@pytest.mark.parametrize(("years", "extension"), [(8, 0), (11, 10), (60, 0)])
 async def test_a_clock_in_doubt_extends_the_root_by_ten_years_at_most(years, extension):
     server = await Server(notices_jumps=True).start(("pki",))
-    first = await generate_root(server)
+    first = await home_root(server)
     server.clock.step(years * YEAR)
     for _ in range(2):
         await renew_root_if_due(server.tenant, "pki")
@@ -139,3 +156,21 @@ async def test_unusable_certificate_files_are_reported(server, tmp_path):
         await asyncio.to_thread(moved.rename, file)
         await listener.reload()
         await clears(server.core, "certificate_files")
+
+
+@pytest.mark.parametrize(("configured", "generated", "delay", "is_renewed"), [
+    pytest.param(SETUP, SETUP, 9 * DAY, True, id="setup, with another version history"),
+    pytest.param(OTHER_NAMES, SETUP, 0, True, id="setup, restored on another machine"),
+    pytest.param(None, SETUP, 0, False, id="installed manually"),
+    pytest.param(SETUP, OTHER_NAMES, 600, False, id="replaced for another domain"),
+    pytest.param(FIRST_SETUP, FIRST_SETUP, 600, False, id="replaced under the same name"),
+    pytest.param(SETUP, SETUP | {"common_name": "Mine"}, 0, False, id="replaced immediately"),
+])  # fmt: skip
+async def test_only_the_ca_of_the_setup_is_renewed_automatically(server, configured, generated, delay, is_renewed):
+    server.clock.advance(delay)
+    first = await home_root(server, configured, generated)
+    server.clock.advance(9.9 * YEAR)
+    await renew_root_if_due(server.tenant, "pki")
+    await report_expiry(server.core)
+    assert (await current_root(server) != first) == is_renewed
+    assert [problem.kind for problem in server.core.problems.current()] == ["ca_trust" if is_renewed else "ca_expiry"]

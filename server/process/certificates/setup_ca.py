@@ -1,0 +1,49 @@
+"""Recognizes the root CA that ``caveau setup`` has created, in this release or an earlier one.
+
+Nothing in the storage marks that CA, and its name proves nothing, because the guides and the UI suggest the same one.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import orjson
+
+from ...sys.host import VERSIONS_KEY
+
+if TYPE_CHECKING:
+    from cryptography import x509
+
+    from ...namespaces.tenant import Tenant
+
+_REQUEST: Final = "setup/authority"  # in cli/setup/caveau.hcl
+_SUBJECT: Final = "CN=Home CA"
+_BACKDATING_SECONDS: Final = 30, 86400  # depending on the release
+_MAX_INITIALIZATION_SECONDS: Final = 60
+
+
+async def is_created_by_setup(tenant: Tenant, point: str, root: x509.Certificate) -> bool:
+    """Return whether ``root``, an issuer of the mount at ``point``, is the setup's CA or a renewal of it."""
+    fields = next((item.fields for item in tenant.current.config.first_requests if item.path == _REQUEST), {})
+    if fields.get("path") != f"{point}root/generate/internal" or root.subject.rfc4514_string() != _SUBJECT:
+        return False
+    domains = _permitted_domains(root)
+    if domains and domains == set(fields.get("data", {}).get("permitted_dns_domains", ())):
+        return True
+    # The first release set no name constraints, and a setup that restores a snapshot may configure other names. Such a
+    # CA is as old as the storage. This test alone is not enough, because a downgrade rewrites the version history.
+    return any(
+        abs(root.not_valid_before_utc.timestamp() + backdating - first["installed"]) <= _MAX_INITIALIZATION_SECONDS
+        for first in orjson.loads(await tenant.store.get(VERSIONS_KEY) or b"[]")[:1]
+        for backdating in _BACKDATING_SECONDS
+    )
+
+
+def _permitted_domains(root: x509.Certificate) -> set[str]:
+    from cryptography import x509
+
+    try:
+        subtrees = root.extensions.get_extension_for_class(x509.NameConstraints).value.permitted_subtrees
+    except x509.ExtensionNotFound:
+        return set()
+    return {subtree.value for subtree in subtrees or () if isinstance(subtree, x509.DNSName)}
