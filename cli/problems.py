@@ -5,28 +5,46 @@ from __future__ import annotations
 import sys
 from typing import Any
 
+from .. import __version__
 from . import terminal
 from .client import ClientError
 from .invocation import Invocation
 
+_TIMEOUT_SECONDS = 2.0  # The problem may block all authenticated requests, and ``status`` is also a readiness probe.
+_OMITTED_HEADERS = "X-Vault-Wrap-TTL", "X-Vault-MFA"
+_RELEASES_WITHOUT_LIST = "0.1.", "0.2.", "0.3."  # they would count the request as a use of the token
+_STORAGE_FLAGS = "storage_damaged", "storage_writes_failing", "storage_writes_lost", "backup_failing"
+
 
 def warn_about_problems(run: Invocation, seal: dict[str, Any], leader: dict[str, Any]) -> None:
-    """Print the problems to standard error, or only their number if the caller may not see them.
-
-    Scripts call ``status`` as a probe that uses no token, so the list is requested only for a person to read.
-    """
+    """Print the problems to standard error. If the list cannot be read, print what the public status reveals."""
     may_request = run.is_table and not run.flags.get_string("field") and not seal.get("sealed")
-    if (count := seal.get("problem_count")) and not (may_request and _print_list(run, "sys/problems", "This server")):
-        advice = "See its log." if seal.get("sealed") else "Log in as an administrator, and run `caveau status`."
-        terminal.warn(f"\n{_headline('This server', count)}. {advice}")
+    if not (seal.get("problem_count") and may_request and _print_list(run, "sys/problems", "This server")):
+        _print_summary(seal)
     is_standby = leader.get("leader_address") and not leader.get("is_self")
-    if may_request and is_standby and "caveau_version" in seal and sys.stdout.isatty():
+    version = seal.get("caveau_version")
+    has_list = version and (version == __version__ or not version.startswith(_RELEASES_WITHOUT_LIST))
+    if may_request and is_standby and has_list and sys.stdout.isatty():  # a probe must not depend on another node
         _print_list(run, "sys/problems/active-node", "The active node")
+
+
+def _print_summary(seal: dict[str, Any]) -> None:
+    if count := seal.get("problem_count"):
+        alternative = "" if seal.get("sealed") else ", or run `caveau status` as an administrator"
+        terminal.warn(f"\n{_headline('This server', count)}. See its log{alternative}.")
+    if any(map(seal.get, _STORAGE_FLAGS)):
+        terminal.warn("\nThis server has a storage problem. Run `caveau operator verify` to see how to fix it.")
+    if seal.get("time_in_doubt"):
+        terminal.warn(
+            "\nThe server's clock has jumped, so purges and rotations are paused for up to an hour. If its time is "
+            "right, run `caveau write -f sys/clock/confirm`."
+        )
 
 
 def _print_list(run: Invocation, path: str, node: str) -> bool:
     """Return whether the list could be read."""
-    client = run.client.with_settings(namespace="", retries=0)
+    headers = {name: value for name, value in run.client.settings.headers.items() if name not in _OMITTED_HEADERS}
+    client = run.client.with_settings(namespace="", retries=0, headers=headers, timeout=_TIMEOUT_SECONDS)
     if not client.settings.token:
         return False
     try:

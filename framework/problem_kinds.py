@@ -97,7 +97,9 @@ KINDS: Final[dict[str, ProblemKind]] = {
         ends_with_role=True,
     ),
     "ca_expiry": ProblemKind(
-        "A CA certificate expires", "Renew the CA, or make another issuer the default.", ends_with_role=True
+        "A CA certificate expires",
+        "Renew the CA (a root with its mount's `root/renew`), or make another issuer the default.",
+        ends_with_role=True,
     ),
     "ca_trust": ProblemKind(
         "Devices need the renewed CA certificate",
@@ -146,6 +148,3 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "apply": ProblemKind("Configuration files could not be applied", "Correct the files. The server reads them again."),
 }
-
-LOGGED_AS_ERRORS: Final = frozenset({"mount", "plugin", "reload", "revocation", "standby", "worker"})
-"""The other kinds are logged as warnings, unless their cause is an unexpected exception."""

@@ -14,12 +14,13 @@ from typing import Final, NamedTuple
 
 from .clock import system_time
 from .errors import CaveauError, forget_traceback
-from .problem_kinds import KINDS, LOGGED_AS_ERRORS
+from .problem_kinds import KINDS
 
 _log = logging.getLogger("caveau.server.problems")
 
 MAX_PROBLEMS_PER_KIND: Final = 10_000
 _MAX_CAUSE_LENGTH: Final = 2000
+_LOG_REPEAT_SECONDS: Final = 300.0
 
 
 class Problem(NamedTuple):
@@ -30,6 +31,7 @@ class Problem(NamedTuple):
     cause: str
     advice: str
     since: float
+    logged_at: float = 0.0
 
 
 Subscriber = Callable[[Problem, bool], object]
@@ -62,21 +64,26 @@ class Problems:
         return {kind: len(problems) for kind, problems in self._by_kind.items() if problems}
 
     def report(
-        self, kind: str, subject: str, cause: str, *, advice: str = "", log: bool = True, traceback: bool = False
-    ) -> None:
-        """Record a problem, or update the cause of a known one. Each different cause is logged once.
+        self, kind: str, subject: str, cause: str, *, advice: str = "", log: bool = True, severe: bool = False,
+        traceback: bool = False,
+    ) -> None:  # fmt: skip
+        """Record a problem, or update the cause of a known one.
 
-        ``cause`` must not contain secrets. ``advice`` replaces the general advice for the kind.
+        ``cause`` must not contain secrets. ``advice`` replaces the general advice for the kind. The cause is logged as
+        an error if it is ``severe``, and otherwise as a warning. A repeated cause is logged again only every few
+        minutes, which keeps alerts on the log firing.
         """
-        problems = self._by_kind.setdefault(kind, {})
+        problems, now = self._by_kind.setdefault(kind, {}), self.now()
         known, cause, advice = problems.get(subject), cause[:_MAX_CAUSE_LENGTH], advice or KINDS[kind].advice
-        if log and (known is None or known.cause != cause):
-            level = logging.ERROR if traceback or kind in LOGGED_AS_ERRORS else logging.WARNING
-            _log.log(level, "%s", cause, exc_info=traceback)
+        logged_at = now
+        if known is not None and known.cause == cause and abs(now - known.logged_at) < _LOG_REPEAT_SECONDS:
+            logged_at = known.logged_at
+        elif log:
+            _log.log(logging.ERROR if severe or traceback else logging.WARNING, "%s", cause, exc_info=traceback)
         if known is not None:
-            problems[subject] = known._replace(cause=cause, advice=advice)
+            problems[subject] = known._replace(cause=cause, advice=advice, logged_at=logged_at)
         elif len(problems) < MAX_PROBLEMS_PER_KIND:
-            problem = problems[subject] = Problem(kind, subject, cause, advice, self.now())
+            problem = problems[subject] = Problem(kind, subject, cause, advice, now, logged_at)
             self._notify(problem, True)
 
     def clear(self, kind: str, subject: str = "") -> None:
@@ -88,8 +95,10 @@ class Problems:
         """Report the problems in ``causes``, by subject, and clear all others of the kind."""
         for subject in [subject for subject in self.of_kind(kind) if subject not in causes]:
             self.clear(kind, subject)
+        known = self.of_kind(kind)
         for subject, cause in causes.items():
-            self.report(kind, subject, cause, log=log)
+            if subject not in known or known[subject].cause != cause:
+                self.report(kind, subject, cause, log=log)
 
     def clear_under(self, path: str) -> None:
         """Clear the problems of the work for a mount or namespace that no longer exists at ``path``."""
@@ -144,25 +153,25 @@ class Job(NamedTuple):
         """The current problem. Every call of ``fail`` replaces it with a new object."""
         return self.problems.of_kind(self.kind).get(self.subject)
 
-    def fail(self, cause: str, error: Exception | None = None) -> None:
+    def fail(self, cause: str, error: Exception | None = None, *, severe: bool = False) -> None:
         """Report and log a failure. Pass ``error`` only from the ``except`` block that handles it."""
         is_bug = error is not None and not isinstance(error, CaveauError | OSError)
         if is_bug:  # Its message could contain anything, and events carry the cause to other machines.
             cause = f"{cause}: unexpected {type(error).__name__}; see the server's log"
         elif error is not None:
             cause = f"{cause}: {str(error) or type(error).__name__}"
-        self.problems.report(self.kind, self.subject, cause, traceback=is_bug)
+        self.problems.report(self.kind, self.subject, cause, severe=severe, traceback=is_bug)
 
     def clear(self) -> None:
         self.problems.clear(self.kind, self.subject)
 
     @contextmanager
     def attempt(self, failure: str) -> Iterator[None]:
-        """Suppress any error of the block and report it, prefixed with ``failure``. Success clears the problem."""
+        """Suppress any error of the block and report it as severe, after ``failure``. Success clears the problem."""
         try:
             yield
         except Exception as error:
-            self.fail(failure, error)
+            self.fail(failure, error, severe=True)
             forget_traceback(error)
         else:
             self.clear()

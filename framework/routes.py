@@ -77,6 +77,8 @@ class Declaration:
     """Whether a ``sys/`` route also exists outside the root namespace, where it must not change or reveal other
     namespaces' data. Other engines are the same in every namespace.
     """
+    denies_limited_tokens: bool = False
+    """Whether a token with a use limit is denied without losing a use. For routes that clients call unprompted."""
     any_token: bool = False
     """Every valid token may call the route, unless a rule denies the path. The handler must check the policies for
     whatever it returns or changes.

@@ -238,7 +238,9 @@ class PluginEngine(HostedEngine):
         try:
             await self._instance.start()
         except CaveauError as error:
-            self.context.job("", "mount").fail(f"the mount {self.context.mount_point} failed to start", error)
+            self.context.job("", "mount").fail(
+                f"the mount {self.context.mount_point} failed to start", error, severe=True
+            )
             self._start_error = str(error)
             self._start_attempted.set()
             await asyncio.sleep(_RESTART_DELAY_SECONDS)  # no other attempt starts while this task runs
@@ -281,7 +283,9 @@ class PluginEngine(HostedEngine):
         if failure is None:
             job.clear()
         else:
-            job.fail(f"the plugin at {self.context.mount_point} failed to initialize; will retry: {failure}")
+            job.fail(
+                f"the plugin at {self.context.mount_point} failed to initialize; will retry: {failure}", severe=True
+            )
 
     async def _run_periodic_tasks(self) -> None:
         """Send a rollback request every minute, as Vault does. Plugins also do their own periodic work in it."""
@@ -336,7 +340,7 @@ class RevokeOnlyEngine(PluginEngine):
     async def resume(self, storage: View) -> None:
         if self.context.active:
             self.context.job("", "mount").fail(
-                f"the mount {self.context.mount_point} is out of service: {self._denial}"
+                f"the mount {self.context.mount_point} is out of service: {self._denial}", severe=True
             )
 
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]

@@ -452,6 +452,7 @@ class Core:
         self.webhooks = webhooks
         if webhooks is not None:  # this is the active node
             webhooks.start()
+            self.problem_reports.announce_all()
             self.schedules.start()
             self.timekeeper.start(store, namespaces.reaper.reschedule)
         self._maintenance = asyncio.create_task(

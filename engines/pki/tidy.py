@@ -260,7 +260,7 @@ class TidyRoutes(CrlStore):
             run.state = "Cancelled"
         except Exception as error:
             run.state, run.error = "Error", str(error)
-            job.fail(f"failed to complete the tidy of {self.context.mount_point}", error)
+            job.fail(f"failed to complete the tidy of {self.context.mount_point}", error, severe=True)
         run.message, run.finished = None, self.clock.time()
         if auto:
             self._last_auto_tidy_time = run.finished

@@ -290,10 +290,15 @@ class Cluster(ClusterNode):
 
     async def _maintenance_loop(self) -> None:
         """Run maintenance every second until cancelled."""
+        job = self._problems.job("cluster", "maintenance")
         while True:
             await asyncio.sleep(_TICK_SECONDS)
-            with self._problems.job("cluster", "maintenance").attempt("cluster maintenance failed and will be retried"):
+            try:
                 await self.run_maintenance()
+                job.clear()
+            except Exception as error:
+                is_routine = isinstance(error, CaveauError)  # such as a change of leader
+                job.fail("cluster maintenance failed and will be retried", error, severe=not is_routine)
 
     # Events from the engine
 

@@ -102,7 +102,7 @@ class RoleSwitcher:
                             await self._seal.seal_for_stale_root_key()
                             return
                         except StoredByNewer as error:
-                            job.fail(f"this node cannot {self._role_verb}", error)
+                            job.fail(f"this node cannot {self._role_verb}", error, severe=True)
                             with suppress(MembershipRefused):
                                 await self._engine.transfer_leadership()  # perhaps to a newer node
                             break
@@ -110,7 +110,7 @@ class RoleSwitcher:
                             _log.info("this node cannot change its role yet: %s", error)
                             break
                         except Exception as error:
-                            job.fail(f"this node failed to {self._role_verb}; will retry", error)
+                            job.fail(f"this node failed to {self._role_verb}; will retry", error, severe=True)
                             if self._engine.is_leader:
                                 self._setup_failures.observe(perf_counter() - began)
                             break

@@ -117,12 +117,12 @@ class StandbyReloader:
                         await self._seal.seal_for_stale_root_key()
                         return
                     except StoredByNewer as error:
-                        self._job.fail("forwarding all requests to the active node", error)
+                        self._job.fail("forwarding all requests to the active node", error, severe=True)
                         self.outdated = True
                         self._pending |= parts  # retried with the next change
                         return
                     except Exception as error:
-                        self._job.fail("failed to apply changes from other nodes, will retry", error)
+                        self._job.fail("failed to apply changes from other nodes, will retry", error, severe=True)
                         self._pending |= parts
                 await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
         finally:

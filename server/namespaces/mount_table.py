@@ -183,7 +183,7 @@ class MountTable:
             raise
         except Exception as error:  # a bug in a plugin must not prevent the unseal
             job = self._job("mount", entry) if self._active else Problems().job("mount")  # a standby only logs it
-            job.fail(f"mount {entry.point} of type {entry.type} is out of service", error)
+            job.fail(f"mount {entry.point} of type {entry.type} is out of service", error, severe=True)
             return None
         return mount
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from ...framework.clock import Clock
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import NotFound
+from ...framework.errors import NotFound, StoreError, Unavailable
 from ...storage.store import Store
 from ..access.expiry.expiry_index import ExpiryIndex
 from ..mounts.layout import ROOT, Namespace
@@ -75,7 +75,11 @@ class Reaper:
                 pass
             except Exception as error:
                 has_caught_up = False
-                self._job.fail("failed to expire tokens and leases, will retry", error)
+                self._job.fail(
+                    "failed to expire tokens and leases, will retry",
+                    error,
+                    severe=not isinstance(error, StoreError | Unavailable),
+                )
         if has_caught_up:
             self._job.clear()
         return started

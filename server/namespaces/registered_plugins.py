@@ -128,7 +128,7 @@ class OutOfService(HostedEngine):
     async def resume(self, storage: View) -> None:
         if self.context.active:
             self.context.job("", "mount").fail(
-                f"the mount {self.context.mount_point} is out of service: {self._problem}"
+                f"the mount {self.context.mount_point} is out of service: {self._problem}", severe=True
             )
 
     def match(self, op: str, path: str) -> tuple[Route, dict[str, str]]:  # type: ignore[override]

@@ -480,6 +480,8 @@ async def _look_up_token(view: View, req: TenantRequest, call: Call) -> Restart 
         look_up = authenticate if call.needs_token else authenticate_if_intact
         req.client = req.token = token = await look_up(call.tenant, view, call.request)
         if token is not None and token.num_uses and call.needs_token:
+            if call.route.denies_limited_tokens:
+                raise PermissionDenied
             return Restart.COUNT_TOKEN_USE
     return None
 

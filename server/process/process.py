@@ -417,7 +417,7 @@ class _Process:
                 raise
             failure = failure or error
         if failure is not None:
-            core.problems.job("unseal").fail(f"the server could not be unsealed; retrying: {failure}")
+            core.problems.job("unseal").fail(f"the server could not be unsealed; retrying: {failure}", severe=True)
             self.tasks.spawn(self.retry_unseal(core))
 
     async def initialize(self, core: Core) -> None:

@@ -22,12 +22,12 @@ class Dependencies(CommonDependencies, Protocol):
 class ProblemRoutes(SystemRoutes):
     server: Dependencies
 
-    @read("problems", sudo=True, node="this")
+    @read("problems", sudo=True, node="this", denies_limited_tokens=True)
     async def read_problems(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the current problems of this node, each with its cause, when it began, and what to do."""
         return self.server.problem_reports.listing()
 
-    @read("problems/active-node", sudo=True, node="active")
+    @read("problems/active-node", sudo=True, node="active", denies_limited_tokens=True)
     async def read_problems_of_active_node(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the current problems of the active node, which runs most background jobs."""
         return self.server.problem_reports.listing()

@@ -279,7 +279,9 @@ class Expiry:
             if isinstance(error, Unavailable | StoreError) and not isinstance(error, StorageDamaged):
                 raise
             self._job(due).fail(
-                f"expiring {due.kind} {due.id} failed; it will be retried in {_RETRY_SECONDS:.0f} seconds", error
+                f"expiring {due.kind} {due.id} failed; it will be retried in {_RETRY_SECONDS:.0f} seconds",
+                error,
+                severe=True,
             )
             until = now + self._expiry_index.clock.doubt() + _RETRY_SECONDS
             await self._store.run(partial(self._postpone, due=due, until=until))

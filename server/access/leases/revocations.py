@@ -371,7 +371,7 @@ class Revocations:
             self._mark_expired(txn, entry, due=now + delay, failures=failures)
             return
         self._leases.revocation_job(id_).fail(
-            f"lease {id_} is irrevocable, and will be retried once a day: {error[:MAX_ERROR_LENGTH]}"
+            f"lease {id_} is irrevocable, and will be retried once a day: {error[:MAX_ERROR_LENGTH]}", severe=True
         )
         error = f"out of retries: {error}"[:MAX_ERROR_LENGTH]
         self._mark_expired(txn, entry, due=now + DAY_SECONDS, failures=failures, error=error)

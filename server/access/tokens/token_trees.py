@@ -160,7 +160,7 @@ class TokenTrees:
             except Sealed:
                 return
             except Exception as error:
-                job.fail("revoking the descendants of a token failed; trying again", error)
+                job.fail("revoking the descendants of a token failed; trying again", error, severe=True)
                 self.frontier = {key: self.frontier.pop(key), **self.frontier}
                 await asyncio.sleep(_RETRY_SECONDS)
 

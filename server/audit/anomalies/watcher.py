@@ -17,7 +17,7 @@ import orjson
 from ....framework.clock import Clock
 from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import CaveauError
+from ....framework.errors import CaveauError, NotActive, Sealed
 from ....framework.metrics import Metrics, value
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store, Transaction
@@ -133,7 +133,7 @@ class AnomalyWatcher:
             self._detector = detector
 
     async def _save(self, store: Store) -> None:
-        """Replace the stored baselines if they changed. A timeout or storage error is only logged."""
+        """Replace the stored baselines if they changed. A timeout or storage error is only reported."""
 
         async def write_chunks(txn: Transaction) -> None:
             stale_names = set(await txn.list(_STORAGE_PREFIX))
@@ -148,8 +148,13 @@ class AnomalyWatcher:
         if not self._unsaved:
             return
         self._unsaved = False
+        job = store.problems.job("statistics", "client baselines")
         try:
             async with asyncio.timeout(_SAVE_TIMEOUT_SECONDS):
                 await store.run(write_chunks)
-        except (CaveauError, TimeoutError) as error:  # for example, this node is no longer the active one
-            _log.info("failed to store the client baselines: %s", str(error) or "timed out")
+            job.clear()
+        except (NotActive, Sealed) as error:
+            _log.info("failed to store the client baselines: %s", error)
+        except (CaveauError, TimeoutError) as error:
+            self._unsaved = True
+            job.fail("failed to store the client baselines", error)

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections import Counter
-from collections.abc import Iterator
-from itertools import groupby, islice
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Iterator
+from itertools import groupby, islice, zip_longest
 from typing import TYPE_CHECKING, Any, Protocol
 
-from ....framework.clock import rfc3339
+from ....framework.clock import Clock, rfc3339
 from ....framework.metrics import Metrics, Value, value
 from ....framework.problem_kinds import KINDS
 from ....framework.problems import Problem, Problems
@@ -20,10 +20,13 @@ if TYPE_CHECKING:
 
 _REFRESH_INTERVAL_SECONDS = 5.0
 _MAX_LISTED_PER_KIND = 20
+_MAX_EVENTS_PER_ORIGIN = 20
+_EVENT_WINDOW_SECONDS = 3600.0
 _KINDS_ABOUT_KEYS = ("storage_entry", "storage_incomplete")
 
 
 class _Server(Protocol):
+    clock: Clock
     namespaces: Namespaces | None
 
 
@@ -42,39 +45,90 @@ def status_fields(problems: Problems) -> dict[str, Any]:
     return {**flags, "problem_count": sum(counts.values())}
 
 
+def _origin(problem: Problem) -> tuple[str, str]:
+    """Return the kind, and the top-level namespace or mount. Its users can cause any number of problems."""
+    segment, slash, _ = problem.subject.removeprefix("auth/").partition("/")
+    return problem.kind, segment if slash else ""
+
+
+def _fair_selection(problems: Iterable[Problem]) -> Iterator[Problem]:
+    """Select the problems to list, from each origin in turn."""
+    by_origin = defaultdict(list)
+    for problem in problems:
+        by_origin[_origin(problem)].append(problem)
+    return islice((item for turn in zip_longest(*by_origin.values()) for item in turn if item), _MAX_LISTED_PER_KIND)
+
+
+def _displayable(text: str) -> str:
+    """Names and other services' responses must not control a terminal, or be impossible to encode as JSON."""
+    return "".join(character if character.isprintable() else " " for character in mask_tokens(text))
+
+
 class ProblemReports:
     def __init__(self, server: _Server, problems: Problems, metrics: Metrics) -> None:
         self._server, self._problems = server, problems
+        self._unannounced: set[tuple[str, str]] = set()  # kinds and subjects
+        self._event_counts, self._window_start = Counter[tuple[str, str]](), server.clock.monotonic()
         problems.subscribe(self._publish)
         metrics.gauges("problems", self._gauges)
 
     async def refresh_periodically(self) -> None:
-        """Notice derived problems even if nobody reads the list, so that their events are sent."""
         while True:
             await asyncio.sleep(_REFRESH_INTERVAL_SECONDS)
-            self._problems.refresh()
+            self.refresh()
+
+    def refresh(self) -> None:
+        """Notice derived problems even if nobody reads the list, and send the events that had to wait."""
+        if (now := self._server.clock.monotonic()) - self._window_start >= _EVENT_WINDOW_SECONDS:
+            self._event_counts, self._window_start = Counter(), now
+        self._problems.refresh()
+        waiting, self._unannounced = self._unannounced, set()
+        for kind, subject in waiting:
+            if problem := self._problems.of_kind(kind).get(subject):
+                self._publish(problem, True)
+
+    def announce_all(self) -> None:
+        """Have ``refresh`` send events for the current problems. Webhooks miss those that predate their start."""
+        self._unannounced = {(kind, subject) for kind in KINDS for subject in self._problems.of_kind(kind)}
 
     def listing(self) -> dict[str, Any]:
         """Return the response of ``sys/problems``. Thousands of problems of one kind must not hide the others."""
         problems = self._problems.current()
         groups = groupby(problems, lambda problem: problem.kind)
-        listed = [self._describe(problem) for _, group in groups for problem in islice(group, _MAX_LISTED_PER_KIND)]
+        listed = [self._describe(problem) for _, group in groups for problem in _fair_selection(group)]
         return {"problems": listed, "total": len(problems)}
 
     def _describe(self, problem: Problem) -> dict[str, str]:
         is_key = problem.kind in _KINDS_ABOUT_KEYS
+        subject = entry_name(self._server.namespaces, problem.subject) if is_key else problem.subject
         return {
             "kind": problem.kind,
             "title": KINDS[problem.kind].title,
-            "subject": entry_name(self._server.namespaces, problem.subject) if is_key else problem.subject,
-            "cause": mask_tokens(problem.cause),
+            "subject": _displayable(subject),
+            "cause": _displayable(problem.cause),
             "since": rfc3339(int(problem.since)),
             "advice": problem.advice,
         }
 
     def _publish(self, problem: Problem, present: bool) -> None:
-        if (namespaces := self._server.namespaces) is not None and namespaces.events.subscriptions:
-            namespaces.events.publish_problem("problem" if present else "resolved", self._describe(problem))
+        """Send an event, within a rate limit.
+
+        Without the limit, one user's failing leases could fill an administrator's webhook queue, and an overloaded
+        receiver would be kept overloaded by the events about its own failures.
+        """
+        key = problem.kind, problem.subject
+        if key in self._unannounced:
+            self._unannounced.remove(key)
+            if not present:
+                return
+        if (namespaces := self._server.namespaces) is None or not namespaces.events.subscriptions:
+            return
+        if present:
+            if self._event_counts[origin := _origin(problem)] >= _MAX_EVENTS_PER_ORIGIN:
+                self._unannounced.add(key)
+                return
+            self._event_counts[origin] += 1
+        namespaces.events.publish_problem("problem" if present else "resolved", self._describe(problem))
 
     def _gauges(self) -> Iterator[Value]:
         counts, own_gauges = self._problems.counts(), Counter[str]()

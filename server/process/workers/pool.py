@@ -172,7 +172,7 @@ class WorkerPool(Events):
                 control.close()
                 stream.close()
                 self.job(number).fail(
-                    "the process that starts workers has exited: restart the server to restore the workers"
+                    "the process that starts workers has exited: restart the server to restore the workers", severe=True
                 )
                 return
         hello = {
@@ -232,7 +232,9 @@ class WorkerPool(Events):
         """Handle the unexpected exit of a worker by scheduling its replacement."""
         if self._workers.get(worker.number) is worker:
             del self._workers[worker.number]
-            self.job(worker.number).fail(f"worker process {worker.number} exited unexpectedly; starting another one")
+            self.job(worker.number).fail(
+                f"worker process {worker.number} exited unexpectedly; starting another one", severe=True
+            )
             asyncio.get_running_loop().call_later(_RESTART_DELAY_SECONDS, self._start_missing_workers, self._namespaces)
 
 

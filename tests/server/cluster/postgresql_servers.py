@@ -17,6 +17,7 @@ class Servers:
     def __init__(self, directory: Path, url: str) -> None:
         self._directory, self.url = directory, url
         self.processes: list[ServerProcess] = []
+        self.environ: dict[str, str] = {}
         self.key = self.token = ""
         self.multiplier = 10  # so that a busy machine is not mistaken for a failure
 
@@ -29,7 +30,7 @@ class Servers:
             f'storage "postgresql" {{\n ha_enabled = "true"\n {multiplier}\n}}\n'
             f'listener "tcp" {{\n address = "127.0.0.1:0"\n tls_disable = true\n}}\n{extra_config}'
         )
-        environ = {"VAULT_PG_CONNECTION_URL": self.url}
+        environ = {"VAULT_PG_CONNECTION_URL": self.url, **self.environ}
         self.processes.append(ServerProcess(home, f"-config={home / 'caveau.hcl'}", environ=environ, wrapper=wrapper))
         return self.processes[-1]
 
@@ -74,6 +75,13 @@ class Servers:
 
     def wait_for_health(self, server: ServerProcess, *statuses: int) -> None:
         until(lambda: self.health(server) in statuses, problem=lambda: server.log)
+
+    def wait_for_problems(self, server: ServerProcess, *subjects: str, path: str = "sys/problems") -> None:
+        """Wait until the server lists problems with exactly these subjects."""
+        until(
+            lambda: tuple(item["subject"] for item in self.call(server, "GET", path)["data"]["problems"]) == subjects,
+            problem=lambda: server.log,
+        )
 
     def kill_all(self) -> None:
         for server in self.processes:

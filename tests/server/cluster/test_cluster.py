@@ -58,20 +58,16 @@ async def test_a_node_joins_with_the_unseal_key_and_replicates_the_data(tmp_path
 
 
 async def test_maintenance_continues_after_an_unexpected_failure(tmp_path, monkeypatch):
-    """For example the temporary file for a new certificate, which does not fit on the disk."""
-    monkeypatch.setattr("caveau.server.cluster.cluster._TICK_SECONDS", 0.0)
-    failed, retried = iter([True]), asyncio.Event()
-
-    async def tend() -> None:
-        if next(failed, False):
-            raise OSError(28, "No space left on device")
-        retried.set()
-
+    monkeypatch.setattr("caveau.server.cluster.cluster._TICK_SECONDS", 0.01)
     async with members(tmp_path, "a") as (a,):
-        monkeypatch.setattr(a.cluster, "run_maintenance", tend)
         await a.initialize()
-        async with asyncio.timeout(120):
-            await retried.wait()
+        old = a.cluster.tls.credentials
+        with monkeypatch.context() as patch:
+            patch.setattr("tempfile.tempdir", str(tmp_path / "missing"))  # a new certificate needs a temporary file
+            a.clock.advance(17 * 3600)
+            await appears(a.seal, "cluster", "maintenance")
+        await clears(a.seal, "cluster", "maintenance")
+        assert a.cluster.tls.credentials.not_after > old.not_after
 
 
 async def test_nodes_can_join_concurrently(tmp_path):

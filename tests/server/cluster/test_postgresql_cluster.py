@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import signal
 import socket
+import subprocess
+import sys
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from urllib.parse import urlsplit
 
 import pytest
@@ -150,6 +154,7 @@ def test_a_database_outage_neither_seals_nor_stops_a_server(servers, postgresql,
             servers.wait_for_health(server, DISCONNECTED)
             assert servers.send(server, "GET", "kv/a")[0] == 503
             assert servers.call(server, "GET", "sys/seal-status")["sealed"] is False
+            assert servers.call(server, "GET", "sys/seal-status")["problem_count"]
         late.wait_for(lambda: "Listener 1" in late.out)
         assert servers.send(late, "GET", "sys/health?sealedcode=204")[0] == 204
         assert [servers.send(late, "GET", path)[0] for path in ("kv/a", "sys/seal-status")] == [503, 503]
@@ -159,6 +164,7 @@ def test_a_database_outage_neither_seals_nor_stops_a_server(servers, postgresql,
     for server in pair:
         assert servers.call(server, "GET", "kv/a")["data"] == {"written": "before"}
         servers.call(server, "POST", "kv/b", {"written": "after"})
+        servers.wait_for_problems(server)
 
     postgresql.psql("UPDATE caveau_leader SET commits = 0", database)  # like a promoted replica that is behind
     for server in pair:
@@ -182,6 +188,36 @@ def test_a_standby_redirects_if_it_cannot_forward(servers, postgresql, config):
         return (status, headers.get("Location")) == (307, f"{api_address(active)}/v1/kv/a?b=c")
 
     until(is_redirected)
+    if "cluster_addr" in config:
+        active, standby = active_first(servers, *pair)
+        servers.wait_for_problems(standby, "forwarding")
+        assert active.end() == 0
+        servers.wait_for_problems(standby)
+
+
+def test_a_cluster_certificate_that_cannot_be_renewed_is_reported(servers, tmp_path):
+    (scratch := tmp_path / "scratch").mkdir()
+    servers.environ["TMPDIR"] = str(scratch)
+    server = servers.add()
+    scratch.rename(tmp_path / "away")  # a new certificate needs a temporary file
+    servers.call(server, "POST", "sys/rotate/root")
+    servers.wait_for_problems(server, "maintenance")
+    scratch.mkdir()
+    servers.wait_for_problems(server)
+
+
+def test_status_on_a_standby_shows_the_problems_of_the_active_node(servers, tmp_path):
+    active, standby = active_first(servers, servers.add(), servers.add())
+    (tmp_path / f"server{servers.processes.index(active)}/caveau.hcl").write_text("listener {")
+    active.process.send_signal(signal.SIGHUP)
+    servers.wait_for_problems(standby, "configuration files", path="sys/problems/active-node")
+    servers.wait_for_problems(standby)
+    environ = os.environ | {"HOME": str(tmp_path), "VAULT_ADDR": api_address(standby), "VAULT_TOKEN": servers.token}
+    controller, terminal = os.openpty()
+    with open(controller), open(terminal, "w") as stdout:
+        command = sys.executable, "-m", "caveau", "status"
+        status = partial(subprocess.run, command, env=environ, cwd=tmp_path, stdout=stdout, stderr=subprocess.PIPE)
+        until(lambda: b"The active node has 1 problem" in status().stderr)  # it gives up quickly on a busy server
 
 
 def test_clients_are_not_redirected_to_an_address_that_was_changed_in_the_database(servers, postgresql, database):

@@ -9,6 +9,7 @@ import asyncio
 
 import pytest
 from caveau.framework.errors import PermissionDenied, StoreError
+from caveau.server.config.model import AnomalyDetectionConfig
 from caveau.server.seal import rotation
 from caveau.server.sys import usage
 from caveau.storage.sqlite import SqliteStore
@@ -31,6 +32,10 @@ class Disk(FailingStore):
         if self.unreadable is not None and self.unreadable in prefix:
             raise StoreError("input/output error")
         return await super().list(prefix, after, limit)
+
+    async def keys(self, prefix, after="", limit=0):
+        await self.list(prefix, limit=1)
+        return await super().keys(prefix, after, limit)
 
 
 @pytest.fixture
@@ -110,6 +115,56 @@ async def test_the_list_is_bounded_and_reveals_no_secrets(server):
     assert len(problems[0]["cause"]) <= 2000
 
 
+async def test_control_characters_are_removed(server):
+    server.core.problems.job("maintenance", "a\x1b[2J").fail("b\udcff\u202e\n")
+    assert [(problem["subject"], problem["cause"]) for problem in await listed(server)] == [("a [2J", "b   ")]
+
+
+@pytest.mark.parametrize("path", ["sys/problems", "sys/problems/active-node"])
+async def test_a_token_with_a_use_limit_is_denied_and_keeps_its_uses(server, path):
+    token = await server.token(["root"], num_uses=1, ttl="1h")
+    with pytest.raises(PermissionDenied):
+        await server.call("read", path, token=token)
+    assert (await server.lookup(token))["num_uses"] == 1
+
+
+async def next_subjects(receiver, count):
+    return [(await receiver.next()).event["event"]["metadata"]["subject"] for _ in range(count)]
+
+
+async def test_one_namespace_neither_hides_other_problems_nor_floods_a_webhook(server, receiver):
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": ["server/*"]})
+    subjects = [f"team/db{number}/lease" for number in range(22)]
+    for subject in (*subjects, "db/lease"):
+        server.core.problems.job("revocation", subject).fail("unreachable")
+    assert "db/lease" in [problem["subject"] for problem in await listed(server)]
+    assert await next_subjects(receiver, 21) == [*subjects[:20], "db/lease"]
+    server.core.problems.clear("revocation", subjects[20])
+    server.clock.advance(3600)
+    server.core.problem_reports.refresh()
+    assert await next_subjects(receiver, 1) == [subjects[21]]
+
+
+async def test_a_webhook_learns_of_a_problem_that_began_during_the_unseal(server, receiver):
+    def broken_engine(context):
+        raise StoreError("broken")
+
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": ["server/*"]})
+    await server.call("update", "sys/mounts/pki", {"type": "pki"})
+    await server.seal()
+    server.core.core_engines["pki"] = broken_engine
+    await server.unseal()
+    server.core.problem_reports.refresh()
+    assert await next_subjects(receiver, 1) == ["pki/"]
+
+
+async def test_a_lasting_failure_is_logged_again(server, caplog):
+    for _ in range(6):
+        server.core.problems.job("maintenance").fail("still broken")
+        server.clock.advance(61)
+    assert caplog.messages.count("still broken") == 2
+
+
 async def test_webhook(server, receiver):
     settings = {"url": receiver.url, "event_types": ["kv*"]}
     await server.call("update", HOOK, settings)
@@ -166,12 +221,13 @@ async def test_jobs_that_need_a_writable_disk(server, receiver, monkeypatch):
 
 
 @pytest.mark.parametrize("path", ["auth/token/tidy", "sys/leases/tidy", "auth/approle/tidy/secret-id", "pki/tidy"])
-async def test_tidy(server, path):
+async def test_tidy(server, path, caplog):
     await server.call("update", "sys/auth/approle", {"type": "approle"})
     await server.call("update", "sys/mounts/pki", {"type": "pki"})
     server.store.unreadable = ""
     await server.call("update", path, {"tidy_cert_store": True})
-    await appears(server.core, "cleanup", "tidy")
+    cause = (await appears(server.core, "cleanup", "tidy")).cause
+    assert [record.levelname for record in caplog.records if record.message == cause] == ["ERROR"]
     server.store.unreadable = None
     await server.call("update", path, {"tidy_cert_store": True})
     await clears(server.core, "cleanup", "tidy")
@@ -272,3 +328,46 @@ async def test_counting_of_clients(server):
         await server.call("read", "auth/token/lookup-self", token=token)
         await server.core.client_counter.save()
         await expectation(server.core, "statistics", "client counts")
+
+
+async def test_pruning_of_client_counts(server, monkeypatch):
+    monkeypatch.setattr("caveau.server.audit.client_counts.counter._PRUNE_RETRY_SECONDS", 0.01)
+    server.store.unreadable = ""
+    server.core.client_counter.schedule_prune()
+    await appears(server.core, "cleanup", "old client counts")
+    server.store.unreadable = None
+    await clears(server.core, "cleanup")
+
+
+async def test_deletion_of_the_events_of_a_webhook(server, receiver):
+    await server.call("update", HOOK, {"url": receiver.url, "event_types": ["kv*"]})
+    server.store.unreadable = ""
+    await server.call("delete", HOOK)
+    await appears(server.core, "cleanup", HOOK)
+    server.store.unreadable = None
+    await clears(server.core, "cleanup")
+
+
+async def test_resumed_purge_of_a_mount(server):
+    await server.call("update", "sys/mounts/db", {"type": "database"})
+    await server.tenant.store.run(lambda txn: server.tenant.mounts.disable(txn, "db/"))  # interrupted after the commit
+    await server.seal()
+    server.store.unreadable = "sys/lease/id"
+    await server.unseal()
+    await appears(server.core, "cleanup", "removing the mount db/")
+    server.store.unreadable = None
+    await server.call("delete", "sys/mounts/db")
+    await clears(server.core, "cleanup")
+
+
+async def test_anomaly_detection(monkeypatch, tmp_path):
+    monkeypatch.setattr("caveau.server.audit.anomalies.watcher.PROCESS_INTERVAL_SECONDS", 0.01)
+    monkeypatch.setattr("caveau.server.audit.anomalies.watcher._SAVE_INTERVAL_SECONDS", 0.0)
+    server = await Server(FailingStore(), anomaly_detection=AnomalyDetectionConfig()).start()
+    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
+    server.store.failing = True
+    await server.call("read", "sys/mounts")
+    await appears(server.core, "statistics", "client baselines")
+    server.store.failing = False
+    await clears(server.core, "statistics", "client baselines")
+    await server.core.stop()

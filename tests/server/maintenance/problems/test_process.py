@@ -10,6 +10,7 @@ import sys
 
 import hvac
 import pytest
+from caveau.tests.server.cluster.postgresql_servers import Servers
 from caveau.tests.server.running import ServerProcess, port_of
 from caveau.tests.waiting import until
 
@@ -41,8 +42,8 @@ class Node:
         metrics = self.client.adapter.get("v1/sys/metrics", params={"format": "prometheus"}).text
         return float(re.findall(rf'core_problems{{.*kind="{kind}".*}} (\S+)', metrics)[0])
 
-    def status(self, token):
-        environment = {"HOME": str(self.home), "VAULT_ADDR": self.client.url, "VAULT_TOKEN": token}
+    def status(self, token, **variables):
+        environment = {"HOME": str(self.home), "VAULT_ADDR": self.client.url, "VAULT_TOKEN": token, **variables}
         command = sys.executable, "-m", "caveau", "status"
         return subprocess.run(command, env=os.environ | environment, cwd=self.home, capture_output=True, text=True)
 
@@ -77,17 +78,29 @@ def test_status_explains_a_failed_reload(start):
     node.file.write_text(node.config + "listener {")
     node.run.process.send_signal(signal.SIGHUP)
     appears(node, "reload")
-    status = node.status(node.client.token)
+    # The command gives up on the list if the server is slow.
+    status = until(lambda: "Cause" in (run := node.status(node.client.token, VAULT_WRAP_TTL="1m")).stderr and run)
     assert status.returncode == 0
     assert re.search(r"not reloaded.*\n  Cause: .*caveau.hcl.*\n  Since:  20.*\n  To do:  Fix", status.stderr)
-    for token in ("", "wrong"):
+    wrapping_token = node.client.sys.wrap({"a": "b"})["wrap_info"]["token"]
+    for token in ("", "wrong", wrapping_token):
         status = node.status(token)
         assert (status.returncode, "caveau.hcl" in status.stderr) == (0, False)
-        assert "has 1 problem. Log in" in status.stderr
+        assert "has 1 problem. See its log, or" in status.stderr
+    assert node.client.sys.unwrap(wrapping_token)["data"] == {"a": "b"}
     node.file.write_text(node.config)
     node.run.process.send_signal(signal.SIGHUP)
     clears(node, "reload")
     assert node.status(node.client.token).stderr == ""
+
+
+def test_status_gives_advice_without_a_token(start, tmp_path):
+    node = start()
+    (tmp_path / "usb").touch()
+    schedule = {"storage_type": "local", "path_prefix": str(tmp_path / "usb/backups"), "interval": "1h"}
+    node.client.write_data("sys/storage/raft/snapshot-auto/config/hourly", data=schedule)
+    appears(node, "storage_backup")
+    assert "caveau operator verify" in node.status("").stderr
 
 
 def test_declarative_configuration(start, tmp_path):
@@ -136,3 +149,24 @@ def test_transit_seal(start):
     assert "See its log" in node.status("").stderr
     kms.client.sys.submit_unseal_keys(kms.keys)
     clears(node, "unseal")
+
+
+@pytest.mark.long
+def test_auto_unseal_after_another_server_has_initialized_postgresql(start, postgresql, tmp_path, request):
+    kms, policy = start().client, 'path "transit/*" { capabilities = ["update", "read"] }'
+    kms.sys.enable_secrets_engine("transit")
+    kms.secrets.transit.create_key("unseal")
+    kms.sys.create_or_update_policy("seal", policy)
+    servers = Servers(tmp_path, postgresql.url(postgresql.create_database()))
+    request.addfinalizer(servers.kill_all)
+    seal = f'address = "{kms.url}"\n key_name = "unseal"\n mount_path = "transit"'
+    first, second = (
+        servers.launch(f'seal "transit" {{\n {seal}\n token = "{token}"\n}}').started()
+        for token in (kms.token, kms.auth.token.create(policies=["seal"])["auth"]["client_token"])
+    )
+    kms.sys.delete_policy("seal")
+    shares = {"recovery_shares": 1, "recovery_threshold": 1}
+    servers.token = servers.call(first, "POST", "sys/init", shares)["root_token"]
+    until(lambda: servers.call(second, "GET", "sys/seal-status").get("problem_count"))
+    kms.sys.create_or_update_policy("seal", policy)
+    servers.wait_for_problems(second)
