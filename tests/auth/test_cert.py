@@ -20,6 +20,7 @@ import pytest
 from caveau.auth.cert import crls
 from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import serve_fixed_response, serve_json
 from cryptography import x509
@@ -481,6 +482,27 @@ async def test_a_crl_without_next_update_is_refetched(server, crl_without_next_u
     server.clock.advance(61)
     with pytest.raises(InvalidRequest, match="no chain matching all constraints"):
         await login(server)
+
+
+@pytest.fixture
+def crl_responses():
+    """A URL that contains a secret, and a list whose last item it serves."""
+    responses = [revocation_list(hours=1).public_bytes(DER)]
+    with serve_json(lambda request, body: responses[-1]) as address:
+        yield f"http://{address}/?key=hunter2", responses
+
+
+async def test_a_crl_that_cannot_be_refreshed_is_reported(server, crl_responses):
+    url, responses = crl_responses
+    await server.call("update", MOUNT + "crls/house", {"url": url})
+    responses.append(b"under maintenance")
+    server.clock.advance(2 * 3600)
+    await login(server)
+    assert "hunter2" not in (await appears(server.core, "login_data", "crls/house")).cause
+    responses.pop()
+    server.clock.advance(600)
+    await login(server)
+    await clears(server.core, "login_data")
 
 
 async def test_an_uploaded_crl_is_refreshed_from_its_url(server, crl_without_next_update):

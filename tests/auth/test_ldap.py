@@ -11,6 +11,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
 from caveau.tests.silent_peers import silent_peer
 
@@ -360,6 +361,7 @@ async def test_rotation_by_schedule(server, ldap):
     assert (data["rotation_period"], data["rotation_schedule"], data["rotation_window"]) == (0, "0 3 * * *", 3600)
     until_three = 86400 - (server.clock.now - 3 * 3600) % 86400
     await pass_time(until_three + 3700)  # the server was down for too long
+    await appears(server.core, "rotation_missed", "bindpass")
     assert await accepts_initial_password(ldap)
     await configure(server, disable_automated_rotation=True)
     await pass_time(86400)
@@ -370,9 +372,12 @@ async def test_rotation_by_schedule(server, ldap):
     try:
         await configure(server, rotation_url=f"ldap://{REFUSING_ADDRESS}")
         await pass_time(2)
+        assert READER_PASSWORD not in (await appears(server.core, "scheduled_job", "bindpass")).cause
         assert await accepts_initial_password(ldap)
         await configure(server, rotation_url="")
         await pass_time(61)  # the next attempt
+        await clears(server.core, "scheduled_job")
+        await clears(server.core, "rotation_missed")
         assert not await accepts_initial_password(ldap)
         await login(server)
     finally:

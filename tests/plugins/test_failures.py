@@ -54,10 +54,11 @@ def script(tmp_path):
 async def server(spec, monkeypatch):
     monkeypatch.setattr(engines, "_UNSEAL_WAIT_SECONDS", 60.0)  # a busy machine takes long to start a plugin
     server = await Server().start()
-    server.core.core_engines["rooms"] = engine_factory(spec, ProcessPool())
+    server.core.core_engines["rooms"] = engine_factory(spec, pool := ProcessPool())
     await enable(server.tenant, MountEntry.new("rooms/", "rooms"))
     yield server
     await server.seal()
+    await pool.close()  # as a server does with its own pool, in case the seal has interrupted the stop of a plugin
 
 
 def children() -> set[int]:

@@ -9,6 +9,7 @@ import pytest
 from caveau.engines.aws.config import DEFAULT_USERNAME_TEMPLATE
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
+from caveau.tests.problems import appears, clears
 
 
 async def test_the_configuration_is_shown_without_its_secret(engine):
@@ -51,12 +52,19 @@ async def test_the_access_key_is_rotated_on_schedule(engine):
     root_user = await asyncio.to_thread(engine.amazon.user, "own", {"Effect": "Allow", "Action": "*", "Resource": "*"})
     keys = {"access_key": root_user.access_key, "secret_key": root_user.secret_key}
     await engine.configure(**keys, rotation_period="24h")
+    engine.iam.refuse = lambda action: (403, "AccessDenied")
+    engine.server.clock.advance(86401)
+    await engine.server.reap()
+    assert root_user.secret_key not in (await appears(engine.server.core, "scheduled_job", "could not rotate")).cause
+    engine.iam.reset()
+    await engine.recovered()
     for used in (1, 2):
         engine.server.clock.advance(86401)
         await engine.server.reap()
         engine.server.clock.advance(61)
         await engine.server.reap()
         (remaining,) = engine.amazon.iam.users["own"].access_keys
+        await clears(engine.server.core, "scheduled_job")
         assert (await engine("read", "config/root"))["access_key"] == remaining.access_key_id != root_user.access_key, (
             used
         )

@@ -8,6 +8,7 @@ from caveau.framework.clock import parse_rfc3339
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.microsoft import CLIENT, TENANT
 from caveau.tests.auth.microsoft_graph import error
+from caveau.tests.problems import appears, clears
 
 
 async def test_the_configuration_is_shown_without_the_secret(mount):
@@ -83,7 +84,9 @@ async def test_the_secret_is_replaced_as_soon_as_azure_accepts_the_new_one(mount
         await mount("update", "rotate-root")
     await finish_rotation(mount)
     assert len(mount.microsoft.secrets) == 2  # Azure does not accept it yet
+    await appears(mount.server.core, "scheduled_job", "old root credentials")
     await finish_rotation(mount)
+    await clears(mount.server.core, "scheduled_job")
     assert mount.microsoft.secrets[0].startswith("vault-")
     assert len(mount.microsoft.secrets) == 1
     expires_at = parse_rfc3339((await mount("read", "config"))["root_password_expiration_date"])
@@ -118,10 +121,12 @@ async def test_root_secret_is_rotated_on_schedule(mount):
 
     mount.microsoft.meddle = deny
     await mount.server.reap()
+    assert "s3cret" not in (await appears(mount.server.core, "scheduled_job", "could not rotate")).cause
     assert mount.microsoft.secrets == ["s3cret"]
     mount.microsoft.meddle = lambda _: None
     await finish_rotation(mount)
     await finish_rotation(mount)
     assert len(mount.microsoft.secrets) == 1
     assert mount.microsoft.secrets != ["s3cret"]
+    await clears(mount.server.core, "scheduled_job")
     await mount.role()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.auth.microsoft_graph import error
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
 
@@ -146,9 +147,13 @@ async def test_an_old_secret_is_removed_later_if_azure_refuses_that_now(mount, s
     with pytest.raises(InvalidRequest, match="403"):
         await mount("update", "rotate-role/x")
     assert len(shop["passwordCredentials"]) == 2
+    mount.server.clock.advance(61)
+    await mount.server.reap()
+    await appears(mount.server.core, "scheduled_job", "static role x")
     mount.microsoft.meddle = lambda _: None
     mount.server.clock.advance(61)
     await mount.server.reap()
+    await clears(mount.server.core, "scheduled_job")
     assert len(shop["passwordCredentials"]) == 1
     assert mount.works(await mount("read", "static-creds/x"))
 

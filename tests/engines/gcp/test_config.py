@@ -7,6 +7,7 @@ import json
 import pytest
 from caveau.framework.errors import NotFound
 from caveau.tests.auth.google import SERVER, WEB
+from caveau.tests.problems import appears, clears
 
 from .conftest import SERVICES
 
@@ -29,8 +30,14 @@ async def test_changing_an_endpoint_warns_about_the_stored_key(server, cloud):
 async def test_root_key_rotation(server, cloud):
     new = (await server.call("update", "gcp/config/rotate-root")).data["private_key_id"]
     assert cloud.keys[SERVER].keys() == {"first", new}
+    cloud.google.hide(new, 1000)
     server.clock.advance(61)
     await server.reap()
+    await appears(server.core, "scheduled_job", "old root credentials")
+    cloud.accept()
+    server.clock.advance(61)
+    await server.reap()
+    await clears(server.core, "scheduled_job")
     assert [*cloud.keys[SERVER]] == [new]
     assert (await server.call("read", "gcp/config")).data["private_key_id"] == new
 

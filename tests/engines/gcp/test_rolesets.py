@@ -7,6 +7,7 @@ import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.tests.problems import appears, clears
 
 from .conftest import BINDINGS, PROJECT, TOPIC, wait_for_recovery
 
@@ -126,8 +127,14 @@ async def test_an_account_that_google_does_not_show_yet_is_removed_later(server,
     cloud.google.hide(email, 1)
     await server.call("delete", "gcp/roleset/web")
     assert cloud.created == [email]
+    cloud.google.locked = {email}
     server.clock.advance(181)
     await server.reap()
+    await appears(server.core, "scheduled_job", "failed to clean up")
+    cloud.google.locked = set()
+    server.clock.advance(181)
+    await server.reap()
+    await clears(server.core, "scheduled_job")
     assert cloud.is_untouched()
 
 

@@ -9,6 +9,7 @@ import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.auth.google import WEB
 from caveau.tests.auth.google_iam import google_error
+from caveau.tests.problems import appears, clears
 
 from .conftest import wait_for_recovery
 from .test_rolesets import KEYS, TOKENS, read_roleset
@@ -38,12 +39,14 @@ async def test_tokens_are_issued_while_a_new_key_propagates(server, cloud):
     assert (await server.call("read", "gcp/roleset/web/token")).data["token"] == f"ya29.{old}"
     server.clock.advance(301)
     await server.reap()
+    await appears(server.core, "scheduled_job", "old keys")
     assert len(keys) == 2, "Google does not accept the new one yet"
     cloud.accept()
     (new,) = keys.keys() - {old}
     assert (await server.call("read", "gcp/roleset/web/token")).data["token"] == f"ya29.{new}"
     server.clock.advance(301)
     await server.reap()
+    await clears(server.core, "scheduled_job")
     assert [*keys] == [new]
 
 

@@ -14,6 +14,7 @@ from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, 
 from caveau.framework.storage import LEADER_ADDRESS
 from caveau.server.maintenance.snapshots.s3 import bucket_from_options as made
 from caveau.server.sys.snapshot_auto import ScheduleParams
+from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from caveau.tests.waiting import eventually
@@ -381,6 +382,12 @@ async def test_a_bucket_that_may_only_be_written_to(server: Server, retain: int,
             )
             server.clock.advance(600)  # Long enough for a failed snapshot to be retried.
         assert len(bucket.objects) == 1
+        if retain:
+            await appears(server.core, "cleanup", "old snapshots")
+            bucket.denied = set()
+            server.clock.advance(86400)
+            await take_due_snapshots(server)
+        await clears(server.core, "cleanup")
 
 
 @pytest.mark.parametrize(
