@@ -159,7 +159,8 @@ class Job(NamedTuple):
         if is_bug:  # Its message could contain anything, and events carry the cause to other machines.
             cause = f"{cause}: unexpected {type(error).__name__}; see the server's log"
         elif error is not None:
-            cause = f"{cause}: {str(error) or type(error).__name__}"
+            fallback = "timed out" if isinstance(error, TimeoutError) else type(error).__name__
+            cause = f"{cause}: {str(error) or fallback}"
         self.problems.report(self.kind, self.subject, cause, severe=severe, traceback=is_bug)
 
     def clear(self) -> None:
