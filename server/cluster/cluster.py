@@ -201,6 +201,7 @@ class Cluster(ClusterNode):
         if status.removed:
             raise Unavailable(status.failure)
         self._barrier = barrier
+        self.healer.local.post_unseal()
         await self.rotation.open()
         await self.renew_certificate()
         await self.start_networking()
@@ -211,6 +212,7 @@ class Cluster(ClusterNode):
         certificate.
         """
         await tasks.cancel_and_wait(*self._tasks)
+        await self.healer.local.pre_seal()
         with contextlib.suppress(CaveauError):
             await self.step_down()
         if not self.healer.is_waiting_to_unseal:

@@ -7,6 +7,7 @@ import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
+from functools import partial
 from math import inf
 from pathlib import Path
 
@@ -16,13 +17,17 @@ from ...framework.toolkit.intact_reads import decrypt_intact
 from ...storage.barrier import Barrier
 from ...storage.health import Finding
 from ...storage.raft.log.retention import Base
+from ...storage.raft.state_machine.sqlite import SqliteStateMachine
 from ...storage.repair import exact_copy, healing
+from ...storage.repair.exact_copy import NoExactCopy
+from ...storage.scrub import Scrub
 from .store import ClusterStore
 
 _log = logging.getLogger(__name__)
 
 _MAX_ATTEMPTS, _WINDOW_SECONDS = 10, 3600.0
 """A disk that damages every new file must not be rewritten constantly. A verification always gets an attempt."""
+_LAST_CHECK_TIMEOUT_SECONDS, _RETRY_SECONDS = 5.0, 300.0
 _NO_COPY = "this node has no exact copy of its data from which it could heal itself"
 
 
@@ -36,6 +41,7 @@ class LocalHealer:
         self.attempt: asyncio.Task[bool] | None = None
         """The attempt in progress, whose result is whether it has replaced a file."""
         self._failure = ""  # of the last attempt
+        self._retry: asyncio.TimerHandle | None = None
         self._started = deque([-inf], maxlen=_MAX_ATTEMPTS)
         self._verified: tuple[Base | None, str] = None, ""  # a snapshot, and why it was no exact copy
         self._health.subscribe(self._on_finding)
@@ -43,7 +49,21 @@ class LocalHealer:
         self._health.problems.derive("storage_no_copy", self._missing_copy, log=True)
         self._engine.retention.is_needed = lambda: self._health.damaged
 
+    def post_unseal(self) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._engine.heal_with(self._replace_state)
+
+    async def pre_seal(self) -> None:
+        """Check the state that the last requests have seen, because a restarted node does not know of them."""
+        if self._has_unchecked_writes and self._engine.is_sole_voter and self._engine.may_have_exact_copy:
+            with suppress(StoreError, TimeoutError):
+                async with asyncio.timeout(_LAST_CHECK_TIMEOUT_SECONDS):
+                    await Scrub(self._barrier, (), throttled=False).check_file()
+        await self.heal()
+
     async def close(self) -> None:
+        if self._retry is not None:
+            self._retry.cancel()
         await tasks.cancel_and_wait(self.attempt)
 
     async def heal(self, *, after_scrub: bool = False) -> bool:
@@ -73,14 +93,19 @@ class LocalHealer:
 
     async def _run(self, may_discard_log: bool) -> bool:
         self._failure = ""
+        if self._retry is not None:
+            self._retry.cancel()
         try:
-            findings = self._health.findings("entry", "file")
+            findings = self._health.findings("entry", "file") if self._engine.is_sole_voter else []
             if of_state := [finding for finding in findings if not finding.is_about_log]:
                 return await self._heal_state(of_state)
             return bool(findings) and may_discard_log and await self._heal_log(findings)
         except StoreError as error:
             _log.error("the storage is damaged, and cannot heal itself: %s", error)
             self._failure = str(error)
+            if not isinstance(error, NoExactCopy):  # such as a full disk
+                retry = partial(self._start, may_discard_log=False)
+                self._retry = asyncio.get_running_loop().call_later(_RETRY_SECONDS, retry)
             return False
         finally:
             self.attempt = None
@@ -90,22 +115,28 @@ class LocalHealer:
         with suppress(StoreError):  # the file is damaged too
             if all(finding.kind == "entry" for finding in findings):
                 suspects = {finding.subject: await store.get(finding.subject) for finding in findings}
-        health, loop, damaged = self._health, asyncio.get_running_loop(), store.data_file()
-
-        def approve(rebuilt: Path) -> bool:
-            if not healing.changes(rebuilt, suspects):
-                raise StoreError("the damaged entries were committed like this, as from an incomplete snapshot")
-            # The log has what the requests have written, not what they should have. For example, the revocation of a
-            # token that seemed absent has written nothing.
-            has_served = health.write_requests > health.checked_write_requests
-            if has_served and healing.was_misleading(damaged, rebuilt, self._is_intact):
-                asyncio.run_coroutine_threadsafe(self.raise_alarm(), loop).result()
-            return True
-
-        await self._engine.while_paused(lambda state, _: store.heal_state(state, findings[0].detail, approve))
-        health.clear_damage()
+        await self._engine.while_paused(lambda state, _: self._replace_state(state, findings[0].detail, suspects))
+        self._health.clear_damage()
         await self.reload(lambda: self._engine.propose({}))
         return True
+
+    def _replace_state(self, state: SqliteStateMachine, cause: str, suspects: healing.Suspects | None = None) -> bool:
+        """Rebuild the state on a thread. Every rebuild of a node that has served requests must go through here."""
+
+        def approve(rebuilt: Path) -> bool:
+            if not healing.changes(rebuilt, suspects or {}):
+                raise NoExactCopy("the damaged entries were committed like this, as from an incomplete snapshot")
+            # The log has what the requests have written, not what they should have. For example, the revocation of a
+            # token that seemed absent has written nothing.
+            if self._has_unchecked_writes and healing.was_misleading(state, rebuilt, self._is_intact):
+                asyncio.run_coroutine_threadsafe(self.raise_alarm(), self._loop).result()
+            return True
+
+        return self._store.heal_state(state, cause, approve)
+
+    @property
+    def _has_unchecked_writes(self) -> bool:
+        return self._health.write_requests > self._health.checked_write_requests
 
     def _is_intact(self, key: str, value: bytes) -> bool:
         with suppress(Sealed):
@@ -127,7 +158,7 @@ class LocalHealer:
         base, problem = retention.base, ""
         try:
             await asyncio.to_thread(exact_copy.verify, self._store.location, base, self._engine.last_applied)
-        except exact_copy.NoExactCopy as error:
+        except NoExactCopy as error:
             problem = str(error)
         self._verified = base, problem
 

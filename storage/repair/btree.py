@@ -50,8 +50,12 @@ class TreeReader:
         self._visited: set[int] = set()
         self._intact_leaves: list[tuple[str, str]] = []  # their first and last keys
         self.gaps: list[KeyRange] = []
-        self.is_inconsistent = False
-        """Keys are out of order, or the tree leaves out pages that are in use."""
+        self.unreachable_keys: set[str] = set()
+        """The keys on pages that are in use, but that the tree does not lead to. One of its pages is outdated."""
+        self.is_out_of_order = False
+        """A key has changed, or the file combines pages from different points in time."""
+        self.possible_gaps: list[KeyRange] = []
+        """The ranges in which entries may be missing if the pages are from different points in time."""
         schema = (file.row(cell) for _, page in self._table_leaves(1, set()) for cell in page.cells)
         roots = {row[1]: row[3] for row in schema if len(row) == _SCHEMA_COLUMNS and isinstance(row[3], int)}
         self._kv_root = roots.get("kv", kv_root)
@@ -71,10 +75,11 @@ class TreeReader:
             yield from self._orphans(self._without_intact_leaves(self.gaps))
             self.gaps = self._without_intact_leaves(self.gaps)
         # An old parent page can skip a whole page without leaving a gap.
-        if self.is_inconsistent or (self._free is not None and not self.gaps):
+        if self.is_out_of_order or (self._free is not None and not self.gaps):
             for row in self._orphans([KeyRange()]):
-                self.is_inconsistent = True
+                self.unreachable_keys.add(row.key)
                 yield row._replace(current=False)
+            self.possible_gaps = self._without_intact_leaves(self.possible_gaps)
 
     def page_rows(self, number: int) -> tuple[list[Row], bool]:
         """Return the entries on one page, and whether it is an intact leaf, which has all keys between its ends."""
@@ -118,7 +123,9 @@ class TreeReader:
         elif page.type == INDEX_LEAF:
             self._add_intact_leaf(keys)
         bounds = [exact.after, *keys, exact.before]
-        self.is_inconsistent |= bounds != sorted(bounds)
+        if bounds != sorted(bounds):
+            self.is_out_of_order = True
+            self.possible_gaps.append(plausible)  # rows may have moved to or from its neighbors
         yield from (row._replace(current=not is_free) for _, row in cells)
         if page.type == INDEX_INTERIOR:
             outer = [plausible.after, *bounds, plausible.before]

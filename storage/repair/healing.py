@@ -57,14 +57,23 @@ def heal_state(
     return is_approved
 
 
-def was_misleading(damaged: Path, rebuilt: Path, is_intact: Callable[[str, bytes], bool]) -> bool:
-    """Return whether a file had missing or outdated entries, which unlike other damage make no request fail."""
-    with suppress(sqlite3.Error), closing(connect(damaged)) as old, read_only(rebuilt) as new:
-        if (expected := digest.stored(old)) is not None and (error := expected - digest.compute(old)):
-            for key, value in old.execute("SELECT CAST(k AS TEXT), v FROM entries"):
-                if not is_intact(key, as_ciphertext(value)):
-                    error -= digest.of_value(read_rows(new, [key]).get(key, value)) - digest.of_value(value)
-            return error != 0
+def was_misleading(state: SqliteStateMachine, rebuilt: Path, is_intact: Callable[[str, bytes], bool]) -> bool:
+    """Return whether ``state`` has missing or outdated entries, which unlike other damage make no request fail."""
+    assert state.table is not None
+    with suppress(sqlite3.Error), closing(connect(state.table.path)) as old, read_only(rebuilt) as new:
+        with suppress(sqlite3.Error):  # only the digest also shows entries that were overwritten since
+            if (expected := digest.stored(old)) is not None:
+                error = expected - digest.compute(old)
+                for key, value in old.execute("SELECT CAST(k AS TEXT), v FROM entries") if error else ():
+                    if not is_intact(key, as_ciphertext(value)):
+                        error -= digest.of_value(read_rows(new, [key]).get(key, value)) - digest.of_value(value)
+                return error != 0
+        buffered, _ = state.table.buffered()
+        for key, value in new.execute("SELECT k, v FROM entries"):
+            with suppress(sqlite3.Error):
+                row = {key: value} if key in buffered else read_rows(old, [key])
+                if not row or (row[key] != value and is_intact(key, as_ciphertext(row[key]))):
+                    return True
     return False
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
-from itertools import chain, pairwise
+from itertools import chain, pairwise, takewhile
 from pathlib import Path
 
 from .. import digest
@@ -32,6 +32,7 @@ from .logged_writes import decode_entry
 from .pages import Column, PageFile
 from .raft_files import StatePosition, latest_configuration, read_log, read_position, write_log
 
+_MAX_TORN_COMMITS = 8
 _MAX_PLAUSIBLE_DISTANCE = 1 << 32
 """An index or a term that is this far ahead of the log is itself damaged."""
 _BATCH_SIZE = 100
@@ -48,6 +49,10 @@ class Salvage:
         self._location, self._directory, self._database = location, directory, rebuilt or location.database
         self.gaps: list[KeyRange] = []
         """Ranges in which entries may be missing."""
+        self.possible_gaps: list[KeyRange] = []
+        """Ranges that are gaps too, unless a damaged key explains why the keys are out of order."""
+        self.vanished: set[str] = set()
+        """The keys that may be missing even if they are in no gap."""
         self.unreadable: dict[str, bytes | None] = {}
         """Entries that have no readable value, or whose key is no longer text."""
         self.deleted: set[str] = set()
@@ -138,7 +143,8 @@ class Salvage:
 
     def may_be_missing(self, key: str) -> bool:
         """Return whether the damage may be the reason that there is no entry at ``key``."""
-        return any(gap.contains(key) for gap in self.gaps) and key not in self.deleted and self.get(key) is None
+        is_affected = key in self.vanished or any(gap.contains(key) for gap in self.gaps)
+        return is_affected and key not in self.deleted and self.get(key) is None
 
     def differs_from_digest(self) -> bool:
         return self._digest not in (None, digest.compute(self._connection))
@@ -165,14 +171,17 @@ class Salvage:
                     if value is None or value == stored:
                         continue
                     self._add_earlier(key, value)
-                    if stored is not None and current:
+                    if stored is not None and (current or key in reader.unreachable_keys):
                         self.duplicates.setdefault(key, []).append(value)
                 elif value is None or not is_text(key):
                     self.unreadable[key] = value
                 else:
                     self.put(key, value)
         self.gaps, self._digest = reader.gaps, reader.digest
-        self.has_mixed_pages = reader.is_inconsistent or not all(frame.page for frame in wal.frames)
+        self.has_mixed_pages = reader.is_out_of_order or bool(reader.unreachable_keys)
+        self.possible_gaps, self.vanished = reader.possible_gaps, reader.unreachable_keys
+        if wal.dropped_commits <= _MAX_TORN_COMMITS and not all(frame.page for frame in wal.frames):
+            self._find_vanished_keys(wal, kv_root)
         return reader.other_rows
 
     def _compare_digest(self) -> None:
@@ -181,7 +190,7 @@ class Salvage:
             misplaced = [*self.unreadable.values(), *chain.from_iterable(self.duplicates.values())]
             found = digest.compute(self._connection) + sum(map(digest.of_value, misplaced))
             if found == self._digest:
-                self.gaps, self.has_mixed_pages, self._digest = [], False, None
+                self.gaps, self.vanished, self.has_mixed_pages, self._digest = [], set(), False, None
 
     def _read_with_foreign_wal(self, newer_frames: Sequence[Frame], kv_root: int) -> list[list[Column]]:
         """Like ``_read_database``, for a database and a WAL whose pages do not form one tree.
@@ -204,6 +213,21 @@ class Salvage:
                         self._add_earlier(key, self.get(key))
                         self.put(key, value)
         return reader.other_rows
+
+    def _find_vanished_keys(self, wal: WalContents, kv_root: int) -> None:
+        """Treat the entries as possibly missing that existed before the damage in the WAL, and exist no longer.
+
+        The last commits have lost some of their pages. If one of them has moved rows between pages, the remaining ones
+        can form a valid tree without those rows. After many commits, a deletion is the more likely explanation.
+        """
+        valid_frames = takewhile(lambda frame: frame.intact, wal.frames)
+        with closing(PageFile(self._location.database, valid_frames)) as file:
+            for key, value, _ in TreeReader(file, kv_root).rows():
+                if value is None or not is_text(key) or self.get(key) is not None:
+                    continue
+                if not self.earlier_versions(key):
+                    self._add_earlier(key, value)
+                self.vanished.add(key)
 
     def _read_sqlite(self) -> None:
         database, recorded = self._location.database, CommitCounter.recorded(self._location)
@@ -308,6 +332,8 @@ class Salvage:
         for key, value in superseded.items() if may_be_older else ():
             if value is not None and self.get(key) not in (None, value):
                 self.duplicates.setdefault(key, []).append(value)
+            elif value is not None:
+                self.vanished.add(key)
 
     def _start_from_last_restore(self, log: SalvagedLog, applied: int) -> tuple[int, int]:
         """Discard the entries if the last restore of a snapshot replaces them. Returns where it ends and starts."""

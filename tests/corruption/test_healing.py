@@ -180,8 +180,11 @@ def test_a_difference_that_cannot_be_healed_raises_the_alarm_until_it_is_accepte
     until(lambda: owner.problems().keys() == {"storage_no_copy"})
 
 
-@pytest.mark.parametrize(("value", "has_alarm"), [("NULL", True), ("zeroblob(60)", False)])
-def test_healing_raises_the_alarm_only_if_a_request_may_have_missed_an_entry(owner, value, has_alarm):
+@pytest.mark.parametrize(
+    ("value", "then", "has_alarm"),
+    [("NULL", "", True), ("NULL", "restart", True), ("NULL", "lose a page", True), ("zeroblob(60)", "", False)],
+)
+def test_healing_raises_the_alarm_only_if_a_request_may_have_missed_an_entry(owner, value, then, has_alarm):
     assert owner.start()
     with closing(sqlite3.connect(owner.file(), timeout=60)) as state, state:  # like a disk, it keeps the digest
         state.execute("BEGIN IMMEDIATE")
@@ -189,6 +192,15 @@ def test_healing_raises_the_alarm_only_if_a_request_may_have_missed_an_entry(own
         state.execute(f"INSERT INTO entries SELECT k, {value} FROM kv WHERE k LIKE '%/secret-02'")
         state.execute("UPDATE about SET rowid = ?", (digest,))
     owner.call("PUT", "kv/new", {"value": "new"})
+    if then == "restart":
+        owner.node.stop(crash=False)
+        assert owner.start()
+    elif then:
+        with closing(sqlite3.connect(owner.file())) as state:
+            pages = state.execute("SELECT pageno FROM dbstat WHERE name = 'large' AND pagetype = 'leaf'").fetchall()
+        with owner.file().open("r+b") as file:
+            file.seek((pages[len(pages) // 2][0] - 1) * PAGE_BYTES)
+            file.write(bytes(PAGE_BYTES))
     assert owner.problems().keys() - HEALED == ({"storage_lost_writes"} if has_alarm else set())
     owner.assert_data()
 

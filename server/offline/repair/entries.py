@@ -87,7 +87,7 @@ class EntryRecovery:
         # A key with a flipped bit also makes the pages seem out of order.
         if self._conflicting or (salvage.has_mixed_pages and Fate.REPAIRED not in fates.values()):
             salvage.lost_writes.append("some pages were outdated")
-            salvage.gaps = [KeyRange()]
+            salvage.gaps = sorted({*salvage.gaps, *salvage.possible_gaps})
         missing = self._find_missing()
         if barrier is not None:
             missing |= lost_revocation_markers(salvage, barrier, {*missing, *fates})
@@ -99,7 +99,7 @@ class EntryRecovery:
             check_leases(salvage, barrier, fates, may_be_outdated=bool(salvage.lost_writes))
             relink_children(salvage, barrier, fates)
         self._outcome.is_uncertain |= Fate.DISCARDED in fates.values()
-        if differs and not salvage.gaps:
+        if differs and (salvage.has_mixed_pages or not salvage.gaps):
             salvage.lost_writes.append("the entries do not match their digest")
             self._outcome.absent = [key for key in self._snapshot.keys(KeyRange()) if salvage.get(key) is None]
 
@@ -157,7 +157,7 @@ class EntryRecovery:
     def _find_missing(self) -> set[str]:
         """Return the keys that have existed at some time, and that may be absent only because of the damage."""
         salvage = self._salvage
-        if not salvage.gaps:
+        if not (salvage.gaps or salvage.vanished):
             return set()
         known_keys = {*salvage.earlier_keys(), *(key for gap in salvage.gaps for key in self._snapshot.keys(gap))}
         known_keys.add(BATCH_GENERATION_KEY)  # it may have been written for the first time after the snapshot

@@ -65,7 +65,7 @@ def check_leases(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate], *, 
 
 def relink_children(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate]) -> None:
     """Write each lost pointer from a parent to its child again, or revoking the parent would miss the child."""
-    if not salvage.gaps:
+    if not (salvage.gaps or salvage.vanished):
         return
     for _, token in _tokens(salvage, barrier):
         if token.parent:
@@ -78,7 +78,7 @@ def relink_children(salvage: Salvage, barrier: Barrier, fates: dict[str, Fate]) 
 def lost_revocation_markers(salvage: Salvage, barrier: Barrier, lost: Collection[str]) -> set[str]:
     """Return the markers of unfinished revocations that are missing, as tokens with a deleted parent show."""
     markers = set()
-    for _, token in _tokens(salvage, barrier) if salvage.gaps else ():
+    for _, token in _tokens(salvage, barrier) if salvage.gaps or salvage.vanished else ():
         if token.parent and salvage.may_be_missing(FRONTIER_PREFIX + token.parent):
             # A parent that the damage has removed is no sign of a revocation.
             parent_key = f"{token_namespace_prefix(token.parent)}sys/token/id/{token.parent}"

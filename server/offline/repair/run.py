@@ -114,7 +114,7 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path, ou
     location = request.location
     copy = UnsealCopy.load(location.side_file(UNSEAL_COPY))
     servers = _plan_membership(request, salvage, outcome) if location.is_raft else []
-    if not (salvage.gaps or salvage.unreadable or any(salvage.entries())):
+    if not (salvage.gaps or salvage.vanished or salvage.unreadable or any(salvage.entries())):
         raise NoData(f"the server in {location.directory} is not initialized, so it has no data to repair")
     with closing(FallbackSnapshot(location, request.snapshot, salvage, work, outcome)) as snapshot:
         if snapshot.is_newer_than_salvage():  # a missing entry may then be lost, rather than deleted

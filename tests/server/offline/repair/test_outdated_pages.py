@@ -5,7 +5,6 @@ from contextlib import closing
 from dataclasses import replace
 
 import pytest
-from caveau.server.access.tokens.tokens import BATCH_GENERATION_KEY
 from caveau.server.maintenance.integrity.engine import PLACEHOLDER
 from caveau.server.offline.repair.outcome import Fate
 from caveau.storage.repair.btree import TreeReader
@@ -50,7 +49,7 @@ def test_two_versions_of_an_entry_are_reported(history, encrypt, tmp_path, key, 
         "sqlite", tmp_path / "damaged"
     )
     rename(location, neighbor, key, second)
-    assert history.repair(location, snapshot=snapshot_of(tmp_path, {key: old})).fates[key] is fate
+    assert history.repair(location, snapshot=snapshot_of(tmp_path, {key: old})).fates == {key: fate}
     assert history.stored(location).get(key) == {SECRET: new, POLICY: PLACEHOLDER}.get(key)
 
 
@@ -84,9 +83,8 @@ def test_entries_that_a_page_from_another_time_hides_come_from_the_snapshot(hist
         page = page.replace(key.encode() + secrets[key], earlier_key.encode() + secrets[earlier_key])
     overwrite(location.database, (number - 1) * PAGE_BYTES, page)
     outcome = history.repair(location, snapshot=snapshot_of(tmp_path, secrets))
-    assert outcome.needs_alarm
-    assert outcome.fates == dict.fromkeys(keys[-2:], Fate.OLDER) | {BATCH_GENERATION_KEY: Fate.REVOKED}
-    assert history.stored(location).items() > (history.entries | secrets).items()
+    assert (outcome.needs_alarm, outcome.fates) == (True, dict.fromkeys(keys[-2:], Fate.OLDER))
+    assert history.stored(location) == history.entries | secrets
 
 
 @pytest.mark.parametrize("kind", ["raft", "sqlite"])
