@@ -318,7 +318,7 @@ def _committed_part(file):
     """Return the part of a file that belongs to complete commits, given its name and its contents."""
     name, data = file[0], faults.readable_part(file[1])
     if not name.endswith("-wal"):
-        return b"" if name.startswith("spare") else data
+        return b"" if name.startswith(("spare", "snapshots/")) else data
     ends = range(_WAL_HEADER_BYTES + _WAL_FRAME_BYTES, len(data) + 1, _WAL_FRAME_BYTES)
     last = max((end for end in ends if any(data[end - _WAL_FRAME_BYTES + 4 : end - _WAL_FRAME_BYTES + 8])), default=0)
     # Frames are not aligned with blocks. Nothing shows that the rest of a partly unreadable frame was committed.

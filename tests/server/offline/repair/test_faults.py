@@ -217,6 +217,17 @@ def test_the_wal_of_another_store_is_not_applied_to_a_backup(history, files, tmp
     assert_contract(history, location, old_files, has_alarm=True)
 
 
+def test_a_truncated_wal_does_not_undo_the_commits_that_were_checkpointed(history, tmp_path):
+    asyncio.run(write_sqlite(tmp_path / "running", history.batches[:-14]))
+    location = Location.find(asyncio.run(write_sqlite(tmp_path / "data", history.batches[-14:], crashed=True)))
+    shutil.copy(Location.find(tmp_path / "running").database, location.database)
+    os.truncate(wal := wal_path(location.database), wal.stat().st_size // 2)
+    with pytest.raises(RepairNeeded):
+        start(location)
+    history.repair(location)
+    assert history.stored(location) == history.entries
+
+
 # A killed repair
 
 
