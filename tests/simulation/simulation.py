@@ -200,6 +200,7 @@ class Simulation:
 
         patch.setattr(node_storage, "Worker", self.create_worker)
         patch.setattr(node_storage.NodeStorage, "_recover", recover_without_blocking)
+        patch.setenv("CAVEAU_TRY_SETTINGS", "none")  # some trials use blocking sockets
         patch.setattr(joining, "StdlibHttpClient", _JoinClient)
         patch.setattr(channel, "threading", SimpleNamespace(Thread=_AuditThread))
         patch.setattr(DiskMonitor, "for_file", lambda path, descriptor: None)
