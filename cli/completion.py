@@ -57,12 +57,13 @@ def completions(line: str, cursor: int, replaced: str | None = None) -> list[str
     except (ValueError, UsageError):
         return []
     # Other users choose the names of secrets, and the shell inserts a completion into the command line as it is.
-    endings = [
-        name.removeprefix(prefix) for name in sorted(set(names)) if name.startswith(prefix) and name.isprintable()
-    ]
+    # Bash joins a line that ends in a backslash, even an escaped one, with the next line. It keeps the line break, so
+    # the next name would run as a command.
+    names = [name for name in sorted(set(names)) if name.isprintable() and not name.endswith("\\")]
+    endings = [name.removeprefix(prefix) for name in names if name.startswith(prefix)]
     start = typed[0] if replaced is None else replaced
     if quote:
-        return [start + ending for ending in endings if not _SPECIAL_IN_QUOTES.search(ending)]
+        return [start + ending for ending in endings if not _SPECIAL_IN_QUOTES.search(prefix + ending)]
     return [start + _SPECIAL_UNQUOTED.sub(r"\\\g<0>", ending) for ending in endings]
 
 

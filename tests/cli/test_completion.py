@@ -85,6 +85,8 @@ def filled_server():
         client = hvac.Client(url=server.address, token=server.token)
         for path in ("wifi", "web/db", "web/mail box", f"odd/{AWKWARD_NAME}", "-address=x"):
             client.adapter.post(f"v1/secret/data/{quote(path)}", json={"data": {"a": "b"}})
+        for name in ("i\\", "id", "$(id)"):
+            client.adapter.post(f"v1/cubbyhole/{quote(name)}", json={"a": "b"})
         client.sys.enable_secrets_engine("kv", path="team/old")
         client.write("team/old/door", a="b")
         client.adapter.close()
@@ -134,6 +136,14 @@ def test_bash_gets_only_the_part_that_it_replaces(tab):
 def test_a_completed_name_stays_text_in_the_shell(tab):
     [word] = tab("kv get secret/odd/")
     assert subprocess.check_output(["bash", "-c", f"printf %s {word}"], text=True) == f"secret/odd/{AWKWARD_NAME}"
+
+
+def test_no_name_becomes_a_command(tab):
+    words = tab("read cubbyhole/i")
+    script = """compgen -P '<' -S '>' -C 'printf %s "$WORDS"; :'"""
+    result = subprocess.run(["bash", "-c", script], env={"WORDS": "\n".join(words)}, capture_output=True, text=True)
+    assert result.stdout == "<cubbyhole/id>\n"
+    assert tab('read "cubbyhole/$') == []
 
 
 def test_zsh_gets_no_spaces(tab, monkeypatch, capsys):
