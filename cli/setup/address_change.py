@@ -3,16 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
 from ..client import Client
 from ..errors import CommandError
 from ..flags import Flags
 from . import own_ca
-from .endpoint import Endpoint, selects_tls
+from .endpoint import Endpoint, requested_name, selects_tls
 from .site import Site, load_config
 from .snapshot import SavedAddress
+
+if TYPE_CHECKING:
+    from ...server.config import ListenerConfig
 
 _ADDRESS_PATH = "sys/config/address"
 _PASSKEY_PATH = "identity/passkey/config"
@@ -24,6 +27,12 @@ class AddressChange(NamedTuple):
     old: Endpoint
     new: Endpoint
     names: tuple[str, ...] = ()
+
+    @property
+    def keeps_old_address(self) -> bool:
+        """Whether the old address still works, so that explicit settings that name it must stay as they are."""
+        old, new = self.old, self.new
+        return old.url == new.url or (old.uses_own_ca and new.uses_own_ca and old.port == new.port)
 
     def describe(self) -> str:
         text = f"\nThis restarts the server at {self.new.describe()}."
@@ -40,8 +49,19 @@ class AddressChange(NamedTuple):
         names = [urlsplit(old).hostname, *stored.get("other_names", ()), *self.names]
         body = {"address": new, "other_names": [*dict.fromkeys(filter(None, names))], "metadata": self.new.metadata}
         client.write(_ADDRESS_PATH, body)
-        tasks = [*_move_passkeys(client, passkeys, old, new), *_move_urls(client, old, new)]
+        # After an interrupted change, self.old already describes the new listener.
+        previous = Endpoint.from_metadata(old, stored["metadata"], self.old.port) if stored else self.old
+        keep = self._replace(old=previous).keeps_old_address
+        tasks = [*_move_passkeys(client, passkeys, old, new, keep=keep), *_move_urls(client, old, new, keep=keep)]
+        if self.new.behind_proxy and not self.old.behind_proxy:
+            tasks += [
+                f"Logins at auth/{mount} need a proxy that forwards client certificates."
+                for mount, entry in client.read_entries("sys/auth").items()
+                if entry["type"] == "cert"
+            ]
         if old != new:
+            if namespaces := _list(client, "sys/namespaces"):
+                tasks.append(f"Check the applications, passkey origins and PKI URLs in {', '.join(namespaces)}.")
             if applications := _list(client, "identity/oidc/client"):
                 tasks.append(f"Replace {old} with {new} in these applications: {', '.join(applications)}.")
             tasks.append(f"Update any agents, ACME clients, SOPS files and SSO redirect URIs that use {old}.")
@@ -55,6 +75,8 @@ def plan_change(site: Site, old: Endpoint, flags: Flags) -> AddressChange | None
         return None
     new = old.with_flags(flags, is_new=False)
     listener = load_config(site).listeners[0]
+    if flags.get_string("proxy"):
+        _check_proxy(site, listener)
     if new.uses_own_ca and old.uses_own_ca and listener.tls_acme_ca_directory.strip("/") != "pki":
         if flags.get_bool("private-ca") or new.host not in listener.tls_acme_domains:
             raise CommandError(
@@ -67,12 +89,28 @@ def plan_change(site: Site, old: Endpoint, flags: Flags) -> AddressChange | None
     return AddressChange(old, new)
 
 
+def _check_proxy(site: Site, listener: ListenerConfig) -> None:
+    """Raise CommandError if a listener that was edited by hand would lose a restriction behind a proxy."""
+    if listener.tls_require_and_verify_client_cert and not listener.tls_disable:
+        raise CommandError(
+            "Behind a proxy, the server cannot require client certificates: require them in the proxy, and remove "
+            f"tls_require_and_verify_client_cert from {site.config_file}",
+            1,
+        )
+    if listener.tls_disable and not listener.x_forwarded_for_authorized_addrs:
+        raise CommandError(
+            f"The listener in {site.config_file} was changed by hand, and all clients would have the proxy's address: "
+            "set x_forwarded_for_authorized_addrs to that address, and x_forwarded_for_reject_not_present to false",
+            1,
+        )
+
+
 def plan_restore(saved: SavedAddress, flags: Flags) -> AddressChange:
     """Return how a new machine serves the snapshot's address. Raises CommandError if the flags are unusable."""
     endpoint = saved.endpoint
     if endpoint.certificate and not selects_tls(flags):
         try:
-            endpoint.certificate.read()
+            endpoint.certificate.choose_host(requested_name(flags, is_new=True).lower() or endpoint.host, "")
         except CommandError as error:  # the credentials for getting a certificate may be in this very snapshot
             print(f"\nThe old server's certificate is not usable on this machine. {error}\n"
                   "The server uses its own CA until you set -tls-cert-file and -tls-key-file.")  # fmt: skip
@@ -80,8 +118,8 @@ def plan_restore(saved: SavedAddress, flags: Flags) -> AddressChange:
     return AddressChange(saved.endpoint, endpoint.with_flags(flags, is_new=True), saved.names)
 
 
-def _move_passkeys(client: Client, before: dict[str, Any], old: str, new: str) -> Iterator[str]:
-    """Let passkeys follow the public address if their only origin was the old one."""
+def _move_passkeys(client: Client, before: dict[str, Any], old: str, new: str, *, keep: bool) -> Iterator[str]:
+    """Let passkeys follow the public address if their only origin was the old one, unless ``keep`` is set."""
     from ...server.identity.passkeys.origins import with_public_address
     from ...server.identity.passkeys.records import RelyingParty
 
@@ -91,17 +129,18 @@ def _move_passkeys(client: Client, before: dict[str, Any], old: str, new: str) -
     origins = tuple(before["origins"])
     if party is None:
         yield f"Passkeys do not work at {new}, because they need a host name."
-    elif not origins or (old_party and origins == old_party.origins):
+    elif not origins or (not keep and old_party and origins == old_party.origins):
         client.write(_PASSKEY_PATH, {"origins": [], "rp_id": party.rp_id})
         if party.rp_id != before["rp_id"]:
             yield (f'The passkeys for {before["rp_id"]} no longer work. Under Users, select "Lost phone" and "Reset '
                    'password" for each user who cannot log in. For admin, use -new-password.')  # fmt: skip
     elif party.origins[0] not in origins:
-        yield f"Passkeys work only at {', '.join(origins)}: change origins in {_PASSKEY_PATH}."
+        yield (f"Passkeys work only at {', '.join(origins)}. To use the new address instead, run: "
+               f"caveau write {_PASSKEY_PATH} origins= rp_id={party.rp_id}")  # fmt: skip
 
 
-def _move_urls(client: Client, old: str, new: str) -> Iterator[str]:
-    """Clear the explicit URLs that only repeat the old address, so that they follow from now on. Report the others."""
+def _move_urls(client: Client, old: str, new: str, *, keep: bool) -> Iterator[str]:
+    """Clear the explicit URLs that only repeat the old address, unless ``keep`` is set. Report the others."""
     settings = [("identity/oidc/config", "issuer", "")]
     settings += [(f"identity/oidc/provider/{name}", "issuer", f"/v1/identity/oidc/provider/{name}")
                  for name in _list(client, "identity/oidc/provider")]  # fmt: skip
@@ -112,7 +151,7 @@ def _move_urls(client: Client, old: str, new: str) -> Iterator[str]:
                 yield f"{mount}config/urls still contains {old}."
     for path, field, suffix in settings:
         value = _read(client, path).get(field, "").rstrip("/")
-        if value == old + suffix:
+        if value == old + suffix and not keep:
             client.write(path, {field: ""})
         elif value not in ("", new + suffix):
             yield f"{path} keeps its own {field}, {value}. Clear it to use the new address."

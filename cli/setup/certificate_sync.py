@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 from pathlib import Path
 
 from ..errors import CommandError
@@ -24,6 +25,9 @@ ProtectSystem=strict
 ProtectHome=read-only
 ReadWritePaths={config}
 NoNewPrivileges=yes
+CapabilityBoundingSet=CAP_CHOWN CAP_DAC_OVERRIDE
+PrivateDevices=yes
+TimeoutStartSec=5min
 RestrictAddressFamilies=AF_UNIX AF_NETLINK
 """
 _PATH = "[Path]\n{watches}\n[Install]\nWantedBy=paths.target\n"
@@ -62,7 +66,8 @@ def install_units(site: Site) -> None:
     if (files := read_source(site)) is None:
         return
     # Watching the directories also catches a file or a symbolic link that is replaced.
-    directories = sorted({str(Path(file).parent).replace("%", "%%") for file in files})
+    # systemd rejects "..". The final slash keeps it from reading a trailing backslash as a line continuation.
+    directories = sorted({f"{os.path.normpath(Path(file).parent)}/".replace("%", "%%") for file in files})
     for suffix, text in (
         (".service", _SERVICE.format(caveau=LINK_PATH, config=site.config)),
         (".path", _PATH.format(watches="".join(f"PathChanged={directory}\n" for directory in directories))),

@@ -234,6 +234,11 @@ def _prepare_restore(
         return AddressChange(current, current.with_flags(run.flags, is_new=True))
     change = address_change.plan_restore(saved, run.flags)
     print(f"\nThe restored server runs at {change.new.describe()}.", flush=True)
+    if site.system and (files := change.new.certificate) and not run.flags.get_string("tls-key-file"):
+        # An administrator of the old server chose this path, and need not be root on this machine.
+        print(f"The service gets a copy of the private key {files.tls_key_file}, which the snapshot names.", flush=True)
+        if not confirm_plan(run):
+            raise CommandError("Nothing was restored. To restore without that key, add -private-ca.", 1)
     if change.new.port != current.port:
         plan.check_ports(site._replace(port=change.new.port))
     _write_endpoint(site, change.new)

@@ -6,14 +6,19 @@ replaces them along with any permissions that were added. It reads a copy, which
 
 from __future__ import annotations
 
+import errno
 import json
+import os
+from contextlib import ExitStack
 from pathlib import Path
+from stat import S_ISLNK
 from typing import NamedTuple
 
 from ..errors import CommandError
 from .site import Site
 
 _MAX_FILE_BYTES = 1 << 20
+_MAX_LINKS = 40
 
 
 class CertificateFiles(NamedTuple):
@@ -103,9 +108,38 @@ def read_source(site: Site) -> CertificateFiles | None:
 
 def _read_file(path: str) -> bytes:
     try:
-        if not path.isprintable() or not Path(path).is_file():  # a unit file cannot name a path with a line break
+        # The path may come from a snapshot, and a unit file cannot name a relative path or one with a line break.
+        if not (path.isprintable() and Path(path).is_absolute() and Path(path).is_file()):
             raise CommandError(f"File not found: {path!r}", 1)
+        if os.geteuid() == 0:
+            return _read_as_root(Path(path))
         with Path(path).open("rb") as file:
             return file.read(_MAX_FILE_BYTES)
     except OSError as error:
         raise CommandError(f"{path}: {error.strerror}", 1) from None
+
+
+def _read_as_root(path: Path) -> bytes:
+    """Read a file, but follow a user's symbolic links only to that user's own file. Raises OSError and CommandError.
+
+    Otherwise, the user that renews the certificate could make root give any other private key to the service. Each
+    component is opened in its parent, so that it cannot be replaced with a link after the check.
+    """
+    flags, parts, link_owners = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, list(path.parts), list[int]()
+    with ExitStack() as stack:
+        descriptor = os.open(parts.pop(0), flags)
+        stack.callback(os.close, descriptor)
+        while parts:
+            if len(link_owners) > _MAX_LINKS:
+                raise OSError(errno.ELOOP, os.strerror(errno.ELOOP))
+            name = parts.pop(0)
+            status = os.lstat(name, dir_fd=descriptor)
+            if S_ISLNK(status.st_mode):
+                link_owners.append(status.st_uid)
+                parts[:0] = Path(os.readlink(name, dir_fd=descriptor)).parts
+            else:
+                descriptor = os.open(name, flags, dir_fd=descriptor)
+                stack.callback(os.close, descriptor)
+        if set(link_owners) - {0, os.fstat(descriptor).st_uid}:
+            raise CommandError(f"{path} uses a symbolic link that belongs to neither root nor the file's owner", 1)
+        return os.read(descriptor, _MAX_FILE_BYTES)

@@ -65,7 +65,10 @@ class PasskeyLoginRoutes(Engine):
         explicit = stored.origins if stored is not None and "origins" not in p.given else p.origins
         origins = explicit or ((public_url,) if public_url else ())
         if not 0 < len(origins) <= _MAX_ORIGINS:
-            raise InvalidRequest(f"origins must have 1 to {_MAX_ORIGINS} addresses, such as https://vault.example.com")
+            raise InvalidRequest(
+                f"origins must have 1 to {_MAX_ORIGINS} addresses, such as https://vault.example.com, "
+                "or be empty on a server with a public address (sys/config/address)"
+            )
         hosts = dict(map(parse_origin, origins))
         rp_id = ascii_host(p.rp_id.strip()) if p.rp_id else old.rp_id if old else next(iter(hosts.values()))
         for origin, host in hosts.items():

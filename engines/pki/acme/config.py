@@ -140,4 +140,7 @@ class ConfigRoutes(IssuanceBase):
         if settings.dns_resolver:
             parse_resolver(settings.dns_resolver)
         if settings.enabled and not (await self.cluster(storage)).path:
-            raise InvalidRequest("ACME needs to know where clients reach this mount: set path in config/cluster first")
+            raise InvalidRequest(
+                "ACME needs to know where clients reach this mount: set path in config/cluster first, or the "
+                "server's public address in sys/config/address"
+            )

@@ -24,7 +24,17 @@ def test_a_rename_moves_what_repeated_the_old_address_and_reports_the_rest(tmp_p
         admin.write(PROVIDER, {"issuer": old})
         admin.write("identity/oidc/client/gitea", {})
         admin.write("pki/config/cluster", {"path": f"{old}/v1/pki", "aia_path": "http://crl.lan"})
+        admin.write("sys/namespaces/team", {})
+        admin.write("sys/auth/cert", {"type": "cert"})
+    assert "keeps its own issuer" in server.set_up("-new-name=other.lan")  # old.lan still works
+    server.set_up("-new-name=old.lan")
+    with server.running():
+        read = server.admin().read
+        assert read("identity/passkey/config")["data"]["origins"] == [old]
+        assert read("pki/config/cluster")["data"]["path"] == f"{old}/v1/pki"
     output = server.set_up(f"-proxy={new}")
+    assert "PKI URLs in team/" in output
+    assert "Logins at auth/cert/" in output
     for task in ("these applications: gitea", "passkeys for old.lan no longer work", "own aia_path, http://crl.lan"):
         assert task in output
     with server.running():
@@ -54,7 +64,7 @@ def test_a_restore_without_the_external_certificate_uses_the_private_ca(tmp_path
 def test_the_system_service_follows_renewals_of_files_that_only_root_can_read(tmp_path):
     authority = CertificateAuthority(tmp_path)
     first, second = (authority.issue(name, hosts=(HOST_NAME,)) for name in ("first", "second"))
-    live = "/root/my certs 100%/live"
+    live = "/srv/../root/my certs 100%/live\\"
 
     def install(cert, key):
         """Replace symbolic links, as certbot does."""
@@ -81,6 +91,12 @@ def test_the_system_service_follows_renewals_of_files_that_only_root_can_read(tm
         until(lambda: serves(second))
         assert machine.run(*PROCESS) == process
         assert machine.run("stat", "-c", "%a %U:%G", "/etc/caveau/tls-copy.pem") == "640 root:caveau\n"
+
+        machine.run("chown", "--no-dereference", "nobody", f"{live}/privkey.pem")
+        with pytest.raises(RuntimeError, match="neither root nor the file's owner"):
+            machine.run(CAVEAU, "setup", "-sync-certificate")
+        machine.run("chown", "nobody", f"{live}/privkey.pem")
+        machine.run("systemctl", "restart", "caveau-certificate")
 
         machine.run(CAVEAU, "setup", "-yes", "-private-ca")
         assert not machine.created("tls-copy.pem") | machine.created("caveau-certificate*")

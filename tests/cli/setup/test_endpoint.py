@@ -7,11 +7,12 @@ import itertools
 import pytest
 from caveau.cli.errors import CommandError
 from caveau.cli.flags import parse
-from caveau.cli.setup import configuration
+from caveau.cli.setup import address_change, configuration
 from caveau.cli.setup.command import SETUP
 from caveau.cli.setup.endpoint import Endpoint, check_flags
 from caveau.cli.setup.external_certificate import CertificateFiles
 from caveau.cli.setup.site import Site, load_config
+from caveau.cli.setup.snapshot import SavedAddress
 from caveau.tests.server.conftest import CertificateAuthority
 
 OWN = Endpoint("https://vault.lan:8200", 8200)
@@ -76,3 +77,29 @@ def test_every_switch_keeps_other_settings_and_only_a_proxy_is_trusted(tmp_path)
         assert (
             bool(listener.x_forwarded_for_authorized_addrs) == listener.address.startswith("127.") == (new is PROXIED)
         )
+
+
+@pytest.mark.parametrize(("endpoint", "before", "after", "message"), [
+    (OWN, '"tcp" {', '"tcp" {\n  tls_require_and_verify_client_cert = true', "cannot require client certificates"),
+    (PROXIED, "x_forwarded_for", "# x_forwarded_for", "would have the proxy's address"),
+])  # fmt: skip
+def test_a_proxy_does_not_drop_restrictions(tmp_path, endpoint, before, after, message):
+    site = Site(tmp_path, tmp_path, False, ("vault.lan",), 8200)
+    flags, _ = parse(SETUP.flags, ["-proxy=https://b.example.com"])
+    site.config_file.write_text(configuration.render(site, endpoint))
+    assert address_change.plan_change(site, endpoint, flags)
+    site.config_file.write_text(site.config_file.read_text().replace(before, after))
+    with pytest.raises(CommandError, match=message):
+        address_change.plan_change(site, endpoint, flags)
+
+
+def test_a_restore_uses_only_a_certificate_for_its_address_at_an_absolute_path(tmp_path, monkeypatch):
+    def restored(endpoint):
+        return address_change.plan_restore(SavedAddress(endpoint, (), True), parse(SETUP.flags, [])[0]).new
+
+    pair = CertificateAuthority(tmp_path).issue("mail", hosts=("mail.lan",))
+    monkeypatch.chdir(pair.cert.parent)
+    mail = Endpoint("https://mail.lan:8200", 8200, CertificateFiles(str(pair.cert), str(pair.key)))
+    assert restored(mail) == mail
+    assert restored(mail._replace(url=OWN.url)) == OWN
+    assert restored(mail._replace(certificate=CertificateFiles(pair.cert.name, pair.key.name))).uses_own_ca
