@@ -100,10 +100,10 @@ class Login:
         self._woken.wait(min(seconds, MAX_SLEEP_SECONDS))
         self._woken.clear()
 
-    def _retry_delay(self, error: Exception) -> float:
+    def _retry_delay(self, retry_after: str = "") -> float:
         """Count a failure, and return the seconds to wait."""
         self._consecutive_failures += 1
-        return self._backoff.delay(self._consecutive_failures, error.retry_after if isinstance(error, APIError) else "")
+        return self._backoff.capped_delay(self._consecutive_failures, retry_after)
 
     def _log_in(self) -> Token | None:
         """Log in and return the token. After an error, back off and return None."""
@@ -114,7 +114,7 @@ class Login:
             self.failures += 1
             if self._config.method.exit_on_err:
                 raise LoginFailed(format_error(error)) from None
-            pause = self._retry_delay(error)
+            pause = self._retry_delay(error.retry_after if isinstance(error, APIError) else "")
             _log.error("error authenticating", extra=values(error=format_error(error), backoff=f"{pause:.2f}s"))
             self._stopped.wait(pause)
             return None
@@ -208,7 +208,8 @@ class Login:
             if now >= current_plan.ends or (isinstance(error, APIError) and error.status in _INVALID_TOKEN_STATUSES):
                 _log.warning("cannot renew the token", extra=values(error=format_error(error)))
                 return None
-            pause = min(self._retry_delay(error), max(current_plan.ends - now, 0.0))
+            # Retry-After is ignored, because the token and all of its leases could expire in the meantime.
+            pause = min(self._retry_delay(), max(current_plan.ends - now, 0.0))
             _log.warning("cannot renew the token", extra=values(error=format_error(error), backoff=f"{pause:.2f}s"))
             return RenewalPlan(now + pause, True, current_plan.ends)
         self._consecutive_failures = 0

@@ -301,7 +301,7 @@ class Renderer:
             raise RenderFailed(f"{origin}: {format_error(error)}" if origin else format_error(error))
         if isinstance(error, APIError) and error.status == 403:
             self._on_denied()
-        pause = failures.backoff.delay(failures.count, error.retry_after if isinstance(error, APIError) else "")
+        pause = failures.backoff.capped_delay(failures.count, error.retry_after if isinstance(error, APIError) else "")
         log_fields: dict[str, Any] = {"template": origin} if origin else {}
         _log.error("cannot render", extra=values(**log_fields, error=format_error(error), backoff=f"{pause:.2f}s"))
         return pause

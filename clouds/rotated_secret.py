@@ -21,7 +21,7 @@ from ..framework.toolkit.schedules import AutomatedRotation
 from ..framework.toolkit.stored_config import KEY, StoredConfig
 
 _ROTATION_TIMER, _PENDING_KEY = "rotation", "pending"  # Timer IDs, which the server passes to ``due``.
-_PROPAGATION_SECONDS = 60.0  # Delay before a new secret is first tried.
+_PROPAGATION_SECONDS = 60.0  # Delay before a new secret is first tried, and between attempts.
 
 S = TypeVar("S", bound=AutomatedRotation)
 
@@ -102,7 +102,10 @@ class RotatedSecret(StoredConfig[S]):
             await self.prepare_rotation(self._require_secret(new))
 
         self.store_config(req.storage, old, new)
-        if new.due:
+        # Any setting but the schedule may change where the stored secret is sent. The administrator must be able to
+        # read the warning about that, and correct a mistyped address, before the secret leaves.
+        keeps_secret = getattr(old, self.secret[-1]) and self.secret[-1] not in req.data
+        if new.due and (not keeps_secret or req.data.keys() <= AutomatedRotation.specs().keys()):
             req.try_setting(Trial("the test of the scheduled rotation", attempt, self.rotation_addresses(new)))
 
     def store_config(self, storage: View, old: S, new: S) -> None:
@@ -168,7 +171,8 @@ class RotatedSecret(StoredConfig[S]):
                 await self.delete_old_secret(changed, pending)
             except InvalidRequest as error:
                 self.context.job(id).fail(f"{self.context.mount_point} still uses its old root credentials", error)
-                self.retry_later(storage, id)
+                # No backoff: the old secret may have leaked, and stays valid until this succeeds.
+                self.system.schedule(storage, self.clock.time() + _PROPAGATION_SECONDS, id)
                 return
             storage.put(KEY, changed.dump())
         storage.delete(id)

@@ -34,6 +34,13 @@ class Backoff(NamedTuple):
         seconds = min(self.first * self.factor ** min(failures - 1, _MAX_EXPONENT), max(self.first, self.longest))
         return max(seconds * (1 - _JITTER_FRACTION * (1 - jitter)), retry_after_seconds(retry_after) or 0.0)
 
+    def capped_delay(self, failures: int, retry_after: str) -> float:
+        """Like ``delay``, but never above ``longest``, for work whose token, lease or event expires while it waits.
+
+        A proxy's maintenance page often has a fixed ``Retry-After`` of hours, however short the outage is.
+        """
+        return min(self.delay(failures, retry_after), max(self.first, self.longest))
+
     def delay_after(self, failing_seconds: float) -> float:
         """Return the delay for work that knows how long it has been failing, but not how often."""
         return self._replace(first=min(self.first + max(failing_seconds, 0) * (self.factor - 1), self.longest)).delay(1)

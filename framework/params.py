@@ -25,7 +25,20 @@ from typing import Annotated, Any, ClassVar, Self, dataclass_transform
 from .deprecated import old_keywords, old_members
 from .errors import InvalidRequest
 from .records import dataclass
-from .wire import ANY_CASE, BOOL, COMMA_STRINGS, COMMA_TEXT, INT, LIMITS, MAP, SECONDS, SIGNED_SECONDS, STRING, Wire
+from .wire import (
+    ANY_CASE,
+    BOOL,
+    COMMA_STRINGS,
+    COMMA_TEXT,
+    INT,
+    LIMITS,
+    MAP,
+    PASTED,
+    SECONDS,
+    SIGNED_SECONDS,
+    STRING,
+    Wire,
+)
 
 _DURATIONS = (SECONDS, SIGNED_SECONDS)
 _EMPTY_VALUES: tuple[Any, ...] = (None, "", 0, False, [], {})
@@ -62,6 +75,7 @@ class Field:
     # error message, accept other spellings, or let an update omit the field.
     form_required: bool = False  # whether a new object needs the field
     form_choices: tuple[str, ...] = ()  # the values to offer
+    warning: Callable[[Any], str] | None = None  # returns why a valid value is probably a mistake, or ""
 
 
 @old_members(better="is_overridden")
@@ -184,9 +198,13 @@ class Params:
 
     @classmethod
     def split(cls, name: str, value: Any) -> Any:
-        """Split a comma-separated string if the parameter takes several values, or else return ``value`` unchanged."""
+        """Return ``value`` as policies must see it: split at commas or stripped, if the parameter's type does that."""
         spec = cls._specs_by_key.get(name)
-        if spec is None or not spec.wire.splits or not isinstance(value, str) or "," not in value:
+        if spec is None or not isinstance(value, str):
+            return value
+        if spec.wire is PASTED:
+            return spec.wire.parse(value)
+        if not spec.wire.splits or "," not in value:
             return value
         return [text for item in value.split(",") if (text := item.strip())]
 
@@ -229,6 +247,8 @@ class Params:
                         raw if field_spec.plain and type(raw) is str else field_spec.parse(key, raw)
                     )
                     provided.add(field_spec.name)
+                    if field_spec.field.warning and (warning := field_spec.field.warning(values[field_spec.name])):
+                        warnings.append(f"{key} {warning}")
                 elif field_spec.wire is LIMITS and raw and field_spec.key in body and not body[field_spec.key]:
                     raise InvalidRequest(
                         f"{key} is an older name of {field_spec.key}, which was sent with an empty value: send only "
@@ -237,7 +257,7 @@ class Params:
             if cls.open:
                 values["extra"] = body
             elif ignored or replaced:
-                warnings = _format_warnings(ignored, replaced)
+                warnings += _format_warnings(ignored, replaced)
         if not values.keys() >= cls._required:
             missing = next(name for name in cls.specs if name in cls._required and name not in values)
             raise InvalidRequest(f"missing {cls.specs[missing].key}")

@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import os
 from ipaddress import ip_address
+from math import inf
 from urllib.parse import urlsplit
 
 from .errors import CaveauError
@@ -16,23 +17,27 @@ from .messages import Trial
 
 _log = logging.getLogger(__name__)
 
-_TIMEOUT_SECONDS = 5.0
+_TIMEOUT_SECONDS = 4.0  # clients such as HTTPX wait only five seconds
 _MAX_REASON_LENGTH = 1000
 
 
-async def run_trial(trial: Trial) -> list[str]:
-    """Run the test unless ``CAVEAU_TRY_SETTINGS`` excludes it, and return a warning if it does not succeed."""
+async def run_trial(trial: Trial, remaining_seconds: float = inf) -> list[str]:
+    """Run the test unless ``CAVEAU_TRY_SETTINGS`` excludes it, and return a warning if it does not succeed.
+
+    ``remaining_seconds`` is the time until the request is cancelled. Its response may hold a secret that is shown once.
+    """
     import asyncio  # the CLI imports the framework without it
 
     scope = os.environ.get("CAVEAU_TRY_SETTINGS")
     if scope == "none" or (scope == "loopback" and not all(map(is_loopback, trial.addresses))):
         return []
+    seconds = min(_TIMEOUT_SECONDS, max(remaining_seconds, 0) / 2)
     try:
-        async with asyncio.timeout(_TIMEOUT_SECONDS):
+        async with asyncio.timeout(seconds):
             await trial.attempt()
         return []
     except TimeoutError:
-        result = f"has not finished within {_TIMEOUT_SECONDS:g} seconds"
+        result = f"has not finished within {seconds:.2g} seconds"
     except CaveauError as error:
         result = f"failed: {str(error)[:_MAX_REASON_LENGTH].rstrip('.')}"
     except Exception as error:  # the settings are committed, so the request must not report a failure

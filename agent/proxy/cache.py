@@ -205,7 +205,8 @@ class LeaseCache:
         now = self.clock()
         if is_temporary(reply.status) and now < entry.plan.ends:
             entry.failures += 1
-            delay = _BACKOFF.delay(entry.failures, reply.headers.get("Retry-After", ""))
+            delay = _BACKOFF.capped_delay(entry.failures, reply.headers.get("Retry-After", ""))
+            delay = min(delay, max((entry.plan.ends - now) / 2, _BACKOFF.first))  # try again before it expires
             entry.plan = entry.plan._replace(due=min(now + delay, entry.plan.ends))
             return ""
         entry.failures = 0

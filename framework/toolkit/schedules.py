@@ -17,9 +17,21 @@ from ..wire import SECONDS
 _MIN_PERIOD_SECONDS = 5
 _MIN_WINDOW_SECONDS = 3600
 
+
+def _expression_warning(expression: str) -> str:
+    match expression.split()[-5:]:
+        case ["*", *others] if set(others) - {"*", "?"}:
+            return "rotates every minute of the matching hours. To rotate once, set the minute, as in '0 3 * * SUN'."
+    return ""
+
+
 Period = Annotated[int, Field("Interval between automatic rotations.", SECONDS)]
 Expression = Annotated[
-    str, Field("Rotation schedule, as a cron expression. It is in UTC unless it starts with CRON_TZ=ZONE.")
+    str,
+    Field(
+        "Rotation schedule, as a cron expression. It is in UTC unless it starts with CRON_TZ=ZONE.",
+        warning=_expression_warning,
+    ),
 ]
 Window = Annotated[int, Field("How long after a scheduled time the rotation may still run. 0 means no limit.", SECONDS)]
 

@@ -67,6 +67,11 @@ class Connection(ClientPresence):
         return self._server.config
 
     @property
+    def remaining_seconds(self) -> float:
+        """The time until the current request exceeds ``max_request_duration``."""
+        return self._started + (self.listener.max_request_duration or float("inf")) - self.loop.time()
+
+    @property
     def _was_paused(self) -> bool:
         # A request that waited in the socket during a pause is started shortly after it.
         return self._server.was_paused_since(self._started - _PAUSE_SECONDS)

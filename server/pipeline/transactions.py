@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
+from math import inf
 from typing import TypeAlias
 
 from ...framework import Response
@@ -62,7 +63,7 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
         for hook in hooks:
             await _call_hook(hook)
         for trial in request.outcome.trials:
-            if warnings := await run_trial(trial):
+            if warnings := await run_trial(trial, inf if client is None else client.remaining_seconds):
                 result.warnings = [*result.warnings, *warnings]
         return result
     finally:

@@ -51,7 +51,7 @@ class ScheduleParams(ScheduleName):
     aws_access_key_id: Annotated[
         str, Field("AWS access key ID. Defaults to the value in the server's environment.", PASTED, sensitive=True)
     ] = ""
-    aws_secret_access_key: Annotated[str, Field("AWS secret access key.", PASTED, sensitive=True)] = ""
+    aws_secret_access_key: Annotated[str, Field("AWS secret access key.", LINE, sensitive=True)] = ""
     aws_session_token: Annotated[str, Field("Session token of temporary credentials.", PASTED, sensitive=True)] = ""
     aws_s3_endpoint: Annotated[str, Field("Host of an S3-compatible service other than AWS.", PASTED)] = ""
     aws_s3_disable_tls: Annotated[bool, Field("Connect without TLS.")] = False

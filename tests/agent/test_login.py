@@ -113,6 +113,15 @@ def test_application_requests_do_not_shorten_the_login_backoff(role: Server, hom
         assert login.failures == 1
 
 
+def test_a_maintenance_page_does_not_override_max_backoff(home: Home) -> None:
+    home.write("role-id", "a")
+    home.write("secret-id", "b")
+    with serving(StubResponse(503, {"errors": []}, {"Retry-After": "3600"})) as proxy:
+        config = CONFIG.format(address=proxy.address, method='max_backoff = "1s"', config="", sink="")
+        with home.agent(config):
+            until(lambda: len(proxy.requests) > 1)
+
+
 def test_a_token_without_the_default_policy_is_kept_after_a_403(role: Server, home: Home) -> None:
     """Such a token cannot call lookup-self, but that does not mean that it has been revoked."""
     role.write("auth/approle/role/app", {"token_no_default_policy": True, "token_policies": "web"})

@@ -2,11 +2,14 @@
 
 import asyncio
 import re
+import socket
 from pathlib import Path
 
 import pytest
 from aiohttp import test_utils, web
+from caveau import testing
 from caveau.framework import trials
+from caveau.framework.errors import PermissionDenied
 from caveau.framework.messages import Trial
 from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
@@ -40,6 +43,7 @@ async def save(server, path_, **fields) -> str:
     (CLIENT, {"redirect_uris": "https://a.example"}, "assignments is empty"),
     (CLIENT, {"assignments": "allow_all"}, "redirect_uris is empty"),
     ("ldap/config", {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "b"}, "cannot be reached"),
+    ("aws/config/root", {"iam_endpoint": NOWHERE, "rotation_schedule": "TZ=UTC * 3 * * SUN"}, "every minute"),
     ("aws/config/root", {"iam_endpoint": NOWHERE, "access_key": "a", "secret_key": "b", "rotation_period": "1h",
                          "max_retries": 0}, "the test of the scheduled rotation"),
 ])  # fmt: skip
@@ -103,3 +107,49 @@ async def test_the_environment_limits_what_is_tried(monkeypatch, scope, address,
 
     monkeypatch.setenv("CAVEAU_TRY_SETTINGS", scope)
     assert bool(await trials.run_trial(Trial("the test", fail, [address]))) is is_tried
+
+
+@pytest.mark.parametrize("padding", [" ", "\ufeff", "\u200b"])
+async def test_white_space_does_not_hide_a_denied_value(server, padding):
+    rule = f'capabilities = ["create", "update"]\ndenied_parameters = {{ iam_endpoint = ["{NOWHERE}/internal*"] }}'
+    await server.policy("editor", f'path "aws/config/root" {{ {rule} }}')
+    token = await server.token(["editor"])
+    await server.call("update", "aws/config/root", {"iam_endpoint": f"{padding}{NOWHERE}/public"}, token)
+    with pytest.raises(PermissionDenied):
+        await server.call("update", "aws/config/root", {"iam_endpoint": f"{padding}{NOWHERE}/internal"}, token)
+
+
+async def test_a_stored_secret_is_not_tried_at_a_new_address(server):
+    paths = []
+
+    async def respond(request):
+        paths.append(request.path.strip("/"))
+        return web.Response(status=403)
+
+    async with test_utils.RawTestServer(respond) as iam:
+        await save(server, "aws/config/root", iam_endpoint=str(iam.make_url("/iam")), access_key="a", secret_key="b")
+        await save(server, "aws/config/root", rotation_period="1h")
+        await save(server, "aws/config/root", iam_endpoint=str(iam.make_url("/typo")), rotation_period="2h")
+    assert paths == ["iam"]
+
+
+@pytest.mark.parametrize("key_type", ["rsa", "any"])
+async def test_acme_with_a_role_that_rejects_most_clients(server, key_type):
+    await save(server, "pki/config/cluster", path=f"{NOWHERE}/v1/pki")
+    await save(server, "pki/roles/home", key_type=key_type)
+    warnings = await save(server, "pki/config/acme", enabled=True, default_directory_policy="role:home")
+    assert ("EC keys" in warnings) is (key_type == "rsa")
+
+
+def test_a_trial_finishes_before_the_request_times_out(tmp_path):
+    (tmp_path / "server.hcl").write_text('default_max_request_duration = "4s"')
+    with testing.Server(f"-config={tmp_path}/server.hcl") as server, socket.create_server(("127.0.0.1", 0)) as silent:
+        response = server.write(HOOK, {"url": f"http://127.0.0.1:{silent.getsockname()[1]}", "event_types": "kv*"})
+    assert response["data"]["secret"]
+    assert re.search("has not finished within [012]", response["warnings"][-1])
+
+
+def test_the_test_fixtures_try_no_settings(monkeypatch):
+    monkeypatch.delenv("CAVEAU_TRY_SETTINGS")
+    with testing.Server() as server:
+        assert "were saved" not in str(server.write(HOOK, {"url": NOWHERE, "event_types": "kv*"}))

@@ -108,6 +108,12 @@ class ConfigRoutes(IssuanceBase):
         if settings.enabled:
             if not await self.has_issuer(req.storage, "default"):
                 warnings.append("This mount has no default issuer for ACME orders: generate or import a CA.")
+            role = await self.role(req.storage, settings.default_role) if settings.default_role else None
+            if role is not None and role.key_type not in ("any", "ec"):
+                warnings.append(
+                    f"The role {settings.default_role} rejects the EC keys that most ACME clients use: set its "
+                    "key_type to any."
+                )
             path = (await self.cluster(req.storage)).path
             if not path.lower().startswith("https://") and not is_loopback(path):
                 warnings.append("path in config/cluster does not start with https://, which most ACME clients require.")

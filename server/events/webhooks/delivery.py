@@ -188,7 +188,8 @@ class Delivery:
         except TransportError as error:
             return f"no response: {error}"
         if response.status >= 400 and (pause := retry_after_seconds(response.headers.get("Retry-After", ""))):
-            self._paused_until = self._clock.monotonic() + pause
+            # After a pause of a day, all pending events would be dropped without another attempt.
+            self._paused_until = self._clock.monotonic() + min(pause, _BACKOFF.longest)
         if response.status == _GONE:
             _log.warning("webhook %s was disabled, because its receiver returned 410 Gone", self.name)
             await self._disable()

@@ -23,7 +23,7 @@ from ....framework.clients.retries import AwsRetries
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.records import dataclass
-from ....framework.wire import strip_pasted
+from ....framework.wire import LINE
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse
@@ -196,8 +196,9 @@ def _static_credentials(options: Mapping[str, Any]) -> Credentials | None:
     Raises InvalidRequest if they are incomplete, or if there is no role either.
     """
     key, secret, session = (
-        # Stored schedules and the environment can have a key with the line ending of its file.
-        strip_pasted(options[f"aws_{field}"] or os.environ.get(f"AWS_{field.upper()}", ""))
+        # Stored schedules and the environment can have a key with the line ending of its file. Spaces stay, because
+        # the secret key of a service such as MinIO is a password that a user has chosen.
+        LINE.parse(options[f"aws_{field}"] or os.environ.get(f"AWS_{field.upper()}", ""))
         for field in ("access_key_id", "secret_access_key", "session_token")
     )
     if key and secret:

@@ -78,6 +78,20 @@ async def test_the_access_key_is_rotated_on_schedule(engine):
         await engine("update", "config/rotate-root")
 
 
+async def test_the_old_access_key_is_deleted_within_a_minute_after_an_outage(engine):
+    user = await asyncio.to_thread(engine.amazon.user, "leaked", {"Effect": "Allow", "Action": "*", "Resource": "*"})
+    await engine.configure(access_key=user.access_key, secret_key=user.secret_key)
+    new = (await engine("update", "config/rotate-root"))["access_key"]
+    engine.iam.refuse = lambda action: (403, "AccessDenied")
+    for _ in range(2):
+        engine.server.clock.advance(240)
+        await engine.server.reap()
+    engine.iam.reset()
+    engine.server.clock.advance(61)
+    await engine.server.reap()
+    assert [key.access_key_id for key in engine.amazon.iam.users["leaked"].access_keys] == [new]
+
+
 async def test_terraform_mount_lifecycle(engine):
     """Create, read, update and destroy the mount, without credentials and with settings that it does not know."""
     call = engine.server.call

@@ -197,13 +197,14 @@ async def test_only_the_active_node_posts(receiver):
         assert standby.core.webhooks is None
 
 
-async def test_retry_after_pauses_all_events(server, receiver):
+@pytest.mark.parametrize(("retry_after", "pause"), [("3600", 3600), ("86400", 8 * 3600)])
+async def test_retry_after_pauses_all_events(server, receiver, retry_after, pause):
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"})
-    receiver.retry_after = "3600"
+    receiver.retry_after = retry_after
     await write_and_fail_delivery(server, receiver, "a")
     await write(server, "b")
     assert parse_rfc3339((await server.call("read", HOOK)).data["next_attempt"]) > server.clock.time() + 3500
     assert receiver.refused == 1
     receiver.down = False
-    server.clock.advance(3601)
+    server.clock.advance(pause + 1)
     assert sorted(await receiver.paths(2)) == ["kv-v2/data/a", "kv-v2/data/b"]

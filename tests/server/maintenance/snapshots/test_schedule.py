@@ -504,3 +504,10 @@ async def test_a_bucket_works_when_it_is_saved_or_the_response_says_why(
         response = await server.call("update", f"{PATH}/config/daily", in_bucket(bucket, **fields))
     assert warning in "".join(response.warnings)
     assert (len(bucket.objects), len(response.warnings)) == ((0, 1) if warning else (1, 0))
+
+
+async def test_a_secret_key_can_end_with_a_space(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(f"{serving_bucket.__module__}.SECRET", "pass phrase ")
+    async with serving_bucket() as bucket:
+        await server.call("update", f"{PATH}/config/daily", in_bucket(bucket, aws_secret_access_key="pass phrase \n"))
+    assert bucket.objects

@@ -1,0 +1,62 @@
+"""Changes to how settings are saved and take effect."""
+
+from __future__ import annotations
+
+import ssl
+
+import pytest
+from caveau.tests.peers import CAVEAU_CONFIG, REFUSING_ADDRESS, caveau_server_sealed, free_port
+from caveau.tests.released import V0_3
+from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.waiting import until
+
+from .comparison import compared_with
+
+NOWHERE = f"http://{REFUSING_ADDRESS}"
+
+
+@compared_with(V0_3)
+def test_an_unreachable_directory_is_reported(release, api):
+    api.write("sys/mounts/ldap", {"type": "ldap"})
+    reply = api.write("ldap/config", {"url": f"ldaps://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "b"})
+    with release.fixed():
+        assert "connecting to the directory" in "".join(reply.warnings)
+
+
+@compared_with(V0_3)
+def test_a_correct_setting_returns_204(api):
+    assert api.write("identity/oidc/client/app", {"redirect_uris": NOWHERE, "assignments": "allow_all"}).status == 204
+
+
+def is_reloaded(release, tmp_path, setting):
+    """Return whether a listener with ``setting`` has loaded a new certificate by the time that a slower one has."""
+
+    def has_new_certificate(port):
+        return ssl.get_server_certificate(("127.0.0.1", port)) == files.cert.read_text()
+
+    authority = CertificateAuthority(tmp_path)
+    files, tested, slower = authority.issue("server"), free_port(), free_port()
+    listeners = "".join(
+        f'listener "tcp" {{\naddress = "127.0.0.1:{port}"\ntls_cert_file = "{files.cert}"\n'
+        f'tls_key_file = "{files.key}"\ntls_auto_reload_interval = {seconds}\n{more}\n}}\n'
+        for port, seconds, more in ((tested, 1, setting), (slower, 10, ""))
+    )
+    with caveau_server_sealed(CAVEAU_CONFIG + listeners, program=release.command):
+        until(lambda: has_new_certificate(slower), ignoring=OSError)
+        authority.issue("server")
+        until(lambda: has_new_certificate(slower) and (setting or has_new_certificate(tested)), 120)
+        return has_new_certificate(tested)
+
+
+@pytest.mark.long
+@compared_with(V0_3)
+def test_a_listener_without_auto_reload_keeps_its_certificate(release, tmp_path):
+    reloaded = is_reloaded(release, tmp_path, "tls_auto_reload = false")
+    with release.fixed():
+        assert not reloaded
+
+
+@pytest.mark.long
+@compared_with(V0_3)
+def test_a_listener_reloads_its_certificate_by_default(release, tmp_path):
+    assert is_reloaded(release, tmp_path, "")
