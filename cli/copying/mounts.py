@@ -200,6 +200,7 @@ def _convert_gcp_roleset(data: Data) -> Data:
 
 
 _CONVERTERS: Final[dict[str, RequestConverter]] = {
+    "pki/config/cluster": _drop_fields("default_path"),
     "azure/roles/{}": _convert_azure_role,
     "gcp/roleset/{}": _convert_gcp_roleset,
     "auth/aws/role/{}": _convert_aws_role,

@@ -93,3 +93,14 @@ def test_nothing_is_widened_or_made_exportable_without_consent(caveau, monkeypat
         for path, (field, _) in RESTRICTED.items():
             assert f"{path}: it is more permissive on the new server, which dropped {field}\n" in forced.err
             assert new.read(path)
+
+
+def test_a_url_from_the_public_address_is_not_a_setting(caveau, monkeypatch):
+    with caveau_server() as source, vault_server() as target:
+        for variable, value in (("ADDR", target.address), ("TOKEN", target.token), ("FROM_TOKEN", source.token)):
+            monkeypatch.setenv(f"VAULT_{variable}", value)
+        old = make_client(source.address, source.token)
+        old.write("sys/config/address", {"address": "https://vault.example.com"})
+        old.write("sys/mounts/pki", {"type": "pki"})
+        assert "default_path" not in caveau("operator", "copy", f"-from={source.address}").err
+        assert make_client(target.address, target.token).read("pki/config/cluster")
