@@ -21,7 +21,7 @@ export function ServerWarnings(): JSX.Element {
   return (
     <div aria-live="polite">
       {warnings.length ? (
-        <section class="card" aria-label="Warnings" ref={elementRef}>
+        <section class="card warnings" aria-label="Warnings" ref={elementRef}>
           <WarningList warnings={warnings} />
           <Button label="Dismiss" onClick={() => setByPath({})} />
         </section>

@@ -12,6 +12,7 @@ import { ExpiringCard } from "./expiring";
 import { FavouritesCard } from "./favourites";
 import { fetchFirstSteps, FirstStepsCard } from "./first-steps";
 import { HealthCard } from "./health";
+import { loadProblems, ProblemCards } from "./problems";
 import { RecentSecretsCard } from "./recent-secrets";
 
 const POLICY_PATH = "sys/policies/acl/new";
@@ -36,9 +37,12 @@ export function DashboardPage(): JSX.Element {
     ]);
     const isAdministrator = may(POLICY_PATH, "update");
     const isOperator = isAdministrator || OPERATOR_PATHS.some((path) => may(path, "read"));
-    // These are loaded here, because their card would otherwise push the page down just as the user clicks.
-    const steps = isAdministrator ? await fetchFirstSteps() : [];
-    return { kvs: mounts.map(toKvMount), steps, applications, isAdministrator, isOperator };
+    // These are loaded here, because their cards would otherwise push the page down just as the user clicks.
+    const [steps, problems] = await Promise.all([
+      isAdministrator ? fetchFirstSteps() : [],
+      isOperator ? loadProblems().catch(() => []) : [],
+    ]);
+    return { kvs: mounts.map(toKvMount), steps, problems, applications, isAdministrator, isOperator };
   }, []);
   const mountsKey = query.value?.kvs.map(({ path }) => path).join(); // remounts the children for a new mount
   return (
@@ -47,9 +51,10 @@ export function DashboardPage(): JSX.Element {
         {query.value ? <AddSecretButton key={mountsKey} kvs={query.value.kvs} primary /> : null}
       </PageTitle>
       <QueryResult query={query}>
-        {({ kvs, steps, applications, isAdministrator, isOperator }) => {
+        {({ kvs, steps, problems, applications, isAdministrator, isOperator }) => {
           const content = (
             <>
+              <ProblemCards problems={problems} />
               <FirstStepsCard steps={steps} onSkipped={query.reload} />
               <ApplicationTiles applications={applications} />
               <FavouritesCard kvs={kvs} />

@@ -8,7 +8,6 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo, secondsUntil } from "../format";
 import { routeHref } from "../router";
-import { loadProblems, ProblemItem } from "./problems";
 import type { SealStatus } from "./seal-status";
 
 const DAY_SECONDS = 86_400;
@@ -140,22 +139,14 @@ async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
 
 const CHECKS = [checkServer, checkSnapshots, checkAudit, checkDeclarativeConfig];
 
-/** Shows the server's problems and the result of each check, as far as the token can read it. */
+/** Shows the result of each check, as far as the token can read it. */
 export function HealthCard(): JSX.Element {
   const query = useQuery(
     async () => (await Promise.all(CHECKS.map((check) => check()))).flat().filter((check) => check !== null),
     [],
   );
-  const problems = useQuery(loadProblems, []).value ?? []; // on its own, because a problem can make the checks fail
   return (
     <Card title="Server health">
-      {problems.length ? (
-        <ul class="list" aria-label="Problems">
-          {problems.map((problem) => (
-            <ProblemItem key={problem.title + problem.subject} {...problem} />
-          ))}
-        </ul>
-      ) : null}
       <QueryResult query={query}>
         {(checks) => (
           <ul class="list">

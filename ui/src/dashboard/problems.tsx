@@ -1,8 +1,7 @@
 import { TriangleAlert } from "lucide-preact";
 import type { JSX } from "preact";
 import { get } from "../api";
-import { Badge } from "../components/badge";
-import { ListItem } from "../components/list-item";
+import { Card } from "../components/card";
 import { formatDateTime } from "../format";
 import type { SealStatus } from "./seal-status";
 
@@ -40,17 +39,18 @@ export async function loadProblems(): Promise<Problem[]> {
   return [...(own ?? [hidden]), ...(active ?? []).map((item) => ({ ...item, title: `${item.title} (active node)` }))];
 }
 
-export function ProblemItem({ title, subject, cause, since, advice }: Problem): JSX.Element {
-  const details = (
-    <>
-      <span>{[subject, since && `since ${formatDateTime(since)}`].filter(Boolean).join(", ")}</span>
-      <span>{cause}</span>
-      <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
-    </>
-  );
+export function ProblemCards({ problems }: { problems: Problem[] }): JSX.Element {
   return (
-    <ListItem class="item server-problem" icon={TriangleAlert} name={title} subtitle={details}>
-      <Badge kind="bad">problem</Badge>
-    </ListItem>
+    <div class="server-problems">
+      {problems.map(({ title, subject, cause, since, advice }) => (
+        <Card key={title + subject} title={title} icon={TriangleAlert}>
+          <p>{[subject, since && `since ${formatDateTime(since)}`].filter(Boolean).join(", ")}</p>
+          <p>{cause}</p>
+          <p>
+            <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
+          </p>
+        </Card>
+      ))}
+    </div>
   );
 }
