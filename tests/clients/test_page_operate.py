@@ -29,6 +29,38 @@ def test_daily_snapshots_are_scheduled(page, accessible, tmp_path):
     until(lambda: len(list((tmp_path / "snapshots").glob("*.snap"))) > 1, problem=lambda: f"only {first}")
 
 
+def test_a_failing_schedule_is_corrected_and_never_replaced(page, accessible, client, tmp_path):
+    path = "sys/storage/raft/snapshot-auto/config/disk"
+    (tmp_path / "file").touch()
+    client.write(path, storage_type="local", path_prefix=str(tmp_path / "file/below"), interval="90m", retain=0)
+    saved = client.read(path)["data"]
+    try:
+        page.click("Snapshots")
+        page.click("Edit disk")
+        page.click("Save")
+        page.wait_for_text("The settings were saved, but")
+        page.click("Dashboard")
+        page.wait_for_text("Backups are failing")
+        assert "Server health" not in page.text.split("Backups are failing")[0], "problems come first"
+        accessible()
+
+        page.click("Snapshots")
+        page.click("New schedule")
+        page.fill("Name", "disk")
+        page.fill("Directory", str(tmp_path / "other"))
+        page.click("Create")
+        page.wait_for_text("The schedule disk already exists.")
+        page.click("Cancel")
+
+        page.click("Edit disk")
+        page.fill("Directory", str(tmp_path))
+        page.click("Save")
+        until(lambda: list(tmp_path.glob("*.snap")))
+        assert client.read(path)["data"] == saved | {"path_prefix": str(tmp_path)}
+    finally:
+        client.delete(path)
+
+
 def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
     page.set_download_directory(tmp_path)
     page.click("Snapshots")

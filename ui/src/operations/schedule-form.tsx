@@ -3,57 +3,86 @@ import { useState } from "preact/hooks";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
-import { writeSchedule } from "./schedule";
+import { formatDuration } from "../format";
+import { createSchedule, type Schedule, writeSchedule } from "./schedule";
 
-const INTERVALS = [
-  ["1h", "every hour"],
-  ["6h", "every 6 hours"],
-  ["24h", "every day"],
-  ["168h", "every week"],
-] as const;
+const INTERVALS: Record<number, string> = {
+  3600: "every hour",
+  21_600: "every 6 hours",
+  86_400: "every day",
+  604_800: "every week",
+};
 
 const STORAGE_TYPES = [
   ["local", "Directory on the server"],
   ["aws-s3", "S3 bucket"],
 ] as const;
 
-/** The API name, label and hint of each S3 setting. Those with a hint are optional. */
-const S3_FIELDS: [string, string, string?][] = [
+/** Return the API name, label and hint of each S3 setting. Those with a hint are optional. */
+const s3Fields = (credentialHint?: string): [string, string, string?][] => [
   ["aws_s3_bucket", "Bucket"],
   ["aws_s3_region", "Region"],
   ["aws_s3_endpoint", "Endpoint", "Host and port. Leave empty for AWS."],
-  ["aws_access_key_id", "Access key"],
-  ["aws_secret_access_key", "Secret key"],
+  ["aws_access_key_id", "Access key", credentialHint],
+  ["aws_secret_access_key", "Secret key", credentialHint],
 ];
 
-/** Renders the form that creates a snapshot schedule for a local directory or an S3 bucket. */
-export function ScheduleForm({ onSaved, onClose }: { onSaved: () => void; onClose: () => void }): JSX.Element {
-  const [name, setName] = useState("daily");
-  const [interval, setInterval] = useState("24h");
-  const [retain, setRetain] = useState("14");
-  const [storageType, setStorageType] = useState("local");
-  const [directory, setDirectory] = useState("/var/lib/caveau/snapshots");
-  const [s3Settings, setS3Settings] = useState<Record<string, string>>({});
+interface Props {
+  /** The schedule to edit. Omit it to create one. */
+  schedule?: Schedule;
+  suggestedName?: string;
+  onSaved: () => void;
+  onClose: () => void;
+}
+
+/** Renders the form that creates or edits a snapshot schedule for a local directory or an S3 bucket. */
+export function ScheduleForm({ schedule, suggestedName = "", onSaved, onClose }: Props): JSX.Element {
+  const [name, setName] = useState(schedule?.name ?? suggestedName);
+  const [interval, setInterval] = useState(String(schedule?.interval ?? 86_400));
+  const [retain, setRetain] = useState(String(schedule?.retain ?? 14));
+  const [storageType, setStorageType] = useState(schedule?.storage_type ?? "local");
+  const [directory, setDirectory] = useState(schedule?.path_prefix ?? "/var/lib/caveau/snapshots");
+  const [s3Settings, setS3Settings] = useState<Record<string, string>>({
+    aws_s3_bucket: schedule?.aws_s3_bucket ?? "",
+    aws_s3_region: schedule?.aws_s3_region ?? "",
+    aws_s3_endpoint: schedule?.aws_s3_endpoint ?? "",
+  });
   const save = async (): Promise<void> => {
-    const target: Record<string, string> =
-      storageType === "local" ? { path_prefix: directory } : { ...s3Settings, aws_s3_force_path_style: "true" };
-    await writeSchedule(name, { interval, retain, storage_type: storageType, file_prefix: name, ...target });
+    // The server never returns the credentials, and keeps every setting that a request omits.
+    const s3 = Object.fromEntries(
+      Object.entries(s3Settings).filter(([key, text]) => text || key.startsWith("aws_s3_")),
+    );
+    const settings = { interval, retain, ...(storageType === "local" ? { path_prefix: directory } : s3) };
+    if (schedule) await writeSchedule(name, settings);
+    else
+      await createSchedule(name, {
+        ...settings,
+        storage_type: storageType,
+        aws_s3_force_path_style: String(storageType !== "local"),
+      });
+    onClose();
     onSaved();
   };
+  const intervals = {
+    ...(schedule && { [schedule.interval]: `every ${formatDuration(schedule.interval)}` }),
+    ...INTERVALS,
+  };
   return (
-    <Form action={save} submitLabel="Create" onCancel={onClose}>
-      <Field label="Name" required value={name} onValueChange={setName} />
-      <Select label="Frequency" value={interval} options={INTERVALS} onValueChange={setInterval} />
+    <Form action={save} submitLabel={schedule ? "Save" : "Create"} onCancel={onClose}>
+      {schedule ? null : <Field label="Name" required value={name} onValueChange={setName} />}
+      <Select label="Frequency" value={interval} options={Object.entries(intervals)} onValueChange={setInterval} />
       <Field
         label="Snapshots to keep"
         type="number"
-        min={1}
+        min={0}
         required
         value={retain}
         onValueChange={setRetain}
-        hint="When this number is exceeded, the oldest snapshot is deleted."
+        hint="When this number is exceeded, the oldest snapshot is deleted. Enter 0 to keep all."
       />
-      <Select label="Destination" value={storageType} options={STORAGE_TYPES} onValueChange={setStorageType} />
+      {schedule ? null : (
+        <Select label="Destination" value={storageType} options={STORAGE_TYPES} onValueChange={setStorageType} />
+      )}
       {storageType === "local" ? (
         <Field
           label="Directory"
@@ -63,7 +92,7 @@ export function ScheduleForm({ onSaved, onClose }: { onSaved: () => void; onClos
           hint="Copy this directory to another machine regularly. Otherwise, a disk failure destroys the snapshots too."
         />
       ) : (
-        S3_FIELDS.map(([key, label, hint]) => (
+        s3Fields(schedule && "Leave empty to keep the saved key.").map(([key, label, hint]) => (
           <Field
             key={key}
             label={label}

@@ -1,6 +1,7 @@
 // API calls for automated snapshot schedules.
 
 import { encodePath, get, listKeys, post, remove } from "../api";
+import { requireAbsent } from "../guides/changes";
 import { SNAPSHOT_CONFIG_PATH } from "./paths";
 
 const SNAPSHOT_STATUS_PATH = "sys/storage/raft/snapshot-auto/status";
@@ -14,6 +15,8 @@ export interface Schedule {
   storage_type: string;
   path_prefix: string;
   aws_s3_bucket?: string;
+  aws_s3_region?: string;
+  aws_s3_endpoint?: string;
   last_good_snapshot: string;
   last_snapshot_error: string;
   last_snapshot_url: string;
@@ -37,6 +40,12 @@ export async function listSchedules(): Promise<Schedule[]> {
 /** Create or update a schedule. `settings` uses the API's field names. */
 export const writeSchedule = async (name: string, settings: Record<string, string>): Promise<void> =>
   void (await post(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`, settings));
+
+/** Create a schedule whose files are named after it. Throws if the name is in use. */
+export async function createSchedule(name: string, settings: Record<string, string>): Promise<void> {
+  await requireAbsent(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`, `The schedule ${name}`);
+  await writeSchedule(name, { ...settings, file_prefix: name });
+}
 
 /** Trigger a snapshot with an empty update, since the server takes one after every write to a schedule. */
 export const takeSnapshotNow = (name: string): Promise<void> => writeSchedule(name, {});

@@ -1,4 +1,4 @@
-import { Archive, CalendarClock, Camera, Download, Plus, RotateCcw, Trash2 } from "lucide-preact";
+import { Archive, CalendarClock, Camera, Download, Pencil, Plus, RotateCcw, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { downloadFile, get } from "../api";
@@ -51,10 +51,8 @@ export function SnapshotsPage(): JSX.Element {
       {(close) => (
         <ScheduleForm
           onClose={close}
-          onSaved={() => {
-            close();
-            query.reload();
-          }}
+          onSaved={query.reload}
+          suggestedName={query.value?.schedules.length ? "" : "daily"}
         />
       )}
     </DialogButton>
@@ -146,12 +144,9 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
       icon={CalendarClock}
       actions={
         <>
-          <Button
-            label="Take snapshot now"
-            icon={Camera}
-            disabled={Boolean(schedule.snapshot_start)}
-            onClick={() => void takeSnapshot().catch(showErrorToast)}
-          />
+          <DialogButton label={`Edit ${name}`} icon={Pencil} iconOnly kind="bare">
+            {(close) => <ScheduleForm schedule={schedule} onClose={close} onSaved={onChanged} />}
+          </DialogButton>
           <ConfirmButton
             label="Delete schedule"
             icon={Trash2}
@@ -179,8 +174,15 @@ function ScheduleCard({ schedule, onChanged }: { schedule: Schedule; onChanged: 
             </>,
           ],
           ["Snapshots kept", retain ? `the newest ${retain}` : "all"],
-          ["Destination", <code>{schedule.last_snapshot_url || schedule.path_prefix || schedule.aws_s3_bucket}</code>],
+          ["Destination", <code>{[schedule.aws_s3_bucket, schedule.path_prefix].filter(Boolean).join("/")}</code>],
+          ["Latest file", schedule.last_snapshot_url ? <code>{schedule.last_snapshot_url}</code> : null],
         ]}
+      />
+      <Button
+        label="Take snapshot now"
+        icon={Camera}
+        disabled={Boolean(schedule.snapshot_start)}
+        onClick={() => void takeSnapshot().catch(showErrorToast)}
       />
     </Card>
   );
