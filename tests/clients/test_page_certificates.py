@@ -97,6 +97,14 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     accessible()
     page.click("Save")
     page.wait_for_text("b.lan")
+    page.click("New role")
+    page.fill("Name", "web")
+    page.fill("Domains", "c.lan")
+    page.click("Create role")
+    page.wait_for_text("The role web already exists.")
+    page.fill("Name", "www")
+    page.click("Create role")
+    page.choose("www", within="Role")  # The ACME form offers the new role without a reload.
     read = "return (await (await fetch('/v1/second/roles/web', { headers: arguments[0] })).json()).data"
     role = page.run(read, root)
     assert (role["allowed_domains"], role["allow_subdomains"], role["max_ttl"]) == (["b.lan"], False, 36 * 3600)
@@ -106,7 +114,7 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     order = "return (await (await fetch('/v1/second/acme/directory')).json()).newOrder"
     assert page.run(order) == f"{page_server.address}/v1/second/acme/new-order"
     settings = page.run(read.replace("roles/web", "config/acme"), root)
-    assert (settings["allowed_roles"], settings["default_directory_policy"]) == (["web"], "role:web")
+    assert (settings["allowed_roles"], settings["default_directory_policy"]) == (["www"], "role:www")
     page.click("New issuer")
     page.fill("Name", "New CA")
     page.click("Create CA")

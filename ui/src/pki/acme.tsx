@@ -26,7 +26,7 @@ interface AcmeConfig {
 const ROLE_POLICY_PREFIX = "role:";
 
 /** Shows a PKI mount's ACME status and directory URL, with controls to enable or disable ACME. */
-export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
+export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion: number }): JSX.Element | null {
   const [configPath, clusterPath] = [`${mount}config/acme`, `${mount}config/cluster`];
   const query = useQuery(async () => {
     const [settings, clusterConfig, roles, may] = await Promise.all([
@@ -42,7 +42,7 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
       roles: roles ?? [],
       mayChange: may(configPath, "update") && (path !== "" || may(clusterPath, "update")),
     };
-  }, []);
+  }, [rolesVersion]);
   const saveConfig = async (settings: Data): Promise<void> => {
     await post(encodePath(configPath), settings);
     query.reload();
@@ -101,7 +101,7 @@ export function AcmeCard({ mount }: { mount: string }): JSX.Element | null {
             ) : !mayChange ? (
               <p class="quiet">ACME is disabled.</p>
             ) : roles.length ? (
-              <EnableAcmeForm roles={roles} saved={settings.allowed_addresses} action={enableAcme} />
+              <EnableAcmeForm key={roles.join()} roles={roles} saved={settings.allowed_addresses} action={enableAcme} />
             ) : (
               <p class="quiet">Create a role first. The role defines which names ACME clients can request.</p>
             )}

@@ -2,6 +2,7 @@
 
 import { encodePath, get, listKeys, listWithInfo, post } from "../api";
 import { listMounts } from "../engines/mounts";
+import { requireAbsent } from "../guides/changes";
 import { listCertificates } from "./certificates-api";
 
 export interface Issuer {
@@ -92,7 +93,9 @@ export async function writeRole(
   { domains, allowIpSans, keyType, ttl }: RoleSettings,
   existing?: PkiRole,
 ): Promise<void> {
-  await post(`${encodePath(mount)}roles/${encodeURIComponent(name)}`, {
+  const path = `${encodePath(mount)}roles/${encodeURIComponent(name)}`;
+  if (!existing) await requireAbsent(path, `The role ${name}`);
+  await post(path, {
     ...(existing ?? { allow_bare_domains: true, allow_subdomains: true, ttl }),
     ...(keyType === existing?.key_type ? {} : { key_type: keyType, key_bits: 0 }),
     allowed_domains: domains,

@@ -65,7 +65,11 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
                   subtitle={
                     <>
                       {issuer.subject === issuer.name ? "" : issuer.subject}{" "}
-                      {issuer.expiresAt ? <RelativeTime time={issuer.expiresAt} warn /> : null}
+                      {issuer.expiresAt ? (
+                        <>
+                          Expiry: <RelativeTime time={issuer.expiresAt} warn />
+                        </>
+                      ) : null}
                     </>
                   }
                 >

@@ -22,7 +22,7 @@ const describeRole = ({ allowed_domains, allow_any_name, max_ttl }: PkiRole): st
     .join(", ");
 
 /** Lists a PKI mount's roles, with actions to create, edit and delete them. Renders nothing on a 403. */
-export function RolesCard({ mount }: { mount: string }): JSX.Element | null {
+export function RolesCard({ mount, onChanged }: { mount: string; onChanged: () => void }): JSX.Element | null {
   const query = useQuery(async () => {
     const may = await fetchCapabilities(`${mount}roles/new`);
     return {
@@ -34,11 +34,13 @@ export function RolesCard({ mount }: { mount: string }): JSX.Element | null {
   const handleSaved = (close: () => void): void => {
     close();
     showToast("Role saved.");
+    onChanged();
     query.reload();
   };
   const deleteRole = async ({ name }: PkiRole): Promise<void> => {
     await remove(`${encodePath(mount)}roles/${encodeURIComponent(name)}`);
     showToast(`Role ${name} deleted.`);
+    onChanged();
     query.reload();
   };
   if (hasStatus(query.error, 403)) return null; // the rest of the page needs no permissions

@@ -23,10 +23,26 @@ certutil -d "sql:$db" -A -t C,, -n Caveau -i ca.pem`;
 
 /** How to add a CA certificate to each system's trust store. */
 export const INSTALL_STEPS_BY_SYSTEM: [string, ComponentChildren][] = [
-  ["Windows", "Run as administrator: certutil -addstore Root ca.pem"],
+  [
+    "Windows",
+    <>
+      Run <code>certutil -addstore Root ca.pem</code> as administrator.
+    </>,
+  ],
   ["macOS", "Open the file in Keychain Access, and set it to Always Trust."],
-  ["Debian, Ubuntu", "Copy it to /usr/local/share/ca-certificates/home.crt, and run update-ca-certificates."],
-  ["Fedora", "Copy it to /etc/pki/ca-trust/source/anchors/, and run update-ca-trust."],
+  [
+    "Debian, Ubuntu",
+    <>
+      As root, copy it to <code>/usr/local/share/ca-certificates/home.crt</code>, and run{" "}
+      <code>update-ca-certificates</code>.
+    </>,
+  ],
+  [
+    "Fedora",
+    <>
+      As root, copy it to <code>/etc/pki/ca-trust/source/anchors/</code>, and run <code>update-ca-trust</code>.
+    </>,
+  ],
   [
     "Chrome or Chromium on Linux",
     <>
