@@ -32,16 +32,13 @@ interface Props {
 }
 
 /** Renders a button that grants an entity or group access to a secret or folder. Only administrators see it. */
-export function GrantAccessButton(props: Props): JSX.Element | null {
+export function GrantAccessButton({ label, ...props }: Props & { label?: string }): JSX.Element | null {
   const may = useQuery(() => fetchCapabilities(...REQUIRED_PATHS), []).value;
+  const iconButton = isSecretPath(props.path)
+    ? { label: "Manage access to this secret", iconOnly: true, caption: "Access" }
+    : { label: "Manage access to this folder", iconOnly: true, kind: "bare" as const };
   return may && REQUIRED_PATHS.every((path) => may(path, "update")) ? (
-    <DialogButton
-      label={`Manage access to ${isSecretPath(props.path) ? "this secret" : "this folder"}`}
-      icon={Users}
-      iconOnly
-      caption={isSecretPath(props.path) ? "Access" : undefined}
-      kind={isSecretPath(props.path) ? undefined : "bare"}
-    >
+    <DialogButton icon={Users} {...(label ? { label } : iconButton)}>
       {(close) => <GrantAccessForm {...props} onClose={close} />}
     </DialogButton>
   ) : null;

@@ -8,6 +8,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { fetchMountForPath } from "../engines/mounts";
+import { GrantAccessButton } from "../identity/grant-access";
 import { routeHref } from "../router";
 import { toKvMount } from "../secrets/kv";
 import { readSecretData } from "../secrets/secrets-api";
@@ -19,18 +20,21 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
   const query = useQuery(async () => {
     const kv = toKvMount(await fetchMountForPath(path));
     const { data } = await readSecretData(kv, path.slice(kv.path.length), 0);
-    return kv.versioned ? (data.data as Data) : data;
+    return { kv, data: kv.versioned ? (data.data as Data) : data };
   }, []);
+  const kv = query.value?.kv;
   const name = path.split("/").pop() ?? "";
   return (
     <>
       <Breadcrumbs links={[[routeHref("secrets", path), path]]} />
       <PageTitle
         text={`Share ${name}`}
-        description="The recipient can view the secret once and does not need an account."
-      />
+        description="The recipient of a link can view the secret once and does not need an account."
+      >
+        {kv ? <GrantAccessButton label="Share with a user or group" kv={kv} path={path.slice(kv.path.length)} /> : null}
+      </PageTitle>
       <QueryResult query={query}>
-        {(data) => (
+        {({ data }) => (
           <Card title="One-time link">
             <ShareLinkForm
               getContent={() => {
