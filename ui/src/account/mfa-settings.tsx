@@ -39,6 +39,7 @@ export function MfaSettingsCard({
         <div class="buttons">
           <DialogButton
             label={(status.has_app ?? status.enabled) ? "Replace authenticator" : "Set up authenticator"}
+            heading="Set up authenticator"
             icon={Smartphone}
           >
             {(close) => <SetUpAuthenticator replaces={status.enabled} {...dialog} onClose={close} />}

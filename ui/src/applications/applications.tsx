@@ -45,19 +45,17 @@ export function ApplicationsPage(): JSX.Element {
       <QueryResult query={query}>
         {({ keys, key_info: clients }) =>
           keys.length ? (
-            <section class="card">
-              <ul class="list">
-                {keys.map((name) => (
-                  <ListItem
-                    key={name}
-                    icon={AppWindow}
-                    name={name}
-                    subtitle={clients?.[name]?.redirect_uris.at(-1)}
-                    href={routeHref(APPLICATIONS_ROUTE, name)}
-                  />
-                ))}
-              </ul>
-            </section>
+            <ul class="list">
+              {keys.map((name) => (
+                <ListItem
+                  key={name}
+                  icon={AppWindow}
+                  name={name}
+                  subtitle={clients?.[name] && (addressOf(clients[name]) || clients[name].redirect_uris.at(-1))}
+                  href={routeHref(APPLICATIONS_ROUTE, name)}
+                />
+              ))}
+            </ul>
           ) : (
             <EmptyState
               icon={AppWindow}

@@ -35,8 +35,9 @@ const decodeId = <T extends { id: string }>(item: T): Omit<T, "id"> & { id: Arra
 
 const ERROR_MESSAGES: Record<string, string> = {
   NotAllowedError:
-    "The passkey prompt was cancelled or timed out. If no prompt appeared, check that this browser trusts the " +
-    "server's TLS certificate.",
+    "The passkey prompt was cancelled or timed out, or this device has no passkey for this address. If the server's " +
+    "name has changed, use your password or ask for a new invitation. If no prompt appeared, check that this " +
+    "browser trusts the server's TLS certificate.",
   InvalidStateError: "This device already has a passkey for your account.",
   SecurityError: "The browser does not allow passkeys at this address.",
 };
