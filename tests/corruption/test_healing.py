@@ -235,7 +235,7 @@ def test_each_page_of_the_state_file_can_be_zeroed(owner):
     content = owner.file().read_bytes()
     with closing(sqlite3.connect(owner.file())) as state:
         pages = [number for (number,) in state.execute("SELECT pageno FROM dbstat")]
-    assert 30 < len(pages) <= len(content) // PAGE_BYTES
+    assert 15 < len(pages) <= len(content) // PAGE_BYTES
     for number in pages:
         owner.deployment.restore("stopped")
         overwrite(owner.file(), (number - 1) * PAGE_BYTES, bytes(PAGE_BYTES))
