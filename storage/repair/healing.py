@@ -43,6 +43,8 @@ from .replacement import finish_replacement, replace_files, work_directory
 
 _log = logging.getLogger(__name__)
 
+_READ_PAGES_FOR_STARTUP = "SELECT count(*), (SELECT count(*) FROM staged) FROM kv WHERE k >= 'core/' AND k < 'core0'"
+
 Suspects = Mapping[str, bytes | None]
 """The stored values of entries that seem damaged. If they were committed like this, a rebuild does not help."""
 
@@ -153,6 +155,7 @@ def _heal_stopped_state(location: Location, position: StatePosition | None, log:
         own = position.configuration
         cause = f"{database} is damaged"
         with suppress(sqlite3.Error, UnicodeDecodeError), read_only(database) as state:
+            state.execute(_READ_PAGES_FOR_STARTUP).fetchall()
             stored = read_rows(state, copy.rows)
             has_same_members = own == copy.configuration or own.index != copy.configuration.index
             if has_same_members and not _has_outdated_wal(database, position):
