@@ -199,7 +199,7 @@ def enable_versioning(run: Invocation) -> int:
     mount = path_argument(run.args[0]) + "/"
     body = {"options": {"version": "2"}, "default_lease_ttl": "", "max_lease_ttl": "", "force_no_cache": False}
     with run.on_error(f"Error tuning secrets engine {mount}"):
-        run.print_warnings(run.client.write(f"sys/mounts/{mount}tune", body, "POST"))
+        run.client.write(f"sys/mounts/{mount}tune", body, "POST")
     return run.echo(f"Success! Tuned the secrets engine at: {mount}")
 
 
