@@ -89,7 +89,7 @@ def _write(run: Invocation, method: str) -> int:
         return 0  # print nothing, because a script would treat any output as the value
     if secret is None or (run.is_table and not field and not any(secret.get(part) for part in _RESPONSE_PARTS)):
         return run.print_success(f"Data written to: {path}")
-    if field:
+    if field and sys.stderr.isatty():  # a script may capture both streams as the value
         run.print_warnings(secret)
     return run.print_secret(secret, field)
 

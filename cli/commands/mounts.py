@@ -193,7 +193,9 @@ def tune(run: Invocation, mount_kind: MountKind) -> int:
     if lockout := _lockout_config(run):
         body["user_lockout_config"] = lockout
     with run.on_error(f"Error tuning {mount_kind.title} {path}"):
-        run.print_warnings(run.client.write(f"{mount_kind.tune_prefix}/{path}tune", body, "POST"))
+        response = run.client.write(f"{mount_kind.tune_prefix}/{path}tune", body, "POST")
+    if "version" not in (body.get("options") or {}):  # like Vault's command, omit the routine notice of a KV upgrade
+        run.print_warnings(response)
     return run.echo(f"Success! Tuned the {mount_kind.title} at: {path}")
 
 

@@ -42,7 +42,7 @@ def test_the_command_that_the_error_names_gets_the_server_running(tmp_path, cave
             assert "in use by another process" in caveau("operator", "repair", str(tmp_path / "data")).err
         (database,) = (tmp_path / "data").glob("*.sqlite3")
         overwrite(database, 0, bytes(4096))
-        (tmp_path / "data" / "log-end").unlink(missing_ok=True)  # otherwise a Raft node heals itself
+        (tmp_path / "data" / "unseal-copy").unlink(missing_ok=True)  # otherwise a Raft node heals itself
         command = [*CAVEAU, "server", f"-config={tmp_path / 'server.hcl'}"]
         error = subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
         repaired = caveau(*shlex.split(error.rpartition("run: caveau ")[2]))
