@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from math import inf
 from urllib.parse import urlsplit
 
-from .errors import CaveauError
+from .errors import CaveauError, forget_traceback
 from .messages import Trial
 
 _log = logging.getLogger(__name__)
@@ -40,6 +40,7 @@ async def run_trial(trial: Trial, remaining_seconds: float = inf) -> list[str]:
         result = f"has not finished within {seconds:.2g} seconds"
     except CaveauError as error:
         result = f"failed: {str(error)[:_MAX_REASON_LENGTH].rstrip('.')}"
+        forget_traceback(error)
     except Exception as error:  # the settings are committed, so the request must not report a failure
         _log.exception("unexpected error in %s", trial.subject)
         result = f"failed: {type(error).__name__}"
