@@ -97,7 +97,7 @@ async def test_a_running_node_reports_its_damaged_log_and_keeps_serving(tmp_path
         before = (await asyncio.to_thread(contents, tmp_path))[segment.name]
         assert await verify(server) == [str(segment)]
         assert (await asyncio.to_thread(contents, tmp_path))[segment.name] == before
-        assert "Restart the node" in (await data(server, "sys/storage/verify"))["problems"][0]["detail"]
+        assert "restart the node" in (await data(server, "sys/storage/verify"))["problems"][0]["detail"]
         assert (await data(server, "sys/health"))["storage_damaged"] is True
         await put(server, "wifi", "2")
         assert await value(server, "wifi") == "2"
