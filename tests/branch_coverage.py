@@ -23,7 +23,7 @@ MEASURED = """
     server/access server/clock server/identity server/pipeline server/seal
     server/http/test_client_presence.py server/test_self_revocation.py server/telemetry/test_tracing.py
     server/maintenance/integrity/test_damaged_entries.py server/maintenance/integrity/test_lost_mounts.py
-    server/maintenance/integrity/test_older_versions.py
+    server/maintenance/integrity/test_older_versions.py server/maintenance/problems/test_jobs.py
     server/namespaces/test_intents.py server/namespaces/test_namespaces.py server/namespaces/test_server.py
     server/offline/repair/test_revoked_tokens.py server/offline/repair/test_unfinished_revocations.py
     server/sys/test_client_counting.py server/sys/test_grants.py server/sys/test_metrics.py server/sys/test_moves.py

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import StoreError
+from caveau.framework.problems import Problems
 from caveau.server.process import process
 
 
@@ -16,6 +17,7 @@ class Core:
     def __init__(self, *failures: Exception) -> None:
         self._failures = iter(failures)
         self.sealed = True
+        self.problems = Problems()
 
     async def start(self) -> None:
         if (failure := next(self._failures, None)) is not None:
