@@ -164,7 +164,7 @@ INTENDED = (
     ),
     Intended(
         "Caveau tries a connection when it is configured, and returns a warning if that fails.",
-        request=r"POST (auth/k8s|ldap)-\$n/config.*",
+        request=r"POST auth/k8s-\$n/config.*",
         aspect="status|body",
         ours=r"200|.*The settings were saved, but .*",
         theirs="204|",
