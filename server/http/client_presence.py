@@ -50,7 +50,15 @@ class ClientPresence(RequestReceiver):
     disconnects or that timeout expires.
     """
 
-    __slots__ = ("_probed_at", "_request", "exceeded_timeout", "half_closed", "on_abandoned", "outbox")
+    __slots__ = (
+        "_probed_after_fin",
+        "_probed_at",
+        "_request",
+        "exceeded_timeout",
+        "half_closed",
+        "on_abandoned",
+        "outbox",
+    )
 
     def __init__(
         self,
@@ -67,11 +75,16 @@ class ClientPresence(RequestReceiver):
         self.on_abandoned: Callable[[], object] | None = None
         self._request: HttpRequest | None = None  # the request that is being handled
         self._probed_at = -inf
+        self._probed_after_fin = False
 
     @property
     def _was_paused(self) -> bool:
         """Whether this process may have been paused since the client sent the current request."""
         raise NotImplementedError
+
+    @property
+    def _has_fin(self) -> bool:
+        return self.half_closed or has_peer_closed(self.descriptor)
 
     @property
     def disconnected(self) -> bool:
@@ -104,22 +117,30 @@ class ClientPresence(RequestReceiver):
     async def confirm_waiting(self) -> None:
         """Like ``require_waiting``, but consult the kernel, and probe the client if there is any doubt."""
         self.require_waiting()
-        is_in_doubt = self.half_closed or self._was_paused or has_peer_closed(self.descriptor)
+        has_fin = self._has_fin
+        is_in_doubt = has_fin or self._was_paused
         if not is_in_doubt and self._probed_at == -inf:
             return
-        if is_in_doubt and self.loop.time() > self._probed_at + _PROBE_VALID_SECONDS:
+        # A probe says nothing about a FIN that arrives after it.
+        is_probe_valid = (
+            has_fin == self._probed_after_fin and self.loop.time() <= self._probed_at + _PROBE_VALID_SECONDS
+        )
+        if is_in_doubt and not is_probe_valid:
             self._probe()
         if (remaining := self._probed_at + _PROBE_WAIT_SECONDS - self.loop.time()) > 0:
             await asyncio.sleep(remaining)
         if is_in_doubt:
             self._close_if_reset()
         self.require_waiting()
+        if not has_fin and self._has_fin:
+            await self.confirm_waiting()
 
     def _probe(self) -> None:
         """Send the next byte of the response, and close the connection if that provokes a reset."""
         request, transport = self._request, self.transport
         if request is None or transport is None or request.early_bytes == len(_RESPONSE_PREFIX):
             return
+        self._probed_after_fin = self._has_fin
         self.outbox.flush()  # the responses to earlier requests
         transport.write(_RESPONSE_PREFIX[request.early_bytes :][:1])
         request.early_bytes += 1

@@ -149,6 +149,30 @@ async def test_after_a_pause_a_client_whose_fin_was_lost_is_probed(client, monke
     assert (await stored_after_disconnect(client)).json["data"] == {"v": "old"}
 
 
+@pytest.mark.parametrize(("leaves", "value"), [(True, "old"), (False, "new")])
+@pytest.mark.parametrize("is_paused_at_commit", [False, True])
+async def test_a_fin_that_follows_a_probe_is_probed_again(client, monkeypatch, is_paused_at_commit, leaves, value):
+    sock = await connect(client)
+    (connection,) = [each for each in client.listener._server.connections if each.peername == sock.getsockname()]
+
+    async def pause():
+        connection._server._sweep_due -= 60
+
+    def close_after_probe():
+        connection.loop.remove_reader(sock)
+        assert sock.recv(1) == b"H"  # With unread data, the kernel would send a reset instead of FIN.
+        sock.close() if leaves else sock.shutdown(socket.SHUT_WR)
+
+    if is_paused_at_commit:
+        run_after(monkeypatch, client.server.core.pipeline, "_call_engine", pause)
+    else:
+        await pause()
+    with sock:
+        connection.loop.add_reader(sock, close_after_probe)
+        sock.send(request(client))
+        assert (await stored_after_disconnect(client)).json["data"] == {"v": value}
+
+
 async def test_after_a_pause_a_waiting_client_notices_nothing(client):
     for _ in range(2):  # the second request is in the head cache
         (connection,) = client.listener._server.connections
