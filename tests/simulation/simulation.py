@@ -179,7 +179,7 @@ class Simulation:
             patch.setattr(client_presence, "has_peer_closed", self._network.has_peer_closed)
             _replace_functions(patch)
             self._replace_threads(patch)
-            for kept_in_sets in (Connection, request_forwarder._Connection):  # see ``_Task``
+            for kept_in_sets in (Connection, request_forwarder._Connection, asyncio.Timeout):  # see ``_Task``
                 patch.setattr(kept_in_sets, "__hash__", lambda connection: 0)
             try:
                 yield self
