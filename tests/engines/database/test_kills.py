@@ -13,6 +13,7 @@ import threading
 
 import pytest
 from caveau.tests.killing import Caveau
+from caveau.tests.waiting import until
 
 CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 STEPS = ("before", "done", "answered")
@@ -27,6 +28,7 @@ class Proxy(socketserver.ThreadingTCPServer):
     def __init__(self, port):
         super().__init__(("127.0.0.1", 0), ProxyConnection)
         self.port, self.pid, self.step = port, 0, ""
+        self.static_password_lock = threading.Lock()
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def reach(self, step):
@@ -45,7 +47,8 @@ class ProxyConnection(socketserver.BaseRequestHandler):
             threading.Thread(target=self.forward_responses, args=(upstream,), daemon=True).start()
             while data := self.request.recv(1 << 16):
                 if b"ALTER ROLE" in data and b"PASSWORD" in data:
-                    self.changing = True
+                    with contextlib.nullcontext() if b"_root" in data else self.server.static_password_lock:
+                        self.changing = True
                     self.server.reach("before")
                 upstream.sendall(data)
 
@@ -103,10 +106,22 @@ def kill(caveau, path, step, delay=0.0):
         killer.join()
 
 
-def check_logins(caveau, postgresql):
-    """Log in with the static and dynamic credentials that the server returns now."""
-    login(postgresql, caveau("GET", "database/static-creds/app")["data"])
-    login(postgresql, caveau("GET", "database/creds/web")["data"])
+@contextlib.contextmanager
+def restarted(caveau, postgresql):
+    """Run the server again, and log in with the static and dynamic credentials that it returns."""
+    with contextlib.ExitStack() as stack:
+        # Otherwise the recovery could complete an interrupted rotation between the read and the login.
+        with caveau.proxy.static_password_lock:
+            stack.enter_context(caveau.run())
+            login(postgresql, caveau("GET", "database/static-creds/app")["data"])
+        login(postgresql, caveau("GET", "database/creds/web")["data"])
+        yield
+
+
+def check_recovery(caveau, postgresql):
+    with restarted(caveau, postgresql):
+        until(lambda: not caveau.list_keys("sys/intents"))
+        login(postgresql, caveau("GET", "database/static-creds/app")["data"])
 
 
 @pytest.mark.slow
@@ -114,11 +129,9 @@ def test_one_kill_of_each_kind(caveau, postgresql):
     with caveau.run():
         prepare(caveau)
         kill(caveau, "database/rotate-role/app", "done")
-    with caveau.run():
-        check_logins(caveau, postgresql)
+    with restarted(caveau, postgresql):
         kill(caveau, "database/rotate-root/pg", "done")
-    with caveau.run():
-        check_logins(caveau, postgresql)
+    check_recovery(caveau, postgresql)
 
 
 @pytest.mark.long
@@ -130,10 +143,7 @@ def test_many_kills(caveau, postgresql):
     for number in range(int(os.environ.get("CAVEAU_KILLS", "40"))):
         path = ("database/rotate-role/app", "database/rotate-root/pg")[number % 2]
         step, delay = (*STEPS, "")[number // 2 % 4], random.uniform(0, 0.06)
-        with caveau.run():
-            if number:
-                check_logins(caveau, postgresql)
+        with restarted(caveau, postgresql):
             print(number, path, step or f"{delay * 1000:.1f} ms", flush=True)
             kill(caveau, path, step, delay)
-    with caveau.run():
-        check_logins(caveau, postgresql)
+    check_recovery(caveau, postgresql)
