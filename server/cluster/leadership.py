@@ -263,8 +263,10 @@ class Leadership(Role):
                     logical_request
                 )
                 if self.healer and self.healer.local.attempt:
-                    await self.healer.local.heal()
+                    is_healed = await self.healer.local.heal()
                     if logical_request.op not in READ_OPERATIONS:  # its handler may have had effects
+                        if not is_healed:  # another attempt would fail too
+                            raise
                         raise Unavailable("this node has found damage in its storage; try again") from None
                 elif not (can_repeat and loop.time() < deadline and self.healer and await self.healer.step_down()):
                     raise
