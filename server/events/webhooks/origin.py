@@ -27,8 +27,8 @@ from .webhook import Webhook
 class AssignsPolicies(Protocol):
     """An auth method that can tell, without a login, which policies it assigns to a user or role."""
 
-    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
-        """Identify the user or role of a token by its ``Auth.internal``. The result contains no secret."""
+    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+        """Identify the user or role of a token by these fields of its ``Auth``. The result contains no secret."""
 
     async def account_policies(
         self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
@@ -74,7 +74,7 @@ async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[str, ...]:
     profile = await home.identity.profile(root_view(req), token.entity_id) if token.entity_id else None
     account = token.extensions.get(ACCOUNT, ())
     if token.internal and isinstance(engine, AssignsPolicies):
-        account = engine.login_account(token.internal)
+        account = engine.login_account(token.internal, token.creation_time)
     return accessor, token.entity_id, _alias_name(profile, accessor), *account
 
 

@@ -6,6 +6,7 @@ import json
 from dataclasses import replace
 
 import pytest
+from caveau.auth import userpass
 from caveau.framework.errors import PermissionDenied
 from caveau.server.events.webhooks import origin
 from caveau.server.events.webhooks.authorization import Owners
@@ -261,3 +262,21 @@ async def test_a_token_whose_parent_is_missing_cannot_own_a_webhook(server, rece
 
 async def test_an_owner_in_a_deleted_namespace_is_not_described(server):
     assert await Owners(server.core.namespaces).describe(server.tenant.namespace, Webhook(home="gone1")) == {}
+
+
+async def test_a_token_without_a_uid_creates_a_webhook_that_stops_with_its_user(server, receiver, ann, monkeypatch):
+    """Releases before 0.3.0 issue such tokens, after a downgrade even for a user who has a uid."""
+    login_response = userpass._login_response
+
+    async def without_uid(*args):
+        response = await login_response(*args)
+        del response.auth.internal["uid"]
+        return response
+
+    monkeypatch.setattr(userpass, "_login_response", without_uid)
+    server.clock.advance(1)  # the token must be younger than the user
+    await create(server, receiver)
+    assert await received(server, receiver) == "ab"
+    await server.call("delete", USER)
+    await server.call("update", USER, {"password": "another password", "token_policies": "hooks,a,b"})
+    assert await received(server, receiver) == ""
