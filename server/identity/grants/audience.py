@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
-from dataclasses import dataclass
-from typing import NamedTuple
+from dataclasses import dataclass, replace
+from typing import Final, NamedTuple
 
+from ...access.policy import Policy
 from ...access.policy.policies import normalize_policy_names
+from ...access.policy.samples import OTHER
+from ...access.policy.templating import render_rule
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import TokenEntry
 from ...mounts.mounts import Mount
 from ..accounts import Accounts
 from ..records import Entity, Group, Profile
 from ..store import IdentityStore
+
+_TEMPLATE: Final = re.compile(r"{{(.*?)}}", re.DOTALL)
 
 
 class TokenPolicies(NamedTuple):
@@ -31,7 +37,8 @@ class Audience:
     async def members_of(self, req: CoreRequest, holder: Entity | Group) -> AsyncIterator[Profile]:
         """Yield the entity itself, or the members of a group and of its subgroups.
 
-        Each group also gets a member with an empty ID, who stands for those who join it later.
+        Each group also gets a member with an empty ID, who stands for those who join it later. Their policies need
+        ``with_placeholders``.
         """
         identity, view = self._identity, self._identity.view(req)
         if isinstance(holder, Entity):
@@ -72,3 +79,18 @@ class Audience:
         if "batch" in f"{userpass.entry.config.token_type} {user['token_type']}":
             return None
         return normalize_policy_names(user["token_policies"], default=False)
+
+
+def with_placeholders(policy: Policy, future_member: Profile) -> Policy:
+    """Replace each template whose value is not yet known with text that stands for any name that no rule mentions."""
+
+    def placeholder(template: re.Match[str]) -> str:
+        name = template[1].strip()
+        if name.startswith("identity.groups.") and render_rule(template[0], future_member):
+            return template[0]
+        # Templates must differ from each other, because a deny by ID does not replace a deny by name. The encoding
+        # hides the slashes in a metadata key, and the terminator keeps one placeholder from being a prefix of another.
+        return OTHER + name.encode().hex() + OTHER
+
+    rules = (replace(rule, path=_TEMPLATE.sub(placeholder, rule.path)) for rule in policy.rules)
+    return replace(policy, rules=tuple(rules))

@@ -22,7 +22,7 @@ from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Mount, Router
 from ..records import Entity, Group, Profile
 from .abilities import Ability, Conditions, abilities_of, is_within
-from .audience import TokenPolicies
+from .audience import TokenPolicies, with_placeholders
 from .generated_policies import intended_policy
 from .holders import Holder, Holders
 
@@ -103,10 +103,11 @@ class Comparison:
         if not change.detached and not await self._has_restriction(change):
             return None  # A grant allows the same at any path, unless a rule restricts it.
         is_relevant = change.rule_filter()
-        policies = await self._narrowed(self._policies.values(), lambda _, pattern: is_relevant(pattern))
+        policies = await self._narrowed(self._policies.values(), is_relevant)
         results: dict[object, list[tuple[frozenset[str], Difference]]] = {}
         async for member in self.holders.audience.members_of(self._req, holder.record):
-            own = await self._narrowed(policies.values(), _member_filter(member, is_relevant))
+            filled = (policy if member.id else with_placeholders(policy, member) for policy in policies.values())
+            own = await self._narrowed(filled, _member_filter(member, is_relevant))
             sources: tuple[Entity | Group, ...] = (member.entity, *member.groups)
             kept = {name for source in sources if source.id != holder.record.id for name in source.policies}
             kept = (kept | ({*holder.record.policies} - change.detached)) & own.keys()
@@ -146,14 +147,14 @@ class Comparison:
             self._is_restricted[paths] = is_restricted
         return self._is_restricted[paths]
 
-    async def _narrowed(self, policies: Iterable[Policy], keeps: Callable[[Policy, str], bool]) -> dict[str, Policy]:
+    async def _narrowed(self, policies: Iterable[Policy], keeps: Callable[[str], bool]) -> dict[str, Policy]:
         """Return the policies with only the rules whose path ``keeps`` accepts, except those that are left empty."""
         narrowed = {}
         for policy in policies:
             rules = []
             for rule in policy.rules:
                 await self._spend()
-                if keeps(policy, rule.path):
+                if keeps(rule.path):
                     rules.append(rule)
             if rules:
                 narrowed[policy.name] = replace(policy, rules=tuple(rules))
@@ -173,7 +174,7 @@ class Comparison:
     async def _administers(self, name: str) -> bool:
         """Return whether a policy allows rewriting others, so that no restriction holds for a user who has it."""
         rules = await self._narrowed(
-            [self._policies[name]], lambda _, path: bool(matched_part(path, _ADMINISTRATORS_PATH))
+            [self._policies[name]], lambda path: bool(matched_part(path, _ADMINISTRATORS_PATH))
         )
         return ACL(rules.values(), now=self.holders.clock.time()).always_allows("update", _ADMINISTRATORS_PATH)
 
@@ -283,18 +284,19 @@ def _samples(change: Transition, patterns: Sequence[str]) -> Iterator[tuple[str,
         yield old.path + name, new.path + name, listings if is_folder(name) else abilities
 
 
-def _render(policy: Policy, pattern: str, member: Profile) -> str:
+def _render(pattern: str, member: Profile) -> str:
     """Return the path of a rule for a member, or an empty string if a template has no value."""
-    rendered = render_rule(pattern, member, slashes=policy.template_slashes, wildcards=policy.template_wildcards)
+    rendered = render_rule(pattern, member)
     return "" if rendered is None else rendered[0]
 
 
 def _patterns(policy: Policy, member: Profile) -> list[str]:
-    return [_render(policy, rule.path, member) for rule in policy.rules]
+    return [_render(rule.path, member) for rule in policy.rules]
 
 
-def _member_filter(member: Profile, is_relevant: Callable[[str], bool]) -> Callable[[Policy, str], bool]:
-    return lambda policy, pattern: "{{" not in pattern or is_relevant(_render(policy, pattern, member))
+def _member_filter(member: Profile, is_relevant: Callable[[str], bool]) -> Callable[[str], bool]:
+    """Return a filter that checks a rule again if it has a template, or a placeholder for one."""
+    return lambda pattern: ("{{" not in pattern and OTHER not in pattern) or is_relevant(_render(pattern, member))
 
 
 def _likely_cause(place: Place, policies: Sequence[Policy], member: Profile) -> str:
@@ -302,7 +304,7 @@ def _likely_cause(place: Place, policies: Sequence[Policy], member: Profile) -> 
     paths = place.api_paths()
     candidates = [
         (
-            all(matched_part(_render(policy, rule.path, member), path) is None for path in paths),
+            all(matched_part(_render(rule.path, member), path) is None for path in paths),
             not restricts(rule),
             policy.name,
         )

@@ -62,7 +62,13 @@ async def test_the_warning_names_the_policy_that_restricts_the_secret(server):
         (["ann"], "family/{{identity.entity.name}}", "v2/home"),
         ([], "family/of-{{identity.entity.id}}", "v2/home"),
         ([], "family/of-{{identity.entity.name}}", "v2/home"),
-        ([], "{{identity.entity.name}}*", "v1/home"),
+        ([], "family/{{identity.entity.name}}*", "v1/home"),
+        ([], "family/{{identity.entity.name}}/*", "v2/home"),
+        ([], "family/{{identity.entity.id}}/*", "v2/home"),
+        (["ann"], "family/{{identity.entity.metadata.team}}/*", "v2/home"),
+        ([], "family/{{identity.entity.aliases.auth_jwt_1.name}}/*", "v2/home"),
+        ([], "family/{{identity.entity.aliases.auth_jwt_1.custom_metadata.team}}", "v2/home"),
+        ([], "family/{{identity.groups.names.other.id}}/*", "v2/home"),
     ],
 )
 async def test_a_templated_restriction_counts_for_current_and_future_members(server, members, path, target):
@@ -70,6 +76,40 @@ async def test_a_templated_restriction_counts_for_current_and_future_members(ser
     await attach(server, "group/name/all", own=deny(f"v2/data/{path}"))
     await server.grant("all", {"v2/family/": "reader"}, kind="group")
     assert "the policy own restricts" in " ".join((await server.move("v2/family", target)).warnings)
+
+
+@pytest.mark.parametrize(
+    ("denied", "follows"),
+    [
+        (["taxes/{{identity.entity.name}}/*"], True),
+        (["{{identity.entity.name}}/*"], True),
+        (["+/{{identity.entity.name}}/*"], True),
+        (["family/{{identity.entity.name}}/*", "home/{{ identity.entity.name }}/*"], True),
+        (["family/{{identity.entity.metadata.example.com/team}}/key", "home/+/key"], True),
+        (["family/{{identity.entity.name}}/*", "home/{{identity.entity.id}}/*"], False),
+        (["family/{{identity.entity.metadata.ab}}", "home/{{identity.entity.metadata.a}}*"], False),
+        (["family/+/key", "home/{{identity.entity.name}}/key"], False),
+        (["{{identity.groups.names.family.name}}/{{identity.entity.name}}/*"], False),
+    ],
+)
+async def test_a_grant_follows_unless_a_future_member_would_escape_a_deny(server, denied, follows):
+    await server.group("family")
+    await attach(server, "group/name/family", own=deny(*(f"v2/data/{path}" for path in denied)))
+    await server.grant("family", {"v2/family/": "reader"}, kind="group")
+    assert bool((await server.move("v2/family", "v2/home")).warnings) is not follows
+    grants = (await server.call("read", "sys/grants/group/name/family")).data["grants"]
+    assert grants == {"v2/home/" if follows else "v2/family/": "reader"}
+
+
+async def test_members_with_different_template_values_are_compared_separately(server):
+    for name in ("bob", "eve"):
+        await server.call("update", f"identity/entity/name/{name}", {"metadata": {"folder": "family"}})
+    await server.group("all", "bob", "eve")
+    first = min((await server.call("read", "identity/group/name/all")).data["member_entity_ids"])
+    own = deny("v2/data/{{identity.entity.metadata.folder}}/{{identity.entity.id}}", f"v2/data/home/{first}")
+    await attach(server, "group/name/all", own=own)
+    await server.grant("all", {"v2/family/": "reader"}, kind="group")
+    assert "the policy own restricts" in await move_family(server)
 
 
 async def test_access_that_another_grant_gives_at_the_new_path_is_no_gain(server):
