@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import secrets
+from unittest.mock import AsyncMock
 
 import pytest
 from caveau.server.cluster import request_forwarder
@@ -42,6 +43,7 @@ async def test_the_search_finds_late_writes_if_servers_ignore_that_a_client_has_
 ):
     """Without the term as well, the servers behave like those of 0.3.0."""
     monkeypatch.setattr(ClientPresence, "require_waiting", lambda connection: None)
+    monkeypatch.setattr(ClientPresence, "confirm_waiting", AsyncMock())
     if not checks_term:
         monkeypatch.setattr(request_forwarder, "_MAX_TERM_DIGITS", 0)
     violations = await search(tmp_path, faults=10)
