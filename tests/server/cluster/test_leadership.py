@@ -138,17 +138,19 @@ async def test_a_standby_repeats_a_read_that_it_cannot_decrypt_only_if_it_was_be
     ("op", "heals", "steps_down", "error"),
     [
         ("read", True, False, None),
-        ("read", False, True, None),
-        ("read", False, False, CorruptEntry),
+        ("read", None, True, None),
+        ("read", None, False, CorruptEntry),
         ("update", True, False, Unavailable),
-        ("update", False, True, CorruptEntry),
+        ("update", False, False, CorruptEntry),
+        ("update", None, True, CorruptEntry),
     ],
 )
 async def test_only_a_read_is_repeated_after_storage_damage(two, monkeypatch, op, heals, steps_down, error):
+    """``heals`` is the result of the node's attempt to heal itself, or None if it makes none."""
     node = two.nodes[0]
 
     async def find_damage():
-        local = SimpleNamespace(attempt=heals, heal=AsyncMock())
+        local = SimpleNamespace(attempt=heals is not None, heal=AsyncMock(return_value=heals))
         node.core.role.healer = SimpleNamespace(local=local, step_down=AsyncMock(return_value=steps_down))
         raise CorruptEntry("key")
 
