@@ -132,15 +132,19 @@ class ClientPresence(RequestReceiver):
         if is_in_doubt:
             self._close_if_reset()
         self.require_waiting()
-        if not has_fin and self._has_fin:
+        expired_during_wait = remaining > 0 and self.loop.time() > self._probed_at + _PROBE_VALID_SECONDS
+        if expired_during_wait or (not has_fin and self._has_fin):
             await self.confirm_waiting()
 
     def _probe(self) -> None:
         """Send the next byte of the response, and close the connection if that provokes a reset."""
         request, transport = self._request, self.transport
-        if request is None or transport is None or request.early_bytes == len(_RESPONSE_PREFIX):
+        if request is None or transport is None:
             return
-        self._probed_after_fin = self._has_fin
+        has_fin = self._has_fin
+        if request.early_bytes >= len(_RESPONSE_PREFIX) - (0 if has_fin else 1):  # the last byte is kept for a FIN
+            return
+        self._probed_after_fin = has_fin
         self.outbox.flush()  # the responses to earlier requests
         transport.write(_RESPONSE_PREFIX[request.early_bytes :][:1])
         request.early_bytes += 1

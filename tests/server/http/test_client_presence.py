@@ -173,6 +173,45 @@ async def test_a_fin_that_follows_a_probe_is_probed_again(client, monkeypatch, i
         assert (await stored_after_disconnect(client)).json["data"] == {"v": value}
 
 
+@pytest.mark.parametrize(("leaves", "value"), [(True, "old"), (False, "new")])
+async def test_a_probe_is_repeated_after_a_pause_during_its_wait(client, monkeypatch, leaves, value):
+    sock = await connect(client)
+    (connection,) = [each for each in client.listener._server.connections if each.peername == sock.getsockname()]
+    monkeypatch.setattr("caveau.server.http.client_presence.has_peer_closed", lambda descriptor: False)
+
+    async def pause():
+        connection._server._sweep_due -= 60
+
+    def pause_again():
+        connection.loop.remove_reader(sock)
+        assert sock.recv(1) == b"H"
+        connection._probed_at -= 60
+        if leaves:
+            connection.transport.pause_reading()  # the FIN is lost
+            sock.close()
+
+    run_after(monkeypatch, client.server.core.pipeline, "_call_engine", pause)
+    with sock:
+        connection.loop.add_reader(sock, pause_again)
+        sock.send(request(client, headers="Connection: close\r\n"))
+        assert (await stored_after_disconnect(client)).json["data"] == {"v": value}
+
+
+async def test_a_fin_is_probed_after_any_number_of_earlier_probes(client, monkeypatch):
+    sock = await connect(client)
+    (connection,) = [each for each in client.listener._server.connections if each.peername == sock.getsockname()]
+
+    async def leave():
+        for _ in range(20):
+            connection._probe()
+        sock.recv(20)
+        sock.close()
+
+    run_after(monkeypatch, client.server.core.pipeline, "_call_engine", leave)
+    sock.send(request(client))
+    assert (await stored_after_disconnect(client)).json["data"] == {"v": "old"}
+
+
 async def test_after_a_pause_a_waiting_client_notices_nothing(client):
     for _ in range(2):  # the second request is in the head cache
         (connection,) = client.listener._server.connections
