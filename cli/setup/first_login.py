@@ -57,7 +57,7 @@ class LocalServer:
         name = ""
         if not self.has_own_certificate and Path(listener.tls_cert_file).is_file():  # public CAs omit 127.0.0.1
             name = next(iter(certified_names(Path(listener.tls_cert_file).read_bytes())), "").replace("*", "caveau")
-        # Root can read the server's own certificate. Pinning it prevents another process from impersonating the server.
+        # The file includes the chain, so another process needs a certificate from the same CA to pose as the server.
         self._client: Client = PinnedClient(
             Settings(parse_address(self.local), TLS(ca_cert=listener.tls_cert_file, server_name=name))
         )
