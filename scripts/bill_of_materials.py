@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import sys
 from collections.abc import Iterator
 from importlib import metadata
 from pathlib import Path
@@ -23,9 +24,7 @@ def bill_of_materials(source: Path, version: str) -> dict[str, Any]:
     libraries = list(read_lock_file(source / "requirements-runtime.lock"))
     caveau = build_component("application", "caveau", f"pkg:pypi/caveau@{version}", "Apache-2.0")
     components = [
-        build_component(
-            "library", name, f"pkg:pypi/{name}@{pinned}", metadata.metadata(name).json.get("license_expression")
-        )
+        build_component("library", name, f"pkg:pypi/{name}@{pinned}", read_license(name))
         | {"scope": "required" if name in needed else "optional"}
         for name, pinned, _ in libraries
     ]
@@ -44,6 +43,15 @@ def bill_of_materials(source: Path, version: str) -> dict[str, Any]:
             {"ref": entry["bom-ref"], "dependsOn": sorted(uses[entry["name"]])} for entry in (caveau, *components)
         ],
     }
+
+
+def read_license(name: str) -> object:
+    """Return the SPDX licence expression of a library, if it is installed and declares one."""
+    try:
+        return metadata.metadata(name).json.get("license_expression")
+    except metadata.PackageNotFoundError:  # an optional library without a wheel for this Python
+        print(f"{name} is not installed, so the bill of materials omits its licence.", file=sys.stderr)
+        return None
 
 
 def build_component(kind: str, name: str, purl: str, expression: object) -> dict[str, Any]:
