@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Protocol, runtime_checkable
 
 from ..framework.errors import DamagedFile
+from ..framework.host.paths import exists
 from ..framework.storage import Batch
 from . import digest
 from .table import Table, connect, damaged_file, sqlite_store_error
@@ -189,7 +190,7 @@ def check_structure(table: Table, pause: Callable[[], bool]) -> None:
 
     ``pause`` is called regularly. It may sleep, and it aborts the check by returning True.
     """
-    if not (path := table.path).exists():
+    if not exists(path := table.path):
         raise damaged_file(path, "it was deleted")
     try:
         with table.check_connection() as reader:

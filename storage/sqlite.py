@@ -26,6 +26,7 @@ import orjson
 
 from ..framework.errors import InvalidRequest, StoreError, StoreInUse
 from ..framework.host.files import sync_path
+from ..framework.host.paths import exists
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
 from . import digest
@@ -331,11 +332,11 @@ class SqliteStore:
                 raise StoreInUse(f"{self._path} is in use by another process: stop that process first") from None
             raise
         self._lock = lock
-        self._has_crashed = wal_path(self._path).exists()
+        self._has_crashed = exists(wal_path(self._path))
         prepare_sqlite(self.location)
         if (
             self._path.name == DATABASE_FILE_NAME
-            and not self._path.exists()
+            and not exists(self._path)
             and any(self._path.parent.glob("state-*.sqlite3"))
         ):
             raise StoreError(

@@ -15,6 +15,8 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
+from ..framework.host.paths import exists
+
 PAGE_BYTES = 4096
 """SQLite's default, which every store uses."""
 _WAL_HEADER_BYTES = 32
@@ -59,7 +61,7 @@ def wal_path(database: Path) -> Path:
 
 def has_wal(database: Path) -> bool:
     """Return whether a database has a WAL with contents, as it does after a crash."""
-    return wal_path(database).exists() and wal_path(database).stat().st_size > 0
+    return exists(wal_path(database)) and wal_path(database).stat().st_size > 0
 
 
 def describe_foreign_wal(database: Path) -> str:
@@ -76,14 +78,14 @@ def read_only(database: Path, *, with_wal: bool = True) -> Iterator[sqlite3.Conn
     An ordinary connection would checkpoint and delete the WAL when it is closed, including what follows damage.
     """
     shared_memory = Path(f"{database}-shm")
-    had_shared_memory = shared_memory.exists()
+    had_shared_memory = exists(shared_memory)
     options = f"readonly_shm={int(had_shared_memory)}" if with_wal and has_wal(database) else "immutable=1"
     try:
         with closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro&{options}", uri=True)) as connection:
             connection.text_factory = lambda text: text.decode(errors="replace")
             yield connection
     finally:
-        if not had_shared_memory and shared_memory.exists():
+        if not had_shared_memory and exists(shared_memory):
             shared_memory.unlink()
 
 

@@ -164,3 +164,14 @@ def test_the_core_libraries_are_runtime_dependencies_and_are_used(nodes, library
     dependencies = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["dependencies"]
     assert library in {re.split(r"[^\w-]", requirement)[0] for requirement in dependencies}
     assert module in {name for _, name in imports(nodes)}
+
+
+def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(nodes):
+    """See ``framework/host/paths.py``."""
+    assert not [
+        where
+        for where, call in calls(nodes)
+        if where.startswith(("storage/", "server/", "cli/setup/"))
+        and getattr(call.func, "attr", "") in ("exists", "is_dir", "is_file")
+        and not call.args
+    ]

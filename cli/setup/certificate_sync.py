@@ -6,6 +6,7 @@ import json
 import os
 from pathlib import Path
 
+from ...framework.host.paths import exists
 from ..errors import CommandError
 from . import configuration
 from .external_certificate import CertificateFiles, read_source
@@ -46,7 +47,7 @@ def set_source(site: Site, files: CertificateFiles | None) -> None:
     if files:
         configuration.write_secret(site, site.certificate_source, json.dumps(files._asdict()))
         sync(site)
-    elif site.certificate_source.exists():
+    elif exists(site.certificate_source):
         remove_units()
         site.certificate_copy.unlink(missing_ok=True)
         site.certificate_source.unlink()
@@ -57,7 +58,7 @@ def sync(site: Site) -> None:
     if (files := read_source(site)) is None:
         raise CommandError("-sync-certificate needs a system service that was set up with -tls-cert-file", 1)
     pem = files.read()
-    if not site.certificate_copy.exists() or site.certificate_copy.read_bytes() != pem:
+    if not exists(site.certificate_copy) or site.certificate_copy.read_bytes() != pem:
         configuration.write_secret(site, site.certificate_copy, pem.decode())
 
 
@@ -80,7 +81,7 @@ def install_units(site: Site) -> None:
 
 
 def remove_units() -> None:
-    if _UNIT.with_suffix(".timer").exists():
+    if exists(_UNIT.with_suffix(".timer")):
         run_tool("systemctl", "disable", "--quiet", "--now", *_TRIGGERS)
     for suffix in (".timer", ".path", ".service"):
         _UNIT.with_suffix(suffix).unlink(missing_ok=True)

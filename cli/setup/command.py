@@ -9,6 +9,7 @@ from urllib.parse import urlsplit
 
 from ... import __version__
 from ...framework.host.files import write_private
+from ...framework.host.paths import exists, is_file
 from .. import terminal
 from ..client import APIError, ClientError
 from ..command import Command
@@ -146,13 +147,13 @@ def _setup(run: Invocation, site: Site) -> int:
         os.umask(0o022)  # the service and other users read most files; those with keys have modes of their own
     plan.check_preconditions(site)
     snapshot = Path(run.flags.get_string("restore")) if run.flags.get_string("restore") else None
-    complete = configuration.is_generated(site) and not site.password_file.exists()
-    data_lost = complete and not (site.data.exists() and any(site.data.iterdir()))
+    complete = configuration.is_generated(site) and not exists(site.password_file)
+    data_lost = complete and not (exists(site.data) and any(site.data.iterdir()))
     if data_lost and not snapshot:
         raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
                            "-restore=FILE", 1)  # fmt: skip
     replaces_data = complete and snapshot is not None and not data_lost
-    if snapshot and not snapshot.is_file():
+    if snapshot and not is_file(snapshot):
         raise CommandError(f"-restore: file not found: {snapshot}", 1)
     endpoint, change = _choose_endpoint(run, site, complete=complete)
     site = site._replace(port=endpoint.port)
@@ -175,10 +176,10 @@ def _setup(run: Invocation, site: Site) -> int:
               flush=True)  # fmt: skip
     if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
-    if not site.unseal_key.exists() and (snapshot or site.config_file.exists()):
+    if not exists(site.unseal_key) and (snapshot or exists(site.config_file)):
         _ask_unseal_key(run, site)
     changed = installation.install() if site.system else False
-    if site.system and not site.config_file.exists():
+    if site.system and not exists(site.config_file):
         certificate_sync.set_source(site, endpoint.certificate)
     configuration.write_missing_files(site, endpoint)
     if snapshot:
@@ -273,7 +274,7 @@ def _start(run: Invocation, site: Site, snapshot: Path | None, change: AddressCh
             installation.remove_old_copies()
         if not change:
             local_server.fetch_address()
-        if site.password_file.exists():
+        if exists(site.password_file):
             _first_login(run, site, local_server, runner, snapshot)
         if change:
             with recovery.root_access(site, local_server, runner):
@@ -293,7 +294,7 @@ def _start(run: Invocation, site: Site, snapshot: Path | None, change: AddressCh
 def _save_ca_certificate(site: Site, local_server: LocalServer, runner: Service, host: str) -> list[str]:
     """Save the CA's certificate, and wait until the server's own is valid for ``host``, or return why it cannot be."""
     certificate = local_server.fetch_ca_certificate()
-    if certificate is None and site.ca_file.exists():  # clients need the file to reach a damaged server
+    if certificate is None and exists(site.ca_file):  # clients need the file to reach a damaged server
         return []
     write_private(site.ca_file, certificate or b"", 0o644)
     if not local_server.has_own_certificate:

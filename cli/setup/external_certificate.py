@@ -14,6 +14,7 @@ from pathlib import Path
 from stat import S_ISLNK
 from typing import NamedTuple
 
+from ...framework.host.paths import is_file
 from ..errors import CommandError
 from .site import Site
 
@@ -109,7 +110,7 @@ def read_source(site: Site) -> CertificateFiles | None:
 def _read_file(path: str) -> bytes:
     try:
         # The path may come from a snapshot, and a unit file cannot name a relative path or one with a line break.
-        if not (path.isprintable() and Path(path).is_absolute() and Path(path).is_file()):
+        if not (path.isprintable() and Path(path).is_absolute() and is_file(Path(path))):
             raise CommandError(f"File not found: {path!r}", 1)
         if os.geteuid() == 0:
             return _read_as_root(Path(path))

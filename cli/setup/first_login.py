@@ -9,6 +9,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
+from ...framework.host.paths import is_file
 from ..client import APIError, Client, ClientError, Settings
 from ..errors import CommandError
 from ..transport import TLS, Headers, Response, TransportError, parse_address
@@ -55,7 +56,7 @@ class LocalServer:
         self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
         self._directory = listener.tls_acme_ca_directory
         name = ""
-        if not self.has_own_certificate and Path(listener.tls_cert_file).is_file():  # public CAs omit 127.0.0.1
+        if not self.has_own_certificate and is_file(Path(listener.tls_cert_file)):  # public CAs omit 127.0.0.1
             name = next(iter(certified_names(Path(listener.tls_cert_file).read_bytes())), "").replace("*", "caveau")
         # The file includes the chain, so another process needs a certificate from the same CA to pose as the server.
         self._client: Client = PinnedClient(

@@ -20,6 +20,7 @@ from pathlib import Path
 
 from ... import __version__
 from ...framework.host.install_command import record_origin
+from ...framework.host.paths import exists, is_directory, is_file
 from ..errors import CommandError
 
 LINK_PATH = Path("/usr/local/bin/caveau")
@@ -47,7 +48,7 @@ def install() -> bool:
 
     Raises CommandError if another binary is in the way, and OSError if a file operation fails.
     """
-    if LINK_PATH.exists() and not LINK_PATH.is_symlink() and executable_path() != LINK_PATH:
+    if exists(LINK_PATH) and not LINK_PATH.is_symlink() and executable_path() != LINK_PATH:
         raise CommandError(
             f"{LINK_PATH} already exists and does not belong to this installation: move or remove it first"
         )
@@ -120,7 +121,7 @@ def _copy_installation() -> Path:
     """
     files = dict(_files_to_copy())
     destination = _copy_directory(files)
-    if not destination.exists():
+    if not exists(destination):
         staging = destination.with_name(f"{destination.name}.new")
         shutil.rmtree(staging, ignore_errors=True)
         venv.create(staging, symlinks=True)
@@ -130,7 +131,7 @@ def _copy_installation() -> Path:
             shutil.copy2(source, library / name)
             compiled = Path("__pycache__", f"{source.stem}.{sys.implementation.cache_tag}.pyc")
             # compiling all takes minutes on a Raspberry Pi
-            if source.suffix == ".py" and (source.parent / compiled).exists():
+            if source.suffix == ".py" and exists(source.parent / compiled):
                 (library / name.parent / compiled.parent).mkdir(exist_ok=True)
                 shutil.copy2(source.parent / compiled, library / name.parent / compiled)
         _update_version(library)
@@ -138,7 +139,7 @@ def _copy_installation() -> Path:
         subprocess.run([sys.executable, "-m", "compileall", "-q", "-j0", library], check=False)  # noqa: S603  # ours
         for entry in staging.rglob("*"):
             if not entry.is_symlink():
-                entry.chmod(0o755 if entry.is_dir() else 0o644)
+                entry.chmod(0o755 if is_directory(entry) else 0o644)
                 os.chown(entry, 0, 0)
         launcher = staging / "bin" / "caveau"
         launcher.write_text(_LAUNCHER_SCRIPT.format(python=destination / "bin" / "python"))
@@ -161,17 +162,17 @@ def _files_to_copy() -> Iterator[tuple[Path, Path]]:
         for name in distribution.files or ():
             is_package_file = distribution.name == "caveau" and ".dist-info" not in name.parts[0]
             source = Path(str(distribution.locate_file(name)))
-            if not is_package_file and ".." not in name.parts and source.is_file():
+            if not is_package_file and ".." not in name.parts and is_file(source):
                 yield Path(name), source
 
 
 def _package_files(directory: Path) -> Iterator[Path]:
     """Yield the files of the ``caveau`` package, skipping the top-level files and directories of a checkout."""
     for entry in directory.iterdir():
-        if entry.is_dir() and ((entry / "__init__.py").exists() or directory != _PACKAGE or entry.name == "systemd"):
+        if is_directory(entry) and (exists(entry / "__init__.py") or directory != _PACKAGE or entry.name == "systemd"):
             if entry.name != "__pycache__":
                 yield from _package_files(entry)
-        elif entry.is_file() and (directory != _PACKAGE or entry.suffix == ".py" or entry.name == "py.typed"):
+        elif is_file(entry) and (directory != _PACKAGE or entry.suffix == ".py" or entry.name == "py.typed"):
             yield entry
 
 

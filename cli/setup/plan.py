@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 
 from ... import __version__
+from ...framework.host.paths import exists
 from ..client import ClientError
 from ..errors import CommandError
 from . import configuration, installation
@@ -22,13 +23,13 @@ def check_preconditions(site: Site) -> None:
         installation.check()
     if configuration.is_generated(site):
         return
-    if site.config_file.exists():
+    if exists(site.config_file):
         raise CommandError(
             f"{site.config_file} belongs to a server that was set up manually: continue to manage it "
             "manually, or move the file elsewhere",
             1,
         )
-    if site.data.exists() and any(site.data.iterdir()):
+    if exists(site.data) and any(site.data.iterdir()):
         raise CommandError(
             f"{site.data} contains server data, but its configuration {site.config_file} is missing: "
             "restore the configuration and its key, or move the data elsewhere",

@@ -16,6 +16,7 @@ import time
 from pathlib import Path
 from typing import Protocol
 
+from ...framework.host.paths import exists, is_directory
 from ..errors import CommandError
 from .installation import LINK_PATH
 from .site import SERVICE_USER, Site, is_port_in_use
@@ -103,7 +104,7 @@ class SystemdService:
         else:
             command = " ".join(f'"{_escape_unit_word(word)}"' for word in _server_command(self._site))
             self._unit.write_text(_USER_UNIT.format(command=command))
-            if not self._linger_file.exists():  # without lingering, a user service runs only during a login session
+            if not exists(self._linger_file):  # without lingering, a user service runs only during a login session
                 with contextlib.suppress(CommandError):  # not every system allows this without root
                     run_tool("loginctl", "enable-linger", self._linger_file.name)
         run_tool(*self._systemctl, "daemon-reload")
@@ -132,18 +133,18 @@ class SystemdService:
 
     def status_message(self) -> str:
         """Return a message that says whether the server starts at boot and, if it does not, how to enable that."""
-        if self._site.system or self._linger_file.exists():
+        if self._site.system or exists(self._linger_file):
             return "The server is running, and starts automatically at boot."
         command = f"sudo loginctl enable-linger {self._linger_file.name}"
         return f"The server runs only while you are logged in. To start it at boot, run: {command}"
 
     def remove(self) -> None:
         """Stop and disable the service, delete its unit and drop-in files, and reload systemd."""
-        if self._unit.exists():
+        if exists(self._unit):
             run_tool(*self._systemctl, "disable", "--quiet", "--now", "caveau")
         for file in (self._unit, self._time_sync_drop_in, self._timeout_drop_in):
             file.unlink(missing_ok=True)
-            if file != self._unit and file.parent.is_dir() and not any(file.parent.iterdir()):
+            if file != self._unit and is_directory(file.parent) and not any(file.parent.iterdir()):
                 file.parent.rmdir()
         run_tool(*self._systemctl, "daemon-reload")
 
@@ -219,7 +220,7 @@ def select_service(site: Site) -> Service:
     if site.system:
         return SystemdService(site)
     runtime = Path("/run/user", str(os.geteuid()))
-    if os.geteuid() and (runtime / "systemd").is_dir():
+    if os.geteuid() and is_directory(runtime / "systemd"):
         os.environ["XDG_RUNTIME_DIR"] = str(runtime)  # for systemctl; su and sudo unset it or keep another user's
         return SystemdService(site)
     return ChildProcessService(site)

@@ -9,6 +9,7 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from ...framework.host.paths import exists, is_directory
 from ..errors import CommandError
 from ..flags import Flags
 
@@ -46,7 +47,7 @@ class Site(NamedTuple):
         if not 1024 <= port < 65535:
             raise CommandError("-port must be from 1024 to 65534", 1)
         names = list(dict.fromkeys([*names, *machine_names()]))
-        if os.geteuid() == 0 and Path("/run/systemd/system").is_dir():
+        if os.geteuid() == 0 and is_directory(Path("/run/systemd/system")):
             return cls(Path("/etc/caveau"), Path("/var/lib/caveau"), True, tuple(names), port)
         config = os.environ.get("XDG_CONFIG_HOME") or "~/.config"
         state = os.environ.get("XDG_DATA_HOME") or "~/.local/share"
@@ -149,7 +150,7 @@ def machine_names() -> list[str]:
     if not _is_name(host) or host == "localhost":
         host = ""
     names = [host] if "." in host else []
-    if host and not names and Path("/run/avahi-daemon/pid").exists():  # Avahi publishes this name with mDNS
+    if host and not names and exists(Path("/run/avahi-daemon/pid")):  # Avahi publishes this name with mDNS
         names.append(f"{host}.local")
     return [*names, *_default_route_addresses(), *([host] if host and host not in names else [])]
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from ...framework.errors import CaveauError
+from ...framework.host.paths import exists
 from ..errors import CommandError
 from .endpoint import Endpoint
 from .external_certificate import certified_names
@@ -46,7 +47,7 @@ def inspect(site: Site, snapshot: Path, *, allow_incomplete: bool) -> SavedAddre
     try:
         incomplete, address = asyncio.run(read())
     except CaveauError as error:
-        if not site.data.exists():
+        if not exists(site.data):
             site.unseal_key.unlink()  # the next setup asks for it again
         raise CommandError(f"{snapshot} cannot be decrypted with this unseal key: {error}", 1) from None
     if incomplete and not allow_incomplete:

@@ -6,6 +6,7 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
+from ...framework.host.paths import exists
 from ..errors import CommandError
 from ..invocation import Invocation
 from . import certificate_sync, configuration, installation, report
@@ -43,7 +44,7 @@ def _delete_data(site: Site) -> None:
 
     The configuration is deleted last, so that an interrupted undo can be run again.
     """
-    shutil.rmtree(site.state, ignore_errors=False) if site.state.exists() else None
+    shutil.rmtree(site.state, ignore_errors=False) if exists(site.state) else None
     if site.system:
         shutil.rmtree(Path("/var/log/caveau"), ignore_errors=True)
         run_tool("userdel", SERVICE_USER)

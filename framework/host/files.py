@@ -11,6 +11,8 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from pathlib import Path
 from threading import get_native_id
 
+from .paths import exists, is_directory
+
 if sys.platform == "darwin":
     import fcntl
 
@@ -51,10 +53,10 @@ def write_private(path: Path, content: bytes, mode: int = 0o600, user: int = -1,
 def unwritable_reason(file: Path, *, creates_directories: bool = False) -> str:
     """Return why this user cannot write ``file``, or an empty string if it is writable."""
     try:
-        if file.is_dir():
+        if is_directory(file):
             return os.strerror(errno.EISDIR)
-        target = file if file.exists() else file.parent
-        while creates_directories and not target.exists():
+        target = file if exists(file) else file.parent
+        while creates_directories and not exists(target):
             target = target.parent
         if target != file and not stat.S_ISDIR(target.stat().st_mode):
             return os.strerror(errno.ENOTDIR)

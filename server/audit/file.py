@@ -13,6 +13,7 @@ from typing import Final, Self
 
 from ...framework.clock import system_time_ns
 from ...framework.errors import InvalidRequest
+from ...framework.host.paths import is_file
 from ..telemetry.logs.logs import rotated_files
 from . import page_cache
 from .device import Device
@@ -170,7 +171,7 @@ class FileDevice:
     def logs(self) -> list[Path]:
         """Return the log and its rotated files, newest first. The list is empty for special files such as /dev/null."""
         path = self._path.resolve()
-        return [path, *reversed(rotated_files(path))] if path.is_file() else []
+        return [path, *reversed(rotated_files(path))] if is_file(path) else []
 
     def close(self) -> None:
         """Stop monitoring the disk and close the log file. Repeated calls do nothing."""

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final, Self
 
 from ...framework.errors import InvalidRequest
+from ...framework.host.paths import exists
 from . import datagrams
 from .options import Options
 
@@ -55,7 +56,7 @@ class SyslogDevice(datagrams.SocketDeviceBase):
         configured address, use the first default socket that exists.
         """
         self.close()
-        address = self._address or next((path for path in _DEFAULT_SOCKETS if Path(path).exists()), _DEFAULT_SOCKETS[0])
+        address = self._address or next((path for path in _DEFAULT_SOCKETS if exists(Path(path))), _DEFAULT_SOCKETS[0])
         self.connect(
             [(socket.AF_UNIX, kind, address) for kind in (socket.SOCK_DGRAM, socket.SOCK_STREAM)], _TIMEOUT_SECONDS
         )

@@ -14,6 +14,7 @@ import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.host.files import decode_file_text
+from ...framework.host.paths import exists
 from ...storage.raft.interface import Server
 from ...storage.raft.repair import force
 from ..config import split_address
@@ -31,7 +32,7 @@ def apply_peers_file(directory: Path, node: str) -> None:
     ``node`` is the ID of the node that owns the directory. Raises StoreError, and changes nothing, if the file is
     invalid.
     """
-    file = next((path for path in (directory / "raft" / "peers.json", directory / "peers.json") if path.exists()), None)
+    file = next((path for path in (directory / "raft" / "peers.json", directory / "peers.json") if exists(path)), None)
     if file is None:
         return
     try:

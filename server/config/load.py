@@ -11,6 +11,7 @@ from types import MappingProxyType
 from typing import Any, TypeVar
 
 from ...framework.host.files import decode_file_text
+from ...framework.host.paths import is_directory, is_file
 from ...framework.wire import parse_bool
 from . import acme
 from .blocks import ConfigError
@@ -62,7 +63,7 @@ def _find_files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Pat
     seen: set[Path] = set()
     for path in map(Path, paths):
         files = [path]
-        if path.is_dir():
+        if is_directory(path):
             if check_permissions:
                 _check_permissions(path)
             files = sorted(filter(_is_configuration, path.iterdir()))
@@ -77,7 +78,7 @@ def _find_files(paths: tuple[str, ...], check_permissions: bool) -> Iterable[Pat
 def _is_configuration(file: Path) -> bool:
     """Return whether ``file`` is an ``.hcl`` or ``.json`` file, and not a hidden or editor file."""
     is_editor_file = file.name.startswith((".", "#"))
-    return file.suffix.lower() in (".hcl", ".json") and file.is_file() and not is_editor_file
+    return file.suffix.lower() in (".hcl", ".json") and is_file(file) and not is_editor_file
 
 
 def _read_file(file: Path, check_permissions: bool) -> str:

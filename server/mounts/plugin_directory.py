@@ -7,6 +7,7 @@ import stat
 from pathlib import Path
 
 from ...framework.errors import InvalidRequest
+from ...framework.host.paths import is_file
 from ...framework.records import dataclass
 from ...plugins import PluginSpec
 from .catalog import CatalogEntry
@@ -52,7 +53,7 @@ class PluginDirectory:
                     f"cannot execute files outside of configured plugin directory {directory}: {command[:128]!r} is "
                     f"{file}"
                 )
-            if not file.is_file():
+            if not is_file(file):
                 raise InvalidRequest(f"{file} is not a file")
             self._check_permissions(file)
         except (OSError, RuntimeError, ValueError) as error:  # RuntimeError: symlink loop

@@ -17,6 +17,7 @@ import orjson
 
 from ...framework.errors import CaveauError
 from ...framework.host.files import write_private
+from ...framework.host.paths import exists, is_file
 from ...framework.records import dataclass
 from ..config import ConfigError, ListenerConfig, ServerConfig, StorageConfig
 from ..core import Core
@@ -221,7 +222,7 @@ def clear_unfinished(directory: Path) -> None:
     """Remove the leftovers of a first start that did not save its keys. Call this before storage is opened."""
     unfinished = [f"{_INIT_MARKER_FILE}.*.new", f"{_KEYS_FILE}.*.new"]
     marker = directory / _INIT_MARKER_FILE
-    if marker.exists() and not (directory / _KEYS_FILE).exists():
+    if exists(marker) and not exists(directory / _KEYS_FILE):
         unfinished.append(f"{_STORE_FILE}*")
     for pattern in unfinished:
         for file in directory.glob(pattern):
@@ -265,7 +266,7 @@ def write_cluster_json(path: Path, urls: Sequence[str], ca_file: Path | None, ke
 def remove_cluster_json(path: Path, url: str = "") -> None:
     """Remove the ``-dev-cluster-json`` file of a stopped server. With ``url``, do so only if it names that address."""
     with contextlib.suppress(OSError):
-        if path.is_file() and url.encode() in path.read_bytes():  # reading a pipe would block
+        if is_file(path) and url.encode() in path.read_bytes():  # reading a pipe would block
             path.unlink()
 
 
@@ -303,6 +304,6 @@ async def register_plugins(core: Core, token: str) -> None:
 def _plugin_binaries(directory: Path) -> Iterator[tuple[str, str]]:
     """Yield the name and SHA-256 digest of each executable file in a directory, except for hidden files."""
     for file in sorted(directory.iterdir()):
-        if file.is_file() and os.access(file, os.X_OK) and not file.name.startswith("."):
+        if is_file(file) and os.access(file, os.X_OK) and not file.name.startswith("."):
             with file.open("rb") as content:
                 yield file.name, hashlib.file_digest(content, "sha256").hexdigest()

@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from ...framework.host.paths import is_file
 from ..config import ConfigError, ServerConfig, ineffective_directives
 from ..telemetry.logs import logs
 from ..telemetry.logs.log_levels import LEVELS
@@ -77,7 +78,7 @@ def pid_file(config: ServerConfig) -> Iterator[None]:
     path = Path(config.pid_file)
     try:
         path.write_text(f"{os.getpid()}\n")
-        if is_regular_file := path.is_file():  # do not change or remove /dev/null
+        if is_regular_file := is_file(path):  # do not change or remove /dev/null
             path.chmod(config.pid_file_mode)
     except OSError as error:
         raise ConfigError(f"pid_file: {path} cannot be written: {error.strerror}") from None

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ...framework.errors import CaveauError, InvalidRequest, NotSet
+from ...framework.host.paths import exists
 from ...framework.storage import Physical
 from ...storage.seals import Seal
 from ...storage.seals.group import SealGroup, ServerSeal
@@ -34,7 +35,7 @@ def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
         directory = Path(options.get("path", ""))
         if (
             store.type in _VAULT_DATA_FILES
-            and (directory / _VAULT_DATA_FILES[store.type]).exists()
+            and exists(directory / _VAULT_DATA_FILES[store.type])
             and not any(directory.glob("*.sqlite3"))
         ):
             raise InvalidRequest(

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from ...framework.errors import StoredByNewer
 from ...framework.host.files import UNREADABLE_ERRNOS, sync_path
+from ...framework.host.paths import exists
 from ..table import PUT_SQL, is_corruption
 from .log.disk import Disk
 from .log.wal import INCOMPLETE_MARKER, SEGMENT_SUFFIX, mark_incomplete
@@ -71,12 +72,12 @@ def take_back(directory: Path) -> None:
     """Replace the placeholder of a stopped node with the files that were set aside first, for a repair without peers.
     Does nothing if the node has received a snapshot since. The directory must be locked. Raises OSError."""
     returning = directory / _RETURNING
-    if not returning.exists():
-        if (directory / _LEAVING).exists():
+    if not exists(returning):
+        if exists(directory / _LEAVING):
             _move_aside(directory)
         numbers, placeholder = _numbers(directory), state_file.generation_path(directory, 1)
         has_snapshot = any(path != placeholder for path in directory.glob(_DATA_PATTERNS[0]))
-        if not numbers or has_snapshot or not (directory / INCOMPLETE_MARKER).exists():
+        if not numbers or has_snapshot or not exists(directory / INCOMPLETE_MARKER):
             return
         _move_aside(directory)
         (directory / f"{_PREFIX}{min(numbers)}").rename(returning)

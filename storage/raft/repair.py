@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from ...framework.errors import StoreError
+from ...framework.host.paths import is_directory
 from ...framework.records import dataclass
 from .interface import Configuration, Server
 from .log.disk import Directory
@@ -64,7 +65,7 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
 @contextmanager
 def _open_node(path: Path) -> Iterator[tuple[RaftLog, SqliteStateMachine]]:
     """Lock a node's directory, and open its log and state machine for the duration of the block."""
-    if not path.is_dir():
+    if not is_directory(path):
         raise StoreError(f"{path}: Raft data directory not found")
     with closing(Directory(path)) as disk, closing(SqliteStateMachine(path)) as state_machine:
         state_machine.open()

@@ -8,6 +8,7 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
+from ...framework.host.paths import exists
 from ...framework.records import dataclass
 from .. import digest
 from ..raft.state_machine.base import INITIAL_INDEX
@@ -84,7 +85,7 @@ def _check_raft(location: Location) -> list[Finding]:
 
 def _check_database(database: Path, application_id: int) -> list[Finding]:
     """Run SQLite's integrity check."""
-    if not database.exists():
+    if not exists(database):
         return [Finding(database, "it is missing")]
     try:
         with read_only(database) as connection:

@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 from zlib import crc32
 
+from ...framework.host.paths import exists
 from ..schema import SQLITE_APPLICATION_ID
 from ..sqlite_wal import Frame, WalContents, describe_foreign_wal, has_wal, read_only, read_wal, wal_path
 from ..table import is_corruption
@@ -99,8 +100,8 @@ def find_foreign_wal(database: Path, wal: WalContents) -> list[Frame] | None:
 def find_loss(location: Location) -> Loss | None:
     """Return how an ``sqlite`` store has lost acknowledged commits, if it has. Changes no file. Raises OSError."""
     database, recorded = location.path, CommitCounter.recorded(location)
-    if not (database.exists() and database.stat().st_size):
-        state = "empty" if database.exists() else "missing"
+    if not (exists(database) and database.stat().st_size):
+        state = "empty" if exists(database) else "missing"
         had_data = recorded is not None or has_wal(database)
         return Loss(f"{database}: the file had data, and is now {state}", is_damage=False) if had_data else None
     if find_foreign_wal(database, wal := read_wal(database)) is not None:

@@ -12,6 +12,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from ...framework.errors import StoreError
+from ...framework.host.paths import is_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands
@@ -97,7 +98,7 @@ def prepare_single_node(location: Location, node_id: str, *, is_configured_id: b
     This has to happen before the files are opened for writing, which would erase the end of a damaged log, and would
     create an empty state file in place of a missing one. Raises RepairNeeded, and StoreError.
     """
-    if not location.directory.is_dir():
+    if not is_directory(location.directory):
         return
     try:
         with location.locked():

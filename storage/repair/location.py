@@ -12,6 +12,7 @@ from glob import escape
 from pathlib import Path
 
 from ...framework.errors import DamagedFile, StoreError, StoreInUse
+from ...framework.host.paths import exists
 from ...framework.records import dataclass
 from ..table import DATABASE_FILE_NAME, sqlite_store_error
 
@@ -77,7 +78,7 @@ class Location:
         """Return the existing files that contain entries."""
         if self.is_raft:
             return sorted(file for pattern in _RAFT_PATTERNS for file in self.path.glob(pattern))
-        return [file for suffix in ("", "-wal", "-shm") if (file := Path(f"{self.path}{suffix}")).exists()]
+        return [file for suffix in ("", "-wal", "-shm") if exists(file := Path(f"{self.path}{suffix}"))]
 
     def state_files(self) -> list[Path]:
         """Return the files of SQLite."""
@@ -96,7 +97,7 @@ class Location:
     def locked(self) -> Iterator[None]:
         """Hold the lock that a server takes. Raises StoreInUse, and OSError."""
         lock = self.directory if self.is_raft else self.side_file("lock")
-        descriptor = os.open(lock if lock.exists() else self.directory, os.O_RDONLY | os.O_CLOEXEC)
+        descriptor = os.open(lock if exists(lock) else self.directory, os.O_RDONLY | os.O_CLOEXEC)
         try:
             try:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)

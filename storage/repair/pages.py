@@ -13,6 +13,7 @@ from itertools import chain
 from pathlib import Path
 from typing import NamedTuple
 
+from ...framework.host.paths import exists
 from ..bit_flips import flip_bit
 from ..sqlite_wal import PAGE_BYTES, Frame, wal_path
 
@@ -56,11 +57,11 @@ class PageFile:
     def __init__(self, database: Path, frames: Iterable[Frame]) -> None:
         """Raises OSError if a file exists but cannot be opened."""
         self._descriptors = [
-            os.open(file, os.O_RDONLY | os.O_CLOEXEC) if file.exists() else None
+            os.open(file, os.O_RDONLY | os.O_CLOEXEC) if exists(file) else None
             for file in (database, wal_path(database))
         ]
         self._wal_offsets = {frame.page: frame.offset for frame in frames if frame.page}
-        stored_pages = -(-database.stat().st_size // PAGE_BYTES) if database.exists() else 0
+        stored_pages = -(-database.stat().st_size // PAGE_BYTES) if exists(database) else 0
         self.numbers = sorted({*range(1, stored_pages + 1), *self._wal_offsets})
 
     def close(self) -> None:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ...framework.errors import StoreError
+from ...framework.host.paths import exists
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands
@@ -52,7 +53,7 @@ class StatePosition(NamedTuple):
 
 def read_position(database: Path, *, with_wal: bool = True) -> StatePosition | None:
     """Return the position of a state file, or None if it is missing or damaged. Raises other sqlite3.Errors."""
-    if not database.exists():
+    if not exists(database):
         return None
     try:
         with read_only(database, with_wal=with_wal) as state:
@@ -139,7 +140,7 @@ def find_loss(location: Location, position: StatePosition | None, log: SalvagedL
     if has_foreign_wal(database, position, log):
         return describe_foreign_wal(database)
     if position is None:
-        if database.exists():
+        if exists(database):
             return f"{database} is damaged"
         had_data = log.last_written_index > INITIAL_INDEX or log.damage or has_wal(database)
         return f"{database} is missing" if had_data else ""

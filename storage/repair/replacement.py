@@ -24,6 +24,7 @@ import orjson
 
 from ...framework.clock import system_datetime
 from ...framework.host.files import sync_path, write_private
+from ...framework.host.paths import exists
 from .location import Location
 
 _BUILDING, _SAVING, _INSTALLING = "repair-building", "repair-saving", "repair-installing"
@@ -36,7 +37,7 @@ def work_directory(location: Location) -> Iterator[Path]:
     """Provide an empty directory for the new files, which is deleted unless ``replace_files`` is called."""
     directory = location.side_file(_BUILDING)
     shutil.rmtree(directory, ignore_errors=True)
-    if directory.exists():  # another user's repair was killed, and only that user can delete its files
+    if exists(directory):  # another user's repair was killed, and only that user can delete its files
         directory.rename(location.side_file(f"abandoned-{secrets.token_hex(4)}"))
     directory.mkdir(mode=0o700)
     try:
@@ -54,7 +55,7 @@ def replace_files(location: Location, old_files: Iterable[Path], report: str) ->
     saved = new_damaged_directory(location)
     write_private(saved / REPORT_FILE_NAME, f"{report}\n".encode())
     write_private(building / _PLAN, orjson.dumps({"saved": saved.name, "files": [file.name for file in old_files]}))
-    owner = (location.database if location.database.exists() else location.directory).stat()
+    owner = (location.database if exists(location.database) else location.directory).stat()
     for directory in (building, saved):
         if os.geteuid() == 0:  # the server runs as the owner of its data
             _change_owner(directory, owner)
@@ -92,19 +93,19 @@ def new_damaged_directory(location: Location) -> Path:
     """Create a directory in which damaged files are kept."""
     name = system_datetime().strftime("damaged-%Y%m%dT%H%M%SZ")
     names = (location.side_file(f"{name}-{number}" if number else name) for number in count())
-    directory = next(path for path in names if not path.exists())
+    directory = next(path for path in names if not exists(path))
     directory.mkdir(mode=0o700)
     return directory
 
 
 def is_interrupted(location: Location) -> bool:
-    return location.side_file(_SAVING).exists() or location.side_file(_INSTALLING).exists()
+    return exists(location.side_file(_SAVING)) or exists(location.side_file(_INSTALLING))
 
 
 def finish_replacement(location: Location) -> None:
     """Complete a replacement, if one was started. The caller holds the lock. Raises OSError."""
     directory, saving, installing = location.directory, location.side_file(_SAVING), location.side_file(_INSTALLING)
-    if saving.exists():
+    if exists(saving):
         sync_path(directory)
         plan = orjson.loads((saving / _PLAN).read_bytes())
         saved = directory / Path(plan["saved"]).name
@@ -112,12 +113,12 @@ def finish_replacement(location: Location) -> None:
             raise OSError(errno.EINVAL, "the repair plan is invalid", str(saving / _PLAN))
         with _open_directory(saved) as descriptor:
             for name in (Path(name).name for name in plan["files"]):
-                if (directory / name).exists():
+                if exists(directory / name):
                     os.rename(directory / name, name, dst_dir_fd=descriptor)
         sync_path(saved)
         sync_path(directory)
         saving.rename(installing)
-    if installing.exists():
+    if exists(installing):
         sync_path(directory)
         with _open_directory(installing) as descriptor:
             for name in os.listdir(descriptor):

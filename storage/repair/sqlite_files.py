@@ -14,6 +14,7 @@ import sqlite3
 from contextlib import suppress
 
 from ...framework.host.files import sync_path
+from ...framework.host.paths import exists, is_directory
 from ..sqlite_wal import has_wal, read_only, wal_path
 from .alarm import ALARM_FILE_NAME, Alarm
 from .commit_counter import find_loss
@@ -32,7 +33,7 @@ def prepare_sqlite(location: Location) -> None:
         return
     if loss.is_damage:
         raise RepairNeeded(location, loss.description)
-    is_new = not (location.path.exists() and location.path.stat().st_size)
+    is_new = not (exists(location.path) and location.path.stat().st_size)
     alarm = Alarm.after(None if is_new else Alarm.load(location), cause=loss.description)
     try:
         alarm.save(location.side_file(ALARM_FILE_NAME))
@@ -64,7 +65,7 @@ def _keep_orphaned_files(location: Location) -> None:
 
 def files_to_salvage(location: Location) -> Location:
     """Return ``location``, or the remains of its missing database if the new database is still empty."""
-    if not location.is_raft and (orphaned := _orphaned_location(location)).directory.is_dir():
+    if not location.is_raft and is_directory((orphaned := _orphaned_location(location)).directory):
         with suppress(sqlite3.Error, UnicodeDecodeError), read_only(location.path) as connection:
             if connection.execute("SELECT 1 FROM kv LIMIT 1").fetchone() is None:
                 return orphaned

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from ...framework.formats.hcl import parse
 from ...framework.host.files import decode_file_text
+from ...framework.host.paths import exists, is_directory
 
 _PROC_DIR = Path("/proc")  # only Linux has it
 _STORAGE_BLOCKS = ("storage", "backend")
@@ -38,7 +39,7 @@ def _storage_paths(process: Path, arguments: list[str]) -> Iterator[str]:
         name, equals, value = argument.partition("=")
         if argument.startswith("-") and name.lstrip("-") == _CONFIG_FLAG:
             config_path = _resolve_for_process(process, value if equals else following)
-            for file in sorted(config_path.iterdir()) if config_path.is_dir() else [config_path]:
+            for file in sorted(config_path.iterdir()) if is_directory(config_path) else [config_path]:
                 if file.suffix in (".hcl", ".json") or file == config_path:
                     yield from _storage_paths_in_file(file)
 
@@ -58,7 +59,7 @@ def _storage_paths_in_file(file: Path) -> Iterator[str]:
 def _is_same_directory(process: Path, path: str, directory: Path) -> bool:
     """Return whether ``path``, as the process sees it, is ``directory``."""
     resolved = _resolve_for_process(process, path)
-    return resolved.exists() and resolved.samefile(directory)
+    return exists(resolved) and resolved.samefile(directory)
 
 
 def _resolve_for_process(process: Path, path: str) -> Path:

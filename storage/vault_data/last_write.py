@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgpack
 
+from ...framework.host.paths import exists, is_directory
 from .bbolt import Bolt
 from .proto import ConfigurationValue
 
@@ -21,11 +22,11 @@ def last_write(path: Path) -> float:
     The time is in seconds since the epoch, or 0 if it is unknown.
     """
     try:
-        if not path.is_dir():
+        if not is_directory(path):
             with tarfile.open(path, "r|gz") as archive:
                 first = archive.next()
                 return first.mtime if first else 0.0
-        if (path / "raft" / "raft.db").exists():
+        if exists(path / "raft" / "raft.db"):
             return _last_log_time(path / "raft" / "raft.db") or (path / "vault.db").stat().st_mtime
         return latest_mtime(path)
     except (OSError, ValueError, tarfile.TarError, msgpack.UnpackException):
@@ -34,7 +35,7 @@ def last_write(path: Path) -> float:
 
 def count_raft_nodes(path: Path) -> int:
     """Return the number of nodes in the cluster that a Raft directory belongs to, or 0 if it is not one."""
-    if not (path / "vault.db").exists():
+    if not exists(path / "vault.db"):
         return 0
     database = Bolt(path / "vault.db")
     try:

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import msgpack
 
+from ...framework.host.paths import exists
 from .bbolt import Bolt
 from .copy import EntryCopy
 from .proto import ChunkInfo, IndexValue, LogData, LogOperation
@@ -50,7 +51,7 @@ def _applied_index(path: Path) -> int:
 
 def _check_log_supported(directory: Path, applied: int) -> None:
     """Raise Unreadable if newer data is in a raft_wal log, or in a received snapshot that was not installed."""
-    if (directory / "wal-meta.db").exists():
+    if exists(directory / "wal-meta.db"):
         raise Unreadable("the log of this server was written with raft_wal, which cannot be read: take a snapshot")
     for received in (directory / "snapshots").glob("*-*-*"):
         if int(received.name.split("-")[1]) > applied:

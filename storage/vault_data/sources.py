@@ -13,6 +13,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import IO
 
+from ...framework.host.paths import exists, is_directory
 from ..entry_stream import decode_entries
 from .bbolt import Bolt
 from .unreadable import Unreadable
@@ -26,11 +27,11 @@ def read_old_entries(path: Path) -> Iterator[tuple[str, bytes]]:
     The Raft log is not included (see ``raft_log``). Raises Unreadable if the data cannot be read.
     """
     try:
-        if not path.is_dir():
+        if not is_directory(path):
             yield from _read_snapshot(path)
-        elif (path / "vault.db").exists():
+        elif exists(path / "vault.db"):
             yield from _read_bolt_database(path / "vault.db")
-        elif (path / "core").is_dir():
+        elif is_directory(path / "core"):
             yield from _read_file_storage(path)
         else:
             raise Unreadable(

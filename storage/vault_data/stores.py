@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
+from ...framework.host.paths import exists, is_directory
 from ...framework.records import dataclass
 from .copy import EntryCopy
 from .in_use import server_using
@@ -49,9 +50,9 @@ class FileSource:
         Raises Unreadable if a running server uses the file storage.
         """
         path = self._data_path
-        if not path.is_dir():
+        if not is_directory(path):
             copy.fill(read_old_entries(path), progress)
-        elif (path / _DATABASE).exists():  # bbolt's lock detects a running server
+        elif exists(path / _DATABASE):  # bbolt's lock detects a running server
             copy.fill(read_old_entries(path), progress)
             replay(copy, path)
         else:

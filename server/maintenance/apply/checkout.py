@@ -8,6 +8,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from ....framework.host.paths import is_directory, is_file
+
 _GIT_OPERATION_FILES: Final = (
     "index.lock", "MERGE_HEAD", "CHERRY_PICK_HEAD", "REVERT_HEAD", "BISECT_LOG", "rebase-merge", "rebase-apply",
 )  # fmt: skip
@@ -45,9 +47,9 @@ def _find_git_dir(directory: Path) -> Path | None:
     for ancestor in (directory, *directory.parents):
         git_path = ancestor / ".git"
         try:
-            if git_path.is_dir():
+            if is_directory(git_path):
                 return git_path
-            if git_path.is_file():  # a linked worktree, as git-sync uses
+            if is_file(git_path):  # a linked worktree, as git-sync uses
                 return ancestor / git_path.read_text().removeprefix("gitdir:").strip()
         except (OSError, UnicodeDecodeError):
             return None

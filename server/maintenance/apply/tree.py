@@ -13,6 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from ....framework.host.paths import is_directory
+
 _MAX_SYMLINKS: Final = 40  # per path, as in Linux
 _DIRECTORY_FLAGS: Final = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 _FILE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW | os.O_CLOEXEC  # do not block on a FIFO
@@ -35,7 +37,7 @@ class Tree:
 
     def __init__(self, path: Path) -> None:
         self._path = path.resolve()
-        self.root = self._path if self._path.is_dir() else self._path.parent
+        self.root = self._path if is_directory(self._path) else self._path.parent
         self.is_directory = self._path == self.root
         self._visited: set[str] = set()  # the real paths of the directories already listed
         self.external_links: list[Path] = []

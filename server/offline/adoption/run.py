@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 
 from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, InvalidRequest
+from ....framework.host.paths import is_directory
 from ....storage.vault_data import OldStore, OpensOldData, Unreadable, open_copy
 from ...config import ServerConfig, StorageConfig
 from ...core import Core
@@ -99,7 +100,7 @@ def _chown_new_files(directory: Path, existing_files: Collection[Path]) -> None:
 
     Often only root can read the old server's data, but the new server runs as another user.
     """
-    if os.geteuid() == 0 and directory.is_dir():
+    if os.geteuid() == 0 and is_directory(directory):
         owner = directory.stat()
         for path in directory.rglob("*"):
             if path not in existing_files:

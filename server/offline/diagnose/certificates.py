@@ -9,6 +9,7 @@ from pathlib import Path
 from cryptography import x509
 
 from ....framework.clock import system_datetime
+from ....framework.host.paths import exists
 from ...config import ConfigError, ListenerConfig
 from ...http.tls import server_context
 from .report import ERROR, WARNING, Check
@@ -18,7 +19,7 @@ _EXPIRY_WARNING_PERIOD = timedelta(days=30)
 
 def check(result: Check, listener: ListenerConfig, now: datetime | None = None) -> None:
     """Check a listener's certificate chain, names and key file permissions, and record the findings in ``result``."""
-    if listener.tls_acme_domains and not Path(listener.tls_cert_file).exists():
+    if listener.tls_acme_domains and not exists(Path(listener.tls_cert_file)):
         result.message = "The server obtains its certificate through ACME when it runs."
         return
     try:

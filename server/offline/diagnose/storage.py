@@ -14,6 +14,7 @@ from statistics import median
 
 from ....framework.errors import CaveauError, InvalidRequest, StoreInUse
 from ....framework.host.files import sync
+from ....framework.host.paths import exists, is_directory
 from ....framework.storage import Physical
 from ....storage.sqlite import SqliteStore
 from ....storage.table import Table
@@ -85,16 +86,16 @@ def _check_directory(result: Check, path: Path, file: Path | None, seal_config: 
     use the files that this leaves behind.
     """
     directory = file.parent if file else path
-    if not directory.is_dir():
+    if not is_directory(directory):
         advice = "The server creates the directory if it has permission to do so."
         result.add("Check Storage Directory", WARNING, f"{directory} does not exist yet.", advice)
         return False
     owner = directory.stat().st_uid
-    if path.exists():  # a file's parent directory may be shared with other applications
+    if exists(path):  # a file's parent directory may be shared with other applications
         mode, owner = path.stat().st_mode, path.stat().st_uid
         if mode & (stat.S_IRWXG | stat.S_IRWXO):
             message = f"too many permissions: perms are {stat.filemode(mode)}"
-            advice = f"Run: chmod {700 if path.is_dir() else 600} {path}"
+            advice = f"Run: chmod {700 if is_directory(path) else 600} {path}"
             result.add("Check Storage Directory", WARNING, message, advice)
         else:
             result.add("Check Storage Directory", message=f"perms are {stat.filemode(mode)}")
@@ -108,7 +109,7 @@ def _check_directory(result: Check, path: Path, file: Path | None, seal_config: 
         message = f"{path} belongs to user {owner}, so the store was not opened."
         result.add("Check Storage Access", WARNING, message, _WRONG_USER_ADVICE)
         return False
-    has_data = any(directory.glob("state-*.sqlite3")) or any(directory.glob("*.wal")) or (file and file.exists())
+    has_data = any(directory.glob("state-*.sqlite3")) or any(directory.glob("*.wal")) or (file and exists(file))
     if has_data and not _check_integrity(result, file or directory, seal_config):
         return False
     if state := max(directory.glob("state-*.sqlite3"), default=None):
@@ -118,7 +119,7 @@ def _check_directory(result: Check, path: Path, file: Path | None, seal_config: 
         )
         _check_raft_state(result, state)
         return False
-    if file is None or not file.exists():
+    if file is None or not exists(file):
         result.add("Check Storage Access", message="The store does not exist yet. The server will create it.")
         return False
     return True

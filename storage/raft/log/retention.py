@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ....framework.host.files import sync_path, write_private
+from ....framework.host.paths import exists
 
 RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"
 MAX_RETAINED_BYTES = 256 << 20
@@ -52,10 +53,10 @@ class Retention:
     def take(self, name: str) -> bool:
         """Retain a compacted segment if it is needed, and return whether the log is rid of it."""
         segment = self._directory / name
-        if segment.exists() and (self.awaits_snapshot or (self.base and int(segment.stem, 16) >= self.base.segment)):
+        if exists(segment) and (self.awaits_snapshot or (self.base and int(segment.stem, 16) >= self.base.segment)):
             segment.rename(segment.with_suffix(RETAINED_SUFFIX))
             self.enforce_limit()
-        return not segment.exists()
+        return not exists(segment)
 
     def enforce_limit(self) -> None:
         """Give up the copy if it takes too much space. A part of the log would be of no use."""

@@ -23,6 +23,7 @@ from typing import BinaryIO
 
 from ....framework.errors import DamagedFile, StorageDamaged, StoreError
 from ....framework.host.files import sync_data, sync_path
+from ....framework.host.paths import exists
 from ... import digest
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database, remove_gradually
@@ -87,7 +88,7 @@ class SqliteStateMachine:
         """Open the newest state file or create an empty one, and delete leftover files. Raises StoreError."""
         try:
             state_paths = sorted(self._path.glob("state-*.sqlite3"))
-            self.has_crashed = any(wal_path(path).exists() for path in state_paths)
+            self.has_crashed = any(exists(wal_path(path)) for path in state_paths)
             for leftover in self._path.glob("*.part*"):
                 leftover.unlink()
             if not state_paths:

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from ....framework.errors import StoreError
 from ....framework.host.files import sync_path
+from ....framework.host.paths import exists
 from ...schema import convert
 from ...table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA
 from ..interface import Configuration
@@ -40,7 +41,7 @@ class StagedSnapshot:
 
     def open(self, required_index: int) -> None:
         """Open the existing file. Raises StoreError if it is missing, or ends before ``required_index``."""
-        if not self.path.exists():
+        if not exists(self.path):
             raise StoreError(f"{self.path} is missing, but a snapshot restore was in progress")
         connection = self._connection = sqlite3.connect(self.path, isolation_level=None, check_same_thread=False)
         for pragma in ("synchronous = FULL", "fullfsync = ON", f"wal_autocheckpoint = {_WAL_AUTOCHECKPOINT_PAGES}"):

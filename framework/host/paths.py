@@ -1,0 +1,34 @@
+"""Tests for paths that do not mistake a file that cannot be examined for a missing one.
+
+Since Python 3.14, the methods of ``Path`` return False after any error, such as a bad block or a denied permission.
+These functions raise OSError instead, on every version.
+"""
+
+from __future__ import annotations
+
+import errno
+import stat
+from pathlib import Path
+
+
+def exists(path: Path) -> bool:
+    return _mode(path) is not None
+
+
+def is_directory(path: Path) -> bool:
+    return stat.S_ISDIR(_mode(path) or 0)
+
+
+def is_file(path: Path) -> bool:
+    return stat.S_ISREG(_mode(path) or 0)
+
+
+def _mode(path: Path) -> int | None:
+    try:
+        return path.stat().st_mode
+    except ValueError:  # no file can have this name
+        return None
+    except OSError as error:
+        if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
+            return None
+        raise

@@ -1,0 +1,27 @@
+"""A path that cannot be examined does not count as missing."""
+
+import pytest
+from caveau.framework.host.paths import exists, is_directory, is_file
+
+TESTS = exists, is_directory, is_file
+
+
+@pytest.mark.parametrize(
+    ("name", "passed"),
+    [
+        (".", [exists, is_directory]),
+        ("file", [exists, is_file]),
+        ("/dev/null", [exists]),
+        *((name, []) for name in ("none", "file/below", "loop", "a\0b")),
+    ],
+)
+def test_kinds_of_paths(tmp_path, name, passed):
+    (tmp_path / "file").touch()
+    (tmp_path / "loop").symlink_to("loop")
+    assert [test for test in TESTS if test(tmp_path / name)] == passed
+
+
+@pytest.mark.parametrize("test", TESTS)
+def test_other_errors_are_raised(tmp_path, test):
+    with pytest.raises(OSError, match="too long"):  # an error that even root gets
+        test(tmp_path / ("a" * 300))
