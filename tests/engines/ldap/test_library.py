@@ -137,7 +137,7 @@ async def test_a_directory_that_refuses_new_passwords(library, monkeypatch):
         real(self, username, dn, new)
 
     monkeypatch.setattr(Directory, "set_password", refuse)
-    refused = {"three"}
+    refused = {"three", "four"}  # The scheduler may try the second account before the set is removed again.
     with pytest.raises(CaveauError, match="insufficientAccessRights"):
         await library("update", "library/new", service_account_names=["three", "four"])
     with pytest.raises(NotFound):
