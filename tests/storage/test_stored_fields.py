@@ -13,6 +13,7 @@ from types import ModuleType
 from typing import Any
 
 import caveau
+import pytest
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
 from caveau.framework.stored_record import LATER
@@ -107,6 +108,7 @@ def new_fields(record: Any, released: Path) -> set[str]:
 
 
 def test_new_fields_of_records_are_later_fields(tmp_path: Path) -> None:
+    pytest.importorskip("cassandra", reason="imports every module, and so needs the extra cassandra")
     """Otherwise cluster nodes that still run the released version would fail on each new record.
 
     Declare the field with ``later_field``. See ``framework/stored_record.py``.
