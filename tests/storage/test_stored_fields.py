@@ -8,12 +8,12 @@ import importlib
 import inspect
 from collections.abc import Iterator
 from functools import cache
+from importlib.util import find_spec
 from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 import caveau
-import pytest
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
 from caveau.framework.stored_record import LATER
@@ -50,6 +50,8 @@ def record_modules() -> Iterator[tuple[ModuleType, ast.Module]]:
     for folder in FOLDERS:
         for file in (ROOT / folder).rglob("*.py"):
             name = ".".join(file.relative_to(ROOT).with_suffix("").parts)
+            if name == "engines.database.servers.cassandra" and not find_spec("cassandra"):
+                continue  # The lock file has no driver for Python 3.15.
             module = importlib.import_module(f"caveau.{name.removesuffix('.__init__')}")
             if "from_stored(" in (source := file.read_text()):
                 yield module, ast.parse(source)
@@ -108,7 +110,6 @@ def new_fields(record: Any, released: Path) -> set[str]:
 
 
 def test_new_fields_of_records_are_later_fields(tmp_path: Path) -> None:
-    pytest.importorskip("cassandra", reason="imports every module, and so needs the extra cassandra")
     """Otherwise cluster nodes that still run the released version would fail on each new record.
 
     Declare the field with ``later_field``. See ``framework/stored_record.py``.
