@@ -15,6 +15,7 @@ from urllib.parse import parse_qs
 
 from ..cli.client import APIError, Client, ClientError
 from ..framework.host.files import decode_file_text
+from ..framework.host.paths import exists
 from ..framework.records import dataclass
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
@@ -351,7 +352,7 @@ def _write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> 
         raise TemplateError('writeToFile: the option must be "append", "newline" or "append,newline"')
     try:
         text = content + ("\n" if "newline" in flags else "")
-        if "append" in flags and Path(path).exists():
+        if "append" in flags and exists(Path(path)):
             text = Path(path).read_bytes().decode(errors="surrogateescape") + text
         config = FileTemplateConfig(
             origin="writeToFile", destination=path, user=user, group=group, perms=MODE.parse(perms)

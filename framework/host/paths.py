@@ -7,7 +7,9 @@ These functions raise OSError instead, on every version.
 from __future__ import annotations
 
 import errno
+import os
 import stat
+from fnmatch import fnmatchcase
 from pathlib import Path
 
 
@@ -21,6 +23,18 @@ def is_directory(path: Path) -> bool:
 
 def is_file(path: Path) -> bool:
     return stat.S_ISREG(_mode(path) or 0)
+
+
+def glob(directory: Path, pattern: str) -> list[Path]:
+    """Return the entries whose names match. A directory that is missing or may not be listed has none.
+
+    Raises OSError after any other error, such as a bad block, which ``Path.glob`` hides in newer versions of Python.
+    """
+    try:
+        names = os.listdir(directory) if is_directory(directory) else []
+    except PermissionError:
+        return []
+    return [directory / name for name in names if fnmatchcase(name, pattern)]
 
 
 def _mode(path: Path) -> int | None:

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Self
 
 from ...framework.errors import StoreError
+from ...framework.host.paths import exists
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server
 from ...storage.raft.state_machine.sqlite import SqliteStateMachine
@@ -54,7 +55,7 @@ class ClusterStore(RaftStore):
         super().__init__(
             Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=_CRITICAL_KEYS)
         )
-        self.driver.heal_with(partial(self.heal_state, approve=Path.exists))
+        self.driver.heal_with(partial(self.heal_state, approve=exists))
 
     @classmethod
     def from_config(cls, options: Mapping[str, str]) -> Self:

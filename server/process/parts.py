@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ...framework.errors import CaveauError, InvalidRequest, NotSet
-from ...framework.host.paths import exists
+from ...framework.host.paths import exists, glob
 from ...framework.storage import Physical
 from ...storage.seals import Seal
 from ...storage.seals.group import SealGroup, ServerSeal
@@ -36,7 +36,7 @@ def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
         if (
             store.type in _VAULT_DATA_FILES
             and exists(directory / _VAULT_DATA_FILES[store.type])
-            and not any(directory.glob("*.sqlite3"))
+            and not any(glob(directory, "*.sqlite3"))
         ):
             raise InvalidRequest(
                 f"{directory} contains Vault or OpenBao data: configure a different path, and migrate "

@@ -11,6 +11,7 @@ from mmap import mmap
 from pathlib import Path
 
 from ...framework.host.files import UNREADABLE_ERRNOS
+from ...framework.host.paths import exists
 from ..raft.log.salvage import SegmentData
 from ..raft.log.witness import WITNESS_FILE_NAME
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY
@@ -32,7 +33,7 @@ def copy_readable(location: Location, directory: Path) -> Location:
     side_files = (location.side_file(name) for name in ("lock", ALARM_FILE_NAME, UNSEAL_COPY, WITNESS_FILE_NAME))
     for file in location.log_files():  # in a copy, an unreadable block could look like the end of the log
         (directory / file.name).symlink_to(file.absolute())
-    for file in (*location.state_files(), *filter(Path.exists, side_files)):
+    for file in (*location.state_files(), *filter(exists, side_files)):
         if not file.name.endswith("-shm"):  # SQLite rebuilds it from the WAL
             with (directory / file.name).open("wb") as copy:
                 copy.writelines(bytes(BLOCK_BYTES) if piece is None else piece for _, piece in _read(file))

@@ -19,6 +19,7 @@ from typing import Self
 import msgpack
 
 from ....framework.host.files import sync_path, write_private
+from ....framework.host.paths import glob
 from ....framework.records import dataclass
 from ...digest import undoing_damage
 from ...schema import FORMAT
@@ -68,7 +69,7 @@ class UnsealCopy:
         No outdated copy remains, even if the write fails. Key shares from before a rekey would open such a copy, and a
         node that started over from it would reject the current shares.
         """
-        for leftover in path.parent.glob(f"{escape(path.name)}.*.new"):  # from a write that a crash has interrupted
+        for leftover in glob(path.parent, f"{escape(path.name)}.*.new"):  # from a write that a crash has interrupted
             leftover.unlink()
         if not (self.rows or self.has_peers):
             path.unlink(missing_ok=True)

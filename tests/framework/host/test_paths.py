@@ -1,7 +1,7 @@
 """A path that cannot be examined does not count as missing."""
 
 import pytest
-from caveau.framework.host.paths import exists, is_directory, is_file
+from caveau.framework.host.paths import exists, glob, is_directory, is_file
 
 TESTS = exists, is_directory, is_file
 
@@ -25,3 +25,15 @@ def test_kinds_of_paths(tmp_path, name, passed):
 def test_other_errors_are_raised(tmp_path, test):
     with pytest.raises(OSError, match="too long"):  # an error that even root gets
         test(tmp_path / ("a" * 300))
+
+
+def test_glob_matches_names(tmp_path):
+    for name in ("1.wal", "1.wal.old"):
+        (tmp_path / name).touch()
+    assert glob(tmp_path, "*.wal") == [tmp_path / "1.wal"]
+    assert glob(tmp_path / "missing", "*") == glob(tmp_path / "1.wal", "*") == []
+
+
+def test_glob_does_not_mistake_an_error_for_an_empty_directory(tmp_path):
+    with pytest.raises(OSError, match="too long"):
+        glob(tmp_path / ("x" * 300), "*")
