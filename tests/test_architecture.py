@@ -174,4 +174,5 @@ def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(node
         if where.startswith(("storage/", "server/", "cli/setup/"))
         and getattr(call.func, "attr", "") in ("exists", "is_dir", "is_file")
         and not call.args
+        and not call.keywords  # in Python 3.11 only the methods of os.DirEntry take any, and they raise errors
     ]
