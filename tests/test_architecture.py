@@ -176,3 +176,9 @@ def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(node
         and not call.args
         and not call.keywords  # in Python 3.11 only the methods of os.DirEntry take any, and they raise errors
     ]
+    assert not [
+        f"{file}:{node.lineno}"
+        for file, node in nodes
+        if file.startswith("storage/") and file != "storage/vault_data/in_use.py"  # which lists /proc
+        if isinstance(node, ast.Attribute) and node.attr in ("glob", "rglob")
+    ]
