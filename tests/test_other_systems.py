@@ -93,6 +93,7 @@ def simulation_code(platform: str) -> str:
 for module, lacking in {lacks}.items():
     for name in lacking:
         vars(importlib.import_module(module)).pop(name, None)
+os.process_cpu_count = os.cpu_count  # as Python 3.13 defines it without sched_getaffinity
 sys.platform = "{platform}"
 """
 
