@@ -164,6 +164,7 @@ async def test_a_rejected_certificate_is_logged_once(
     await other.transport.close()
 
 
+@pytest.mark.simulated
 async def test_a_node_whose_certificate_is_rejected_backs_off(ca: CertificateAuthority, node: Node) -> None:
     def reject(certificate: object) -> str:
         raise ValueError("expired")
