@@ -6,9 +6,9 @@ import ast
 import dataclasses
 import importlib
 import inspect
+import sys
 from collections.abc import Iterator
 from functools import cache
-from importlib.util import find_spec
 from pathlib import Path
 from types import ModuleType
 from typing import Any
@@ -16,6 +16,7 @@ from typing import Any
 import caveau
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
+from caveau.framework.host.optional_packages import MissingExtra
 from caveau.framework.stored_record import LATER
 from caveau.server.access.requests.control_group import Approval, Factor
 from caveau.server.access.requests.quotas import KINDS as QUOTAS
@@ -50,9 +51,12 @@ def record_modules() -> Iterator[tuple[ModuleType, ast.Module]]:
     for folder in FOLDERS:
         for file in (ROOT / folder).rglob("*.py"):
             name = ".".join(file.relative_to(ROOT).with_suffix("").parts)
-            if name == "engines.database.servers.cassandra" and not find_spec("cassandra"):
-                continue  # The lock file has no driver for Python 3.15.
-            module = importlib.import_module(f"caveau.{name.removesuffix('.__init__')}")
+            try:
+                module = importlib.import_module(f"caveau.{name.removesuffix('.__init__')}")
+            except (ModuleNotFoundError, MissingExtra):
+                if sys.version_info < (3, 15):
+                    raise
+                continue  # The lock file has no libraries for CEL and Cassandra.
             if "from_stored(" in (source := file.read_text()):
                 yield module, ast.parse(source)
 
