@@ -173,8 +173,8 @@ async def test_a_node_whose_certificate_is_rejected_backs_off(ca: CertificateAut
     stranger = await start(ca, "b")
     began = asyncio.get_running_loop().time()
     stranger.transport.set_peers([Server("a", node.address)])
-    await eventually(lambda: stranger.receiver.changes.count(True) == 3)
-    assert asyncio.get_running_loop().time() - began >= 0.29
+    await eventually(lambda: stranger.receiver.changes.count(True) == 4)
+    assert asyncio.get_running_loop().time() - began >= 0.6 * (0.1 + 0.2 + 0.4)  # jitter removes up to 40%
     await stranger.transport.close()
 
 
