@@ -11,6 +11,8 @@ import uuid
 from collections.abc import Mapping
 from typing import Any, Final
 
+from ..framework.accounts import IssuedInternal
+
 NEW_UID_PREFIX: Final = "r"  # The uid of a migrated or older AppRole has only hexadecimal digits.
 _TIME_SEPARATOR: Final = "~"
 _MICROSECONDS_PER_SECOND: Final = 1_000_000
@@ -20,8 +22,9 @@ def new_uid(now: float) -> str:
     return NEW_UID_PREFIX + uuid.uuid4().hex + _time_suffix(now)
 
 
-def token_uid(internal: Mapping[str, Any], issue_time: float) -> str:
+def token_uid(internal: Mapping[str, Any]) -> str:
     """Return the uid that a token has recorded, or else one that consists only of the token's creation time."""
+    issue_time = internal.issue_time if isinstance(internal, IssuedInternal) else 0
     return str(internal.get("uid", _time_suffix(issue_time)))
 
 

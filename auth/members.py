@@ -73,7 +73,7 @@ class Users(Engine):
         """Return the function that converts a name to the one under which it is stored."""
         return str.lower
 
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
         return (internal.get("username", ""),)
 
     @list_("users")

@@ -105,7 +105,7 @@ class StoredRoles(Generic[R], Engine):
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         return (await self.role_for_token(req.storage, auth)).settings.renewed(auth, whatever_policies=True)
 
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
         return (internal.get("role", ""),)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:

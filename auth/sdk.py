@@ -43,6 +43,7 @@ from ..framework import (
     scan,
     update,
 )
+from ..framework.accounts import IssuedInternal
 from ..framework.errors import InvalidCredentials
 from ..framework.token_params import TokenParams, TokenSettings
 from .account_uids import is_same_account, new_uid, token_uid
@@ -50,9 +51,9 @@ from .roles import RoleName, StoredRole, StoredRoles
 
 __all__ = [
     "AS_SENT", "LOWER_NAME", "Auth", "CaveauError", "Context", "Engine", "Field", "Intent", "InvalidCredentials",
-    "InvalidRequest", "Lease", "Memo", "MultipleErrors", "NoParams", "NotFound", "PageParams", "Params",
-    "PermissionDenied", "ReadView", "RepairRules", "Request", "Response", "RoleName", "Settings", "StoredRole",
-    "StoredRoles", "System", "TokenParams", "TokenSettings", "Unavailable", "View", "dataclass", "delete", "existing",
-    "head", "is_same_account", "later_field", "list_", "list_response", "name_wire", "new_uid", "patch", "read",
-    "recover", "renew", "revoke", "route", "scan", "token_uid", "update",
+    "InvalidRequest", "IssuedInternal", "Lease", "Memo", "MultipleErrors", "NoParams", "NotFound", "PageParams",
+    "Params", "PermissionDenied", "ReadView", "RepairRules", "Request", "Response", "RoleName", "Settings",
+    "StoredRole", "StoredRoles", "System", "TokenParams", "TokenSettings", "Unavailable", "View", "dataclass", "delete",
+    "existing", "head", "is_same_account", "later_field", "list_", "list_response", "name_wire", "new_uid", "patch",
+    "read", "recover", "renew", "revoke", "route", "scan", "token_uid", "update",
 ]  # fmt: skip

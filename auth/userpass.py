@@ -21,6 +21,7 @@ from .sdk import (
     Field,
     InvalidCredentials,
     InvalidRequest,
+    IssuedInternal,
     Memo,
     MultipleErrors,
     NotFound,
@@ -226,12 +227,13 @@ class Userpass(Engine):
         deleted or the user's policies have changed.
         """
         user = await self._get_user(req.storage, auth.internal["username"])
-        if user is None or not await self.has_account(req.storage, self.login_account(auth.internal, auth.issue_time)):
+        account = self.login_account(IssuedInternal(auth.internal, auth.issue_time))
+        if user is None or not await self.has_account(req.storage, account):
             raise InvalidRequest("the user of this token has been deleted; it cannot be renewed")
         return user.settings.renewed(auth)
 
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
-        return internal.get("username", ""), token_uid(internal, issue_time)
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+        return internal.get("username", ""), token_uid(internal)
 
     async def has_user(self, storage: ReadView, username: str) -> bool:
         """Return whether a user exists."""

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Auth, Context, Field, NoParams, Params, Request, Response, View, update
+from ...framework.accounts import IssuedInternal
 from ...framework.errors import InvalidCredentials, InvalidRequest
 from ...framework.formats.cidr import address_in
 from ...framework.messages import tidying
@@ -104,12 +105,13 @@ class AppRole(RoleSettings, SecretIds):
         Raises InvalidRequest if the role was deleted.
         """
         role = await self.get_role(req.storage, auth.internal.get("role_name", ""))
-        if role is None or not await self.has_account(req.storage, self.login_account(auth.internal, auth.issue_time)):
+        account = self.login_account(IssuedInternal(auth.internal, auth.issue_time))
+        if role is None or not await self.has_account(req.storage, account):
             raise InvalidRequest("the role of this token has been deleted, so the token cannot be renewed")
         return role.settings.renewed(auth, whatever_policies=True)
 
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
-        return internal.get("role_name", ""), token_uid(internal, issue_time)
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+        return internal.get("role_name", ""), token_uid(internal)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         role = await self.get_role(storage, account[0])

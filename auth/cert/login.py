@@ -73,7 +73,7 @@ class CertLogins(Crls):
                 return name
         return ""
 
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
         return (internal.get("name", ""),)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:

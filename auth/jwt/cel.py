@@ -143,7 +143,7 @@ class CelLogins(CelEngine, OidcLogins):
         ttl, max_ttl = (auth.internal.get(name, 0) for name in ("ttl", "max_ttl"))  # Older tokens lack these fields.
         return replace(auth, ttl=ttl, max_ttl=max_ttl)
 
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
         return ("cel", internal["cel_role"]) if "cel_role" in internal else super().login_account(internal)
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:

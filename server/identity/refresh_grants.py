@@ -43,7 +43,7 @@ class RefreshGrant(StoredRecord):
     rotation_key: str = field(repr=False)  # derives each refresh token from its predecessor
     token_hash: str = ""
     previous_token_hash: str = ""
-    account: tuple[str, ...] = later_field((), ignorable=True)  # see ``oidc.refresh.StoresAccounts``
+    account: tuple[str, ...] = later_field((), ignorable=True)  # see ``StoresAccounts``
 
 
 class RefreshGrants:

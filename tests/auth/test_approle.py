@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 from caveau.auth.approle.roles import Role
+from caveau.framework.accounts import IssuedInternal
 from caveau.framework.errors import (
     InvalidCredentials,
     InvalidRequest,
@@ -459,7 +460,7 @@ async def test_paths_of_a_deleted_role_return_404(server, op, path, body):
 async def test_a_token_without_a_uid_belongs_to_the_role_if_it_is_younger(server):
     mount = server.tenant.router.get("auth/approle/")
     storage, now = PrefixView(server.tenant.store, mount.prefix), server.clock.time()
-    accounts = [mount.engine.login_account({"role_name": "app"}, time) for time in (now - 60, now + 1)]
+    accounts = [mount.engine.login_account(IssuedInternal({"role_name": "app"}, time)) for time in (now - 60, now + 1)]
     assert [await mount.engine.has_account(storage, account) for account in accounts] == [False, True]
 
 

@@ -9,6 +9,7 @@ from functools import partial
 from typing import Any
 
 from ....framework import Auth, Params, Request, Response
+from ....framework.accounts import AssignsPolicies
 from ....framework.clock import Clock
 from ....framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors
 from ....framework.messages import NOTHING
@@ -84,8 +85,8 @@ class Logins:
             login_role=role,
             extensions={BROWSER: browser} if browser else NOTHING,
         )
-        if kind == "batch" and (login_account := getattr(mount.engine, "login_account", None)):
-            entry = entry._replace(extensions={**entry.extensions, ACCOUNT: login_account(auth.internal)})
+        if kind == "batch" and isinstance(mount.engine, AssignsPolicies):
+            entry = entry._replace(extensions={**entry.extensions, ACCOUNT: mount.engine.login_account(auth.internal)})
         if kind == "batch" and profile is not None:
             entry = entry._replace(extensions={**entry.extensions, MOUNT: mount.entry.accessor})
         entry, text = await self._tokens.create(root_view(req), entry)

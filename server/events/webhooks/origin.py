@@ -6,10 +6,9 @@ records the login that assigned those policies, and the generations of the entit
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Protocol, runtime_checkable
 
+from ....framework.accounts import AssignsPolicies, IssuedInternal
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import PermissionDenied
 from ....framework.storage import ReadView
@@ -21,22 +20,6 @@ from ...access.tokens.entry import ACCOUNT, CREATOR, TokenEntry
 from ...identity.records import Profile
 from ...namespaces.tenant import Tenant
 from .webhook import Webhook
-
-
-@runtime_checkable
-class AssignsPolicies(Protocol):
-    """An auth method that can tell, without a login, which policies it assigns to a user or role."""
-
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
-        """Identify the user or role of a token by these fields of its ``Auth``. The result contains no secret."""
-
-    async def account_policies(
-        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
-    ) -> Sequence[str] | None:
-        """Return the account's current policies, or None if it was deleted.
-
-        A policy that depends on an external system is included only if it is among those ``issued`` earlier.
-        """
 
 
 async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhook) -> Webhook:
@@ -74,7 +57,7 @@ async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[str, ...]:
     profile = await home.identity.profile(root_view(req), token.entity_id) if token.entity_id else None
     account = token.extensions.get(ACCOUNT, ())
     if token.internal and isinstance(engine, AssignsPolicies):
-        account = engine.login_account(token.internal, token.creation_time)
+        account = engine.login_account(IssuedInternal(token.internal, token.creation_time))
     return accessor, token.entity_id, _alias_name(profile, accessor), *account
 
 

@@ -13,6 +13,7 @@ import re
 from dataclasses import replace
 from typing import Final, NamedTuple
 
+from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.clock import is_from_future
 from ....framework.formats.base64text import encode_urlsafe
 from ...access.requests.request import CoreRequest
@@ -22,7 +23,6 @@ from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from .base import OAuthError, OidcEngine
 from .records import Client, Code
-from .session import StoresAccounts
 
 _PREFIX: Final = "hvo_refresh_"
 _RANDOM_LENGTH: Final = 32
@@ -65,9 +65,8 @@ class RefreshTokens(OidcEngine):
         engine, username = match[0].engine, username_on(match[0], identity)
         if username is not None and username != session.meta.get("username", "").lower():
             return None  # After a rename or a merge, the entity's alias names another user than the one who logged in.
-        account = (
-            engine.login_account(session.internal, session.creation_time) if isinstance(engine, StoresAccounts) else ()
-        )
+        internal = IssuedInternal(session.internal, session.creation_time)
+        account = engine.login_account(internal) if isinstance(engine, StoresAccounts) else ()
         token = RefreshToken(identity.id, random_id(_RANDOM_LENGTH), random_id(_RANDOM_LENGTH))
         grant = RefreshGrant(
             provider=code.provider,

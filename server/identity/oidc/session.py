@@ -6,15 +6,15 @@ import hashlib
 import hmac
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, Protocol, runtime_checkable
+from typing import Final
 
 import orjson
 
+from ....framework.accounts import StoresAccounts
 from ....framework.clock import Clock
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import PermissionDenied
 from ....framework.messages import NOTHING
-from ....framework.storage import ReadView
 from ....storage.prefix import PrefixView
 from ...access.policy import ACL
 from ...access.requests.privileged import root_view
@@ -29,17 +29,6 @@ TOKEN_PATH_PREFIX = "oidc/provider/"  # not under an auth mount, so clients cann
 _CHALLENGE_TTL_SECONDS: Final = 600
 _MAX_TIMESTAMP_DIGITS: Final = 20
 _MICROSECONDS_PER_SECOND: Final = 1_000_000
-
-
-@runtime_checkable
-class StoresAccounts(Protocol):
-    """An auth method that stores the users or roles with which clients log in."""
-
-    def login_account(self, internal: Mapping[str, Any], issue_time: float = 0) -> tuple[str, ...]:
-        """Identify the user or role of a token by these fields of its ``Auth``. The result contains no secret."""
-
-    async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
-        """Return whether the user or role that ``login_account`` has identified still exists."""
 
 
 @dataclass

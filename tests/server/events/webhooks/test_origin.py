@@ -280,3 +280,13 @@ async def test_a_token_without_a_uid_creates_a_webhook_that_stops_with_its_user(
     await server.call("delete", USER)
     await server.call("update", USER, {"password": "another password", "token_policies": "hooks,a,b"})
     assert await received(server, receiver) == ""
+
+
+async def test_a_plugin_overrides_login_account_as_in_release_0_3(server, receiver, ann, monkeypatch):
+    method = type(server.tenant.router.get("auth/userpass/").engine)
+    inherited = method.login_account
+    monkeypatch.setattr(method, "login_account", lambda self, internal: inherited(self, internal))
+    token = await log_in(server, "ann")
+    await server.call("update", "auth/token/renew-self", {}, token)
+    await create(server, receiver, token)
+    assert await received(server, receiver) == "ab"

@@ -509,3 +509,10 @@ async def test_a_session_that_an_earlier_release_issued_to_a_new_user_gets_a_ref
     entry = (await tenant.tokens.lookup(tenant.store, session))._replace(internal={"username": "ann"})
     await tenant.store.change({tenant.tokens.storage_key(entry.key): entry.dump()})
     assert "id_token" in await ann.refresh(await ann.tokens(token=session))
+
+
+async def test_a_plugin_overrides_login_account_as_in_release_0_3(ann, monkeypatch):
+    method = type(ann.server.tenant.router.get("auth/userpass/").engine)
+    inherited = method.login_account
+    monkeypatch.setattr(method, "login_account", lambda self, internal: inherited(self, internal))
+    assert "id_token" in await ann.refresh(await ann.tokens())
