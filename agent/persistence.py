@@ -69,7 +69,7 @@ class FilePersistence(Persistence):
         self._encryption_token = self._read_account_token()
         self._changed, self._stopping = Event(), False
         self._values: dict[str, str] = {}  # as JSON
-        if self._path.exists() and self._restore() and not config.keep_after_import:
+        if self._restore() and not config.keep_after_import:
             self._path.unlink()
             self._is_writing = False
             return
@@ -90,11 +90,13 @@ class FilePersistence(Persistence):
         raise ConfigError(f"persist: no service account token found in {file}")
 
     def _restore(self) -> bool:
-        """Read the file. Returns False if it is unusable."""
+        """Read the file. Returns False if it is missing or unusable."""
         from cryptography.exceptions import InvalidTag
 
         try:
             self._values = json.loads(_decrypt(self._path.read_bytes(), self._encryption_token))
+        except (FileNotFoundError, NotADirectoryError):
+            return False
         except (OSError, ValueError, InvalidTag) as error:
             reason = "it was written with another service account token" if isinstance(error, InvalidTag) else error
             if self._config.exit_on_err:

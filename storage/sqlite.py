@@ -26,7 +26,7 @@ import orjson
 
 from ..framework.errors import InvalidRequest, StoreError, StoreInUse
 from ..framework.host.files import sync_path
-from ..framework.host.paths import exists, glob
+from ..framework.host.paths import exists, list_directory
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
 from . import digest
@@ -337,7 +337,7 @@ class SqliteStore:
         if (
             self._path.name == DATABASE_FILE_NAME
             and not exists(self._path)
-            and any(glob(self._path.parent, "state-*.sqlite3"))
+            and any(list_directory(self._path.parent, "state-*.sqlite3"))
         ):
             raise StoreError(
                 f'{self._path.parent} contains data of storage "raft", which the new storage "sqlite" '

@@ -171,7 +171,7 @@ def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(node
     assert not [
         where
         for where, call in calls(nodes)
-        if where.startswith(("storage/", "server/", "cli/setup/"))
+        if where.startswith(("storage/", "server/", "cli/setup/", "cli/commands/export.py", "agent/persistence.py"))
         and getattr(call.func, "attr", "") in ("exists", "is_dir", "is_file")
         and not call.args
         and not call.keywords  # in Python 3.11 only the methods of os.DirEntry take any, and they raise errors

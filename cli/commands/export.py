@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 
 def export(run: Invocation) -> int:
     """Export the server's configuration, and optionally its KV secrets, to a new or empty directory."""
+    from ...framework.host.paths import exists, is_directory
     from ...server.maintenance.apply import sops
     from ...server.maintenance.apply.api import ApiError
     from ...server.maintenance.apply.entry import ConfigFilesError
@@ -25,7 +26,7 @@ def export(run: Invocation) -> int:
     from ...server.maintenance.apply.references import escape_references
 
     directory = Path(run.args[0])
-    if directory.exists() and not (directory.is_dir() and not any(directory.iterdir())):
+    if exists(directory) and not (is_directory(directory) and not any(directory.iterdir())):
         raise CommandError(
             f"{directory} already exists and is not an empty directory: export to a new directory, and compare the two",
             1,

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgpack
 
-from ...framework.host.paths import exists, glob
+from ...framework.host.paths import exists, list_directory
 from .bbolt import Bolt
 from .copy import EntryCopy
 from .proto import ChunkInfo, IndexValue, LogData, LogOperation
@@ -53,7 +53,7 @@ def _check_log_supported(directory: Path, applied: int) -> None:
     """Raise Unreadable if newer data is in a raft_wal log, or in a received snapshot that was not installed."""
     if exists(directory / "wal-meta.db"):
         raise Unreadable("the log of this server was written with raft_wal, which cannot be read: take a snapshot")
-    for received in glob(directory / "snapshots", "*-*-*"):
+    for received in list_directory(directory / "snapshots", "*-*-*"):
         if int(received.name.split("-")[1]) > applied:
             raise Unreadable(
                 f"{received} was received from another node and is not installed yet: use the data "

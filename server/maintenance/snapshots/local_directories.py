@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import logging
 import os
+from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
 
+from ....framework.errors import InvalidRequest
 from ....framework.host.files import write_private
+from ....framework.host.paths import list_directory
 from ....storage.repair.commit_counter import CommitCounter
 from ....storage.repair.location import Location
 from ....storage.snapshots.archive import read_meta
@@ -36,12 +39,17 @@ def known_directories(location: Location) -> list[Path]:
     return [*_recorded_directories(location), location.directory.absolute().parent / "snapshots"]
 
 
-def local_snapshots(location: Location, log_index: int | None) -> list[Path]:
+def local_snapshots(
+    location: Location, log_index: int | None, on_skipped: Callable[[str], None] = _log.warning
+) -> list[Path]:
     """Return the scheduled snapshots, newest first. Those of already damaged storage come last.
 
     The clock may have been wrong, so the number of writes in a snapshot counts more than the time in its name. That
     number starts again in a new store. It is therefore ignored if it is from another ``sqlite`` store, or if it exceeds
     ``log_index``, which is the end of the Raft log if that is known.
+
+    ``on_skipped`` receives a message for each directory that may not be listed. Other errors raise InvalidRequest,
+    because a repair would give up entries that a snapshot still has.
     """
     counter = None if location.is_raft else CommitCounter.recorded(location)
 
@@ -56,7 +64,17 @@ def local_snapshots(location: Location, log_index: int | None) -> list[Path]:
         is_complete = not file.name.endswith(".incomplete.snap")
         return is_complete, writes if isinstance(writes, int) else 0, file.name.rpartition("-")[2]
 
-    files = {file for directory in known_directories(location) for file in directory.glob("*.snap")}
+    files: list[Path] = []
+    for directory in dict.fromkeys(known_directories(location)):
+        try:
+            files += list_directory(directory, "*.snap")
+        except PermissionError as error:  # the directory next to the data may belong to another application
+            on_skipped(f"{directory} cannot be listed: {error.strerror}")
+        except OSError as error:
+            raise InvalidRequest(
+                f"the snapshots in {directory} cannot be listed: {error.strerror}. Specify a snapshot, or rename or "
+                "unmount the directory to repair without it"
+            ) from error
     return sorted(files, key=rank, reverse=True)
 
 

@@ -57,13 +57,14 @@ class FallbackSnapshot:
 
     @cached_property
     def _reader(self) -> EntryReader | None:
-        for file in [self._named] if self._named else local_snapshots(self._location, self._salvage.log_index):
+        skip = self._outcome.skipped_snapshots.append
+        for file in [self._named] if self._named else local_snapshots(self._location, self._salvage.log_index, skip):
             try:
                 return self._open(file)
             except CaveauError as error:
                 if self._named or not isinstance(error, InvalidRequest):  # such as a full disk
                     raise InvalidRequest(f"{file}: {error}") from error
-                self._outcome.skipped_snapshots.append(f"{file}: {error}")
+                skip(f"{file}: {error}")
         return None
 
     def _open(self, file: Path) -> EntryReader:

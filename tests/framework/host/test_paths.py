@@ -1,7 +1,7 @@
 """A path that cannot be examined does not count as missing."""
 
 import pytest
-from caveau.framework.host.paths import exists, glob, is_directory, is_file
+from caveau.framework.host.paths import exists, glob, is_directory, is_file, list_directory
 
 TESTS = exists, is_directory, is_file
 
@@ -37,3 +37,13 @@ def test_glob_matches_names(tmp_path):
 def test_glob_does_not_mistake_an_error_for_an_empty_directory(tmp_path):
     with pytest.raises(OSError, match="too long"):
         glob(tmp_path / ("x" * 300), "*")
+
+
+def test_only_glob_ignores_a_directory_that_may_not_be_listed(tmp_path, monkeypatch):
+    def deny(path):  # file modes do not stop root
+        raise PermissionError
+
+    monkeypatch.setattr("os.listdir", deny)
+    assert glob(tmp_path, "*") == []
+    with pytest.raises(PermissionError):
+        list_directory(tmp_path, "*")

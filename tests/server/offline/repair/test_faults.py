@@ -15,7 +15,7 @@ from itertools import count
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import NotFound, StorageDamaged
+from caveau.framework.errors import InvalidRequest, NotFound, StorageDamaged
 from caveau.server.maintenance.snapshots.local_directories import remember_directory
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.disk import Directory
@@ -154,6 +154,31 @@ def test_an_unreadable_snapshot_is_skipped_for_an_older_one(history, files, tmp_
     (skipped,) = history.repair(location).skipped_snapshots
     assert os.strerror(errno.EIO) in skipped
     assert_contract(history, location, old_files, has_alarm=True)
+
+
+def test_an_error_in_listing_snapshots_stops_the_repair(history, files, tmp_path):
+    location = files("sqlite")
+    remember_directory(location, tmp_path / ("x" * 300))  # an error that even root gets
+    zero_page_of(location, history.entries[history.key("/060")])
+    damaged = location.database.read_bytes()
+    with pytest.raises(InvalidRequest, match="cannot be listed"):
+        history.repair(location)
+    assert location.database.read_bytes() == damaged
+
+
+def test_a_snapshot_directory_that_may_not_be_listed_is_reported(history, files, tmp_path, monkeypatch):
+    location, directory, listdir = files("sqlite"), tmp_path / "backups", os.listdir
+
+    def deny(path):  # file modes do not stop root
+        if path == directory:
+            raise PermissionError(errno.EACCES, "Permission denied")
+        return listdir(path)
+
+    directory.mkdir()
+    remember_directory(location, directory)
+    zero_page_of(location, history.entries[history.key("/060")])
+    monkeypatch.setattr(os, "listdir", deny)
+    assert history.repair(location).skipped_snapshots == [f"{directory} cannot be listed: Permission denied"]
 
 
 # A backup that is copied over the data directory
