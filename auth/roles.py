@@ -114,6 +114,10 @@ class StoredRoles(Generic[R], Engine):
     async def account_policies(
         self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
     ) -> Sequence[str] | None:
+        cls = type(self)
+        if cls.login_account is not StoredRoles.login_account and cls.account_policies is StoredRoles.account_policies:
+            # A plugin for 0.3.0 defines its own accounts, which need not start with the name of a role.
+            return tuple(issued) if await self.has_account(storage, account) else None
         role = await self.get_role(storage, account[0])
         return None if role is None else role.settings.token_policies
 

@@ -21,6 +21,8 @@ from ...identity.records import Profile
 from ...namespaces.tenant import Tenant
 from .webhook import Webhook
 
+_ACCOUNT_NAME_KEYS = {"userpass": "username", "approle": "role_name"}
+
 
 async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhook) -> Webhook:
     caller = req.caller
@@ -58,6 +60,9 @@ async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[str, ...]:
     account = token.extensions.get(ACCOUNT, ())
     if token.internal and isinstance(engine, AssignsPolicies):
         account = engine.login_account(IssuedInternal(token.internal, token.creation_time))
+    elif not account and isinstance(engine, AssignsPolicies) and (key := _ACCOUNT_NAME_KEYS.get(match[0].entry.type)):
+        # A batch token from before 0.4.0 names its account only in its metadata.
+        account = engine.login_account(IssuedInternal({key: token.meta.get(key, "").lower()}, token.creation_time))
     return accessor, token.entity_id, _alias_name(profile, accessor), *account
 
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 from caveau.auth import userpass
 from caveau.framework.errors import PermissionDenied
+from caveau.server.access.logins import logins
 from caveau.server.events.webhooks import origin
 from caveau.server.events.webhooks.authorization import Owners
 from caveau.server.events.webhooks.webhook import Webhook
@@ -290,3 +291,36 @@ async def test_a_plugin_overrides_login_account_as_in_release_0_3(server, receiv
     await server.call("update", "auth/token/renew-self", {}, token)
     await create(server, receiver, token)
     assert await received(server, receiver) == "ab"
+
+
+@pytest.mark.parametrize("method", ["userpass", "approle"])
+async def test_the_webhook_of_an_older_batch_token_stops_with_its_account(server, receiver, ann, monkeypatch, method):
+    monkeypatch.setattr(logins, "ACCOUNT", "unused?")  # Release 0.3.0 does not record the account.
+    path, login, credentials = USER, "auth/userpass/login/ANN", {"password": "another password"}
+    if method == "approle":
+        await server.call("update", "sys/auth/approle", {"type": "approle"})
+        path, login, credentials = "auth/approle/role/App", "auth/approle/login", {"role_id": "app"}
+    settings = {"token_policies": "hooks,a,b", "token_type": "batch", **credentials}
+    await server.call("update", path, settings)
+    if method == "approle":
+        response = await server.call("update", path + "/secret-id", {"metadata": '{"uid": "x", "role_name": "x"}'})
+        credentials["secret_id"] = response.data["secret_id"]
+    server.clock.advance(2)
+    await create(server, receiver, (await server.call("update", login, credentials, "")).auth["client_token"])
+    assert await received(server, receiver) == "ab"
+    await server.call("delete", path)
+    await server.call("update", path, settings)
+    assert await received(server, receiver) == ""
+
+
+async def test_the_account_of_a_plugin_is_not_taken_for_a_role_name(server, monkeypatch):
+    await server.call("update", "sys/auth/plugin", {"type": "kubernetes"})
+    role = {"bound_service_account_names": "a", "bound_service_account_namespaces": "a", "token_policies": "admin"}
+    await server.call("update", "auth/plugin/role/r", role)
+    mount = server.tenant.router["auth/plugin/"]
+    method, storage = type(mount.engine), PrefixView(server.tenant.store, mount.prefix)
+    inherited = method.has_account
+    monkeypatch.setattr(method, "login_account", lambda self, internal: (internal["user"], internal["role"]))
+    monkeypatch.setattr(method, "has_account", lambda self, view, account: inherited(self, view, account[1:]))
+    accounts = [("ann", "r"), ("r", "r"), ("r", "deleted")]
+    assert [await mount.engine.account_policies(storage, each, ("a",)) for each in accounts] == [("a",), ("a",), None]
