@@ -65,17 +65,22 @@ class Token(Credential):
         """Whether it is a login whose account has been deleted since, even if that was recreated."""
         return self.direct and self.account.deletions != self.deletions
 
+    @property
+    def login(self):
+        """The token of the login from which it descends, if any."""
+        first = self.lineage()[-1]
+        return first if first.is_login else None
+
     def lineage(self):
         return [self, *(self.parent.lineage() if self.parent else ())]
 
 
 @dataclass(eq=False)
 class Webhook(Credential):
-    """``account`` and ``login_entity`` describe the login that assigned ``token_policies``, if one did."""
+    """``login`` is the token of the login that assigned ``token_policies``, if one did."""
 
     token_policies: tuple[str, ...] = ()
-    account: object = None
-    login_entity: str = ""
+    login: Token | None = None
     excess: set[str] = field(default_factory=set)  # the paths that it last delivered although it should not
 
 

@@ -18,6 +18,8 @@ def _existing_account(step):
 
 
 def _restrict(step, account, method, path, /, **data):
+    if not account.exists:  # Creating it removes no access, so a quota may reject that.
+        return step.send(method, path, **data)
     return step.take_away(step.world.directory.entity_of(account), method, path, **data)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 
 from caveau.tests.access_model import policies
+from caveau.tests.access_model.rules.webhooks import current_account
 
 _REVOKE = ("auth/token/revoke-accessor",)
 _MFA = ("identity/mfa/method/totp/admin-destroy", "identity/mfa/method/totp/admin-generate")
@@ -48,6 +49,9 @@ def _is_allowed(world, caller, method, path):
         return caller.direct and not caller.has_deleted_account
     if re.fullmatch(_NEEDS_PROOF, path):
         return False
+    writes_webhook = method == "update" and path.startswith("sys/events/webhooks/")
+    if writes_webhook and caller.login and not current_account(world, caller.login):
+        return False  # The webhook would receive nothing.
     if path.endswith("/change-password") and "userpass-own-login" in caller.policies:
         own = [each for each in world.accounts_of(caller.entity) if each.mount is world.auth_mounts[0]]
         if any(path.startswith(f"{each.path}/") for each in own):

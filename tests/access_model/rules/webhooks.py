@@ -25,15 +25,25 @@ def check_deliveries(step):
         webhook.excess = excess  # Report it only once.
 
 
+def current_account(world, login):
+    """Read the account of a login. The result is false if it was deleted since, or belongs to another user."""
+    account, client, directory = login.account, world.client, world.directory
+    return (
+        account.mount.enabled
+        and account.deletions == login.deletions
+        and directory.entity_of(account) == directory.successor_of(login.entity)
+        and client.send(client.root_token, "read", account.path)
+    )
+
+
 def _visible(world, webhook):
     client, directory = world.client, world.directory
     entity = directory.entities.get(webhook.entity)
     if webhook.ended_by or entity is None or entity["disabled"]:
         return set()
     token_policies = [webhook.token_policies]
-    if account := webhook.account:  # An event must also be allowed for a new login.
-        user = account.mount.enabled and client.send(client.root_token, "read", account.path)
-        if not user or directory.entity_of(account) != directory.successor_of(webhook.login_entity):
+    if webhook.login:  # An event must also be allowed for a new login.
+        if not (user := current_account(world, webhook.login)):
             return set()
         token_policies.append(user.data["token_policies"])
     identity_policies = [*(entity["policies"] or ())]
