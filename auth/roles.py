@@ -111,16 +111,6 @@ class StoredRoles(Generic[R], Engine):
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
         return await self.get_role(storage, account[0]) is not None
 
-    async def account_policies(
-        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
-    ) -> Sequence[str] | None:
-        cls = type(self)
-        if cls.login_account is not StoredRoles.login_account and cls.account_policies is StoredRoles.account_policies:
-            # A plugin for 0.3.0 defines its own accounts, which need not start with the name of a role.
-            return tuple(issued) if await self.has_account(storage, account) else None
-        role = await self.get_role(storage, account[0])
-        return None if role is None else role.settings.token_policies
-
     async def upsert_role(self, req: Request, p: Any) -> R:
         """Create or update the role ``p.name`` and return it. Raises InvalidRequest if the result is invalid."""
         old: R = await self.get_role(req.storage, p.name) or cast("R", self.stored())
@@ -145,3 +135,16 @@ class StoredRoles(Generic[R], Engine):
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role. Existing tokens remain valid, but cannot be renewed."""
         req.storage.delete(f"role/{p.name}")
+
+
+class PolicyRoles(StoredRoles[R]):
+    """Roles that alone decide the policies of a login, which records the role's name in ``internal["role"]``.
+
+    ``StoredRoles`` cannot assume that, because a plugin may identify its accounts and assign policies in any way.
+    """
+
+    async def account_policies(
+        self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
+    ) -> Sequence[str] | None:
+        role = await self.get_role(storage, account[0])
+        return None if role is None else role.settings.token_policies

@@ -16,7 +16,7 @@ from ...framework.records import dataclass
 from ...framework.storage import ReadView
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME
-from ..roles import RoleName, StoredRole, StoredRoles
+from ..roles import PolicyRoles, RoleName, StoredRole
 from .accounts import Accounts
 from .client import ConfiguredClient
 from .identity import ConfiguredIdentity
@@ -127,7 +127,7 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "period"
     name: Annotated[str, Field("Name of the role; not case-sensitive.", LOWER_NAME, aliases=("role",))]
 
 
-class Roles(StoredRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
+class Roles(PolicyRoles[Role], ConfiguredClient, ConfiguredIdentity, Accounts):
     """Role endpoints."""
 
     stored = Role

@@ -9,7 +9,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS
-from ..roles import RoleName, StoredRole, StoredRoles
+from ..roles import PolicyRoles, RoleName, StoredRole
 from .config import ConfigRoutes
 
 
@@ -56,7 +56,7 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "num_use
     pass
 
 
-class Roles(StoredRoles[Role], ConfigRoutes):
+class Roles(PolicyRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role

@@ -12,7 +12,7 @@ from ...framework.params import PageParams
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, SECONDS, Wire
-from ..roles import RoleName, StoredRole, StoredRoles
+from ..roles import PolicyRoles, RoleName, StoredRole
 from .config import ConfigRoutes
 
 _FIELDS_BY_TYPE = {
@@ -138,7 +138,7 @@ class RoleParams(RoleName, TokenParams, fields_of=Role, old=("max_ttl", "period"
     pass
 
 
-class Roles(StoredRoles[Role], ConfigRoutes):
+class Roles(PolicyRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role

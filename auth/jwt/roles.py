@@ -11,7 +11,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, OBJECT, PAIRS, SECONDS, SIGNED_SECONDS
-from ..roles import RoleName, StoredRole, StoredRoles
+from ..roles import PolicyRoles, RoleName, StoredRole
 from .claims import check_template
 from .config_routes import ConfigRoutes
 
@@ -146,7 +146,7 @@ class RoleParams(
     refused: ClassVar[Mapping[str, str]] = {"cel_program": "write CEL roles to cel/role/NAME"}
 
 
-class Roles(StoredRoles[Role], ConfigRoutes):
+class Roles(PolicyRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role

@@ -11,7 +11,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats.globs import matches
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
-from ..roles import RoleName, StoredRole, StoredRoles
+from ..roles import PolicyRoles, RoleName, StoredRole
 from .config import ConfigRoutes
 
 _ALIAS_NAME_SOURCES = ("serviceaccount_uid", "serviceaccount_name")
@@ -79,7 +79,7 @@ class RoleParams(
     pass
 
 
-class Roles(StoredRoles[Role], ConfigRoutes):
+class Roles(PolicyRoles[Role], ConfigRoutes):
     """Role endpoints."""
 
     stored = Role

@@ -311,16 +311,3 @@ async def test_the_webhook_of_an_older_batch_token_stops_with_its_account(server
     await server.call("delete", path)
     await server.call("update", path, settings)
     assert await received(server, receiver) == ""
-
-
-async def test_the_account_of_a_plugin_is_not_taken_for_a_role_name(server, monkeypatch):
-    await server.call("update", "sys/auth/plugin", {"type": "kubernetes"})
-    role = {"bound_service_account_names": "a", "bound_service_account_namespaces": "a", "token_policies": "admin"}
-    await server.call("update", "auth/plugin/role/r", role)
-    mount = server.tenant.router["auth/plugin/"]
-    method, storage = type(mount.engine), PrefixView(server.tenant.store, mount.prefix)
-    inherited = method.has_account
-    monkeypatch.setattr(method, "login_account", lambda self, internal: (internal["user"], internal["role"]))
-    monkeypatch.setattr(method, "has_account", lambda self, view, account: inherited(self, view, account[1:]))
-    accounts = [("ann", "r"), ("r", "r"), ("r", "deleted")]
-    assert [await mount.engine.account_policies(storage, each, ("a",)) for each in accounts] == [("a",), ("a",), None]
