@@ -6,7 +6,7 @@ import re
 import signal
 from typing import TYPE_CHECKING
 
-from ..cli.client import DEFAULT_TIMEOUT_SECONDS
+from ..cli.client_settings import DEFAULT_TIMEOUT_SECONDS
 from ..framework.formats.hcl import Value
 from ..framework.records import dataclass
 from ..server.config import ListenerConfig, ServerConfig, TelemetryConfig

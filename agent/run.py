@@ -12,7 +12,8 @@ from queue import Empty, SimpleQueue
 from threading import Thread
 from typing import TYPE_CHECKING, Protocol
 
-from ..cli.client import Client, Settings
+from ..cli.client import Client
+from ..cli.client_settings import Settings
 from ..cli.reverse_proxy import proxy_headers
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
 from ..framework.host import memory

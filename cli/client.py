@@ -7,23 +7,17 @@ import re
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from types import MappingProxyType
-from typing import IO, TYPE_CHECKING, Any, NamedTuple, TypeGuard
+from typing import IO, Any, TypeGuard
 from urllib.parse import quote, urlencode, urljoin, urlsplit
 
-from . import durations, environment, token_store, transport, values
+from . import transport, values
+from .client_settings import DEFAULT_TIMEOUT_SECONDS, Settings
 from .envelope import Secret
-from .errors import DryRunOutput, SetupError
+from .errors import DryRunOutput
 from .files import NOT_TEXT_MESSAGE
-from .flags import Flags
 from .proxy import proxy_for
-from .reverse_proxy import HEADER_NAME, LOGIN_HINT, is_login_redirect, proxy_headers
+from .reverse_proxy import HEADER_NAME, LOGIN_HINT, is_login_redirect
 from .transport import Headers, Response, TransportError
-
-if TYPE_CHECKING:
-    from .connections import ConnectionPool
-
-DEFAULT_TIMEOUT_SECONDS = 60.0  # seconds
 
 _KV_UPGRADE_ERROR = b"from non-versioned to versioned data. This backend will be unavailable"
 _KV_UPGRADE_BACKOFF_SECONDS = 0.05, 2.0  # first and longest delay
@@ -53,69 +47,6 @@ class APIError(ClientError):
         lines = (line.strip() for line in str(self).splitlines())
         errors = [line[2:] for line in lines if line.startswith("* ") and not line.endswith(" occurred:")]
         return "; ".join(errors) or str(self)
-
-
-class Settings(NamedTuple):
-    """The settings of a client, which apply to all of its requests."""
-
-    address: transport.Address
-    tls: transport.TLS = transport.TLS()
-    token: str = ""
-    namespace: str = ""
-    headers: Headers = MappingProxyType({})
-    follow_redirects: bool = True
-    timeout: float = DEFAULT_TIMEOUT_SECONDS
-    retries: int = 0
-    dry_run_format: str = ""  # "curl" or "policy": print the request instead of sending it
-    connections: ConnectionPool | None = None  # connection pool for reuse across requests
-
-    @property
-    def proxy_headers(self) -> Headers:
-        """The headers that are meant for a reverse proxy, and not for the server."""
-        return {name: value for name, value in self.headers.items() if not name.startswith("X-Vault-")}
-
-    @classmethod
-    def from_flags(cls, flags: Flags) -> Settings:
-        """Read the settings from the command's flags and the environment. Raises SetupError."""
-        try:
-            address_text = flags.get_string("agent-address") or flags.get_string("address")
-            address = transport.parse_address(address_text or transport.DEFAULT_ADDRESS)
-            token = token_store.current_token()
-            headers = proxy_headers(address, flags.get_pairs("header"))
-        except (TransportError, token_store.TokenStoreError) as e:
-            raise SetupError(f"failed to create client: {e}") from e
-        for name in headers:
-            if name.lower().startswith("x-vault-"):
-                raise SetupError(f"failed to setup Headers[{name}]: names that start with X-Vault- are reserved")
-        flag_headers = {
-            "X-Vault-Wrap-TTL": durations.format_go(flags.get_int("wrap-ttl")) if flags.get_int("wrap-ttl") else "",
-            "X-Vault-MFA": flags.get_strings("mfa"),
-            "X-Vault-Policy-Override": "true" if flags.get_bool("policy-override") else "",
-        }
-        namespace = flags.get_string("namespace").strip("/")
-        return cls(
-            address=address,
-            tls=transport.TLS(
-                flags.get_string("ca-cert"),
-                environment.lookup("CACERT_BYTES"),
-                flags.get_string("ca-path"),
-                flags.get_string("client-cert"),
-                flags.get_string("client-key"),
-                flags.get_string("tls-server-name"),
-                flags.get_bool("tls-skip-verify"),
-            ),
-            token=token,
-            namespace=f"{namespace}/" if namespace else "",
-            headers=headers | {name: value for name, value in flag_headers.items() if value},
-            follow_redirects=not flags.get_bool("disable-redirects"),
-            timeout=_env_seconds("CLIENT_TIMEOUT", DEFAULT_TIMEOUT_SECONDS),
-            retries=_env_int("MAX_RETRIES"),
-            dry_run_format="curl"
-            if flags.get_bool("output-curl-string")
-            else "policy"
-            if flags.get_bool("output-policy")
-            else "",
-        )
 
 
 class Client:
@@ -475,25 +406,6 @@ def _is_vault_error(body: Any) -> bool:
 def _secret_from_error(body: Any) -> Secret | None:
     """Return the body of an error response if it contains data or warnings, and otherwise None."""
     return body if _is_secret(body) and (body.get("data") or body.get("warnings")) else None
-
-
-def _env_seconds(name: str, default: float) -> float:
-    """Return a duration from the environment in seconds, or ``default`` if it is unset. Raises SetupError if
-    invalid.
-    """
-    text = environment.lookup(name)
-    try:
-        return durations.parse(text) / durations.SECOND if text else default
-    except ValueError as e:
-        raise SetupError(f'failed to read environment: could not parse "{environment.variable_name(name)}"') from e
-
-
-def _env_int(name: str) -> int:
-    """Return a non-negative integer from the environment, or 0 if it is unset. Raises SetupError if invalid."""
-    text = environment.lookup(name)
-    if text and not text.isdigit():
-        raise SetupError(f'failed to read environment: could not parse "{environment.variable_name(name)}"')
-    return int(text or "0")
 
 
 def retry_delay(failures: int, retry_after: str = "", bounds: tuple[float, float] = _BACKOFF_SECONDS) -> float:

@@ -34,7 +34,8 @@ class Invocation:
     @property
     def client(self) -> Client:
         """The client, created on first use. Raises SetupError if the settings are invalid."""
-        from .client import Client, Settings  # imported lazily for commands that need no server
+        from .client import Client  # imported lazily for commands that need no server
+        from .client_settings import Settings
 
         if self._client is None:
             self._client = Client(Settings.from_flags(self.flags))

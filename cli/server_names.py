@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Literal
 
-from .client import Client, ClientError, Settings
+from .client import Client, ClientError
+from .client_settings import Settings
 from .commands.kv_mount import KvLocation, lookup_mount
 from .errors import SetupError
 from .flags import Flags

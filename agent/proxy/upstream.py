@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from multidict import CIMultiDict
 
-from ...cli.client import DEFAULT_TIMEOUT_SECONDS
+from ...cli.client_settings import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
 from ...cli.reverse_proxy import is_login_redirect
 from ...cli.transport import TLS, Address, Headers, Proxy, TransportError, parse_address

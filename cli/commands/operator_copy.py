@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 
 def copy(run: Invocation) -> int:
     """Copy from the server in ``-from`` to the current one. Returns exit code 2 if anything was not copied."""
-    from ..client import Client, Settings
+    from ..client import Client
+    from ..client_settings import Settings
     from ..reverse_proxy import address_headers
     from ..transport import TransportError, parse_address
 

@@ -10,7 +10,8 @@ from pathlib import Path
 from typing import Any
 
 from ...framework.host.paths import is_file
-from ..client import APIError, Client, ClientError, Settings
+from ..client import APIError, Client, ClientError
+from ..client_settings import Settings
 from ..errors import CommandError
 from ..transport import TLS, Headers, Response, TransportError, parse_address
 from .external_certificate import certified_names

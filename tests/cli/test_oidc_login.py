@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.client import Client, ClientError, Settings
+from caveau.cli.client import Client, ClientError
+from caveau.cli.client_settings import Settings
 from caveau.cli.oidc_login import log_in
 from caveau.cli.transport import parse_address
 

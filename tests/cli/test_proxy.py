@@ -9,7 +9,8 @@ import threading
 from collections.abc import Iterator
 
 import pytest
-from caveau.cli.client import Client, ClientError, Settings
+from caveau.cli.client import Client, ClientError
+from caveau.cli.client_settings import Settings
 from caveau.cli.proxy import proxy_for
 from caveau.cli.transport import TLS, TransportError, parse_address
 

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.client import APIError, Client, Settings, response_data
+from caveau.cli.client import APIError, Client, response_data
+from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
 from caveau.tests.peers import caveau_server, vault_server
 

@@ -9,7 +9,8 @@ from http.client import HTTPConnection
 from itertools import count
 
 import pytest
-from caveau.cli.client import Client, Settings, response_data
+from caveau.cli.client import Client, response_data
+from caveau.cli.client_settings import Settings
 from caveau.cli.copying.servers import IdMap, ServerPair
 from caveau.cli.transport import parse_address
 from caveau.server.maintenance.apply.api import ApiError

@@ -7,7 +7,8 @@ import shlex
 from pathlib import Path
 
 import pytest
-from caveau.cli.client import Client, Settings
+from caveau.cli.client import Client
+from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat

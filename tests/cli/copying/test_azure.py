@@ -5,7 +5,8 @@ OpenBao has neither, so the source is another namespace of Caveau, and Vault's r
 
 from __future__ import annotations
 
-from caveau.cli.client import Client, Settings, response_data
+from caveau.cli.client import Client, response_data
+from caveau.cli.client_settings import Settings
 from caveau.cli.copying.servers import ServerPair
 from caveau.cli.transport import parse_address
 from caveau.tests.auth.microsoft import CLIENT, TENANT, azure

@@ -6,7 +6,8 @@ import asyncio
 import json
 
 import pytest
-from caveau.cli.client import Client, Settings
+from caveau.cli.client import Client
+from caveau.cli.client_settings import Settings
 from caveau.cli.copying.namespaces import sync_mount
 from caveau.cli.copying.plugins import copy_plugins
 from caveau.cli.copying.servers import RestrictionLost, ServerPair

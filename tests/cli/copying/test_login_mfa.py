@@ -10,7 +10,8 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from caveau.cli.client import Client, Settings, response_data
+from caveau.cli.client import Client, response_data
+from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
 from caveau.framework.totp import Totp
 from caveau.tests.peers import Server, bao_server, caveau_server

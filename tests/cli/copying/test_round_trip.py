@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.cli.client import APIError, Client, Settings, response_data
+from caveau.cli.client import APIError, Client, response_data
+from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
 from caveau.tests.peers import CAVEAU, REFUSING_ADDRESS, bao_server, server_at, vault_server
 from caveau.tests.tools import find

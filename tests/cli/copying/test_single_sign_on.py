@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli.client import Client, Settings, response_data
+from caveau.cli.client import Client, response_data
+from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
 from caveau.tests.peers import bao_server, caveau_server
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
