@@ -9,8 +9,9 @@ from unittest.mock import Mock
 
 import pytest
 from caveau.cli import transport, values
-from caveau.cli.client import APIError, Client, ClientError, SetupError, normalize_path
+from caveau.cli.client import APIError, Client, ClientError, normalize_path
 from caveau.cli.client_settings import Settings
+from caveau.cli.errors import SetupError
 from caveau.cli.flags import Flags, parse
 from caveau.cli.global_flags import HTTP
 from caveau.server.config import ListenerConfig
