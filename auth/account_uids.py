@@ -28,12 +28,17 @@ def token_uid(internal: Mapping[str, Any]) -> str:
     return str(internal.get("uid", _time_suffix(issue_time)))
 
 
-def is_same_account(uid: str, of_token: str) -> bool:
-    """Return whether a token, given as the result of ``token_uid``, belongs to the account with this uid."""
+def is_same_account(uid: str, of_token: str, *, if_unknown: bool = False) -> bool:
+    """Return whether a token, given as the result of ``token_uid``, belongs to the account with this uid.
+
+    ``if_unknown`` is the result for a token without a uid and an account from before 0.4.0, which has no creation time.
+    A renewal passes true only if the account is migrated or from before 0.3.0. A webhook always does, because the batch
+    tokens of 0.3.0 have no uid either.
+    """
     if not of_token.startswith(_TIME_SEPARATOR):
         return of_token == uid
-    creation_time = uid.partition(_TIME_SEPARATOR)[2]  # unknown for an account from before 0.4.0
-    return not creation_time or int(creation_time) < int(of_token.removeprefix(_TIME_SEPARATOR))
+    creation_time = uid.partition(_TIME_SEPARATOR)[2]
+    return int(creation_time) < int(of_token.removeprefix(_TIME_SEPARATOR)) if creation_time else if_unknown
 
 
 def _time_suffix(seconds: float) -> str:

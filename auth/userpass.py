@@ -240,15 +240,20 @@ class Userpass(Engine):
         return await self._get_user(storage, username) is not None
 
     async def has_account(self, storage: ReadView, account: tuple[str, ...]) -> bool:
-        username, uid = account
-        return await self.has_user(storage, username) and is_same_account(await _uid(storage, username), uid)
+        username, of_token = account
+        if not await self.has_user(storage, username):
+            return False
+        uid = await _uid(storage, username)
+        return is_same_account(uid, of_token, if_unknown=not uid)
 
     async def account_policies(
         self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
     ) -> Sequence[str] | None:
         """An ``account`` without a UID stands for any user of that name."""
         user = await self._get_user(storage, account[0])
-        if user is None or (len(account) > 1 and not await self.has_account(storage, account)):
+        if user is None:
+            return None
+        if len(account) > 1 and not is_same_account(await _uid(storage, account[0]), account[1], if_unknown=True):
             return None
         return user.settings.token_policies
 

@@ -121,7 +121,9 @@ class AppRole(RoleSettings, SecretIds):
         self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
     ) -> Sequence[str] | None:
         role = await self.get_role(storage, account[0])
-        return role.settings.token_policies if role is not None and role.has_issued(account[1]) else None
+        if role is None or not role.has_issued(account[1], if_unknown=True):
+            return None
+        return role.settings.token_policies
 
     @update("tidy/secret-id", writes=False, node="active")
     async def tidy(self, req: Request, p: NoParams) -> Response:

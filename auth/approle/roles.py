@@ -66,12 +66,13 @@ class Role(StoredRole):
     ] = False
     hmac_key: str = field(default="", repr=False)
 
-    def has_issued(self, token_uid: str) -> bool:
+    def has_issued(self, token_uid: str, *, if_unknown: bool = False) -> bool:
         """Return whether a token is from this role, and not from a deleted one of the same name.
 
         The uid is empty in a refresh token that 0.3.0 issued for an older token, whose role was migrated or older too.
         """
-        return is_same_account(self.uid, token_uid) if token_uid else not self.uid.startswith(NEW_UID_PREFIX)
+        is_older = not self.uid.startswith(NEW_UID_PREFIX)
+        return is_same_account(self.uid, token_uid, if_unknown=if_unknown or is_older) if token_uid else is_older
 
     def check(self) -> None:
         """Raise InvalidRequest if the settings contradict each other."""
