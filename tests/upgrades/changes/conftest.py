@@ -1,5 +1,6 @@
 from __future__ import annotations
 
+import socket
 from collections.abc import Iterator
 
 import pytest
@@ -22,3 +23,11 @@ def api(release: Release) -> Iterator[Api]:
     """A new dev server of the release under test."""
     with caveau_server(program=release.command) as server:
         yield Api(server)
+
+
+@pytest.fixture
+def settings():
+    """The settings of a webhook whose receiver rejects connections, so that its events stay pending."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield {"url": f"http://127.0.0.1:{reserved.getsockname()[1]}/", "event_types": ["kv-v2/data-write"]}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import socket
 import subprocess
 
 import pytest
@@ -20,14 +19,6 @@ path "secret/data/ann/*" { capabilities = ["list", "subscribe"] subscribe_event_
 
 
 @pytest.fixture
-def settings():
-    """The settings of a webhook whose receiver rejects connections, so that its events stay pending."""
-    with socket.socket() as reserved:
-        reserved.bind(("127.0.0.1", 0))
-        yield {"url": f"http://127.0.0.1:{reserved.getsockname()[1]}/", "event_types": ["kv-v2/data-write"]}
-
-
-@pytest.fixture
 def ann(api, settings):
     """The login of a user who owns a webhook. Root owns another."""
     api.write("sys/policies/acl/watch", {"policy": WATCH})
@@ -37,11 +28,11 @@ def ann(api, settings):
     return auth
 
 
-def receives(api, name="ann/wifi"):
+def receives(api, name="ann/wifi", hook=HOOK):
     """Write a secret, and return whether its event is queued for the user's webhook."""
     api.write(f"secret/data/{name}", {"data": {}})
     until(lambda: api.read(WITNESS)["pending"])  # an event is queued for all webhooks in one step
-    return api.call("GET", HOOK).body.get("data", {}).get("pending", 0) > 0
+    return api.call("GET", hook).body.get("data", {}).get("pending", 0) > 0
 
 
 def run(release, api, home, *arguments, token=""):
