@@ -179,6 +179,7 @@ def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(node
     assert not [
         f"{file}:{node.lineno}"
         for file, node in nodes
-        if file.startswith("storage/") and file != "storage/vault_data/in_use.py"  # which lists /proc
+        if file.startswith(("storage/", "server/"))
+        if file not in ("storage/vault_data/in_use.py", "server/offline/adoption/run.py")  # /proc; only used by root
         if isinstance(node, ast.Attribute) and node.attr in ("glob", "rglob")
     ]

@@ -26,20 +26,9 @@ def is_file(path: Path) -> bool:
 
 
 def list_directory(directory: Path, pattern: str) -> list[Path]:
-    """Like ``glob``, but a directory that may not be listed raises PermissionError."""
+    """Return the entries whose names match. A missing directory has none. Unlike ``Path.glob``, raises OSError."""
     names = os.listdir(directory) if is_directory(directory) else []
     return [directory / name for name in names if fnmatchcase(name, pattern)]
-
-
-def glob(directory: Path, pattern: str) -> list[Path]:
-    """Return the entries whose names match. A directory that is missing or may not be listed has none.
-
-    Raises OSError after any other error, such as a bad block, which ``Path.glob`` hides in newer versions of Python.
-    """
-    try:
-        return list_directory(directory, pattern)
-    except PermissionError:
-        return []
 
 
 def _mode(path: Path) -> int | None:

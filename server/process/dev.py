@@ -17,7 +17,7 @@ import orjson
 
 from ...framework.errors import CaveauError
 from ...framework.host.files import write_private
-from ...framework.host.paths import exists, is_file
+from ...framework.host.paths import exists, is_file, list_directory
 from ...framework.records import dataclass
 from ..config import ConfigError, ListenerConfig, ServerConfig, StorageConfig
 from ..core import Core
@@ -224,10 +224,11 @@ def clear_unfinished(directory: Path) -> None:
     marker = directory / _INIT_MARKER_FILE
     if exists(marker) and not exists(directory / _KEYS_FILE):
         unfinished.append(f"{_STORE_FILE}*")
-    for pattern in unfinished:
-        for file in directory.glob(pattern):
-            file.unlink()
-    marker.unlink(missing_ok=True)
+    with contextlib.suppress(PermissionError):  # opening the storage reports it
+        for pattern in unfinished:
+            for file in list_directory(directory, pattern):
+                file.unlink()
+        marker.unlink(missing_ok=True)
 
 
 def read_keys(directory: Path) -> DevKeys | None:

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from ...framework.errors import CaveauError, InvalidRequest, NotSet
-from ...framework.host.paths import exists, glob
+from ...framework.host.paths import exists, list_directory
 from ...framework.storage import Physical
 from ...storage.seals import Seal
 from ...storage.seals.group import SealGroup, ServerSeal
@@ -33,11 +33,15 @@ def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
         options.setdefault("max_connect_retries", "0")
     with _as_config_error(store.origin):
         directory = Path(options.get("path", ""))
-        if (
-            store.type in _VAULT_DATA_FILES
-            and exists(directory / _VAULT_DATA_FILES[store.type])
-            and not any(glob(directory, "*.sqlite3"))
-        ):
+        try:
+            has_vault_data = (
+                store.type in _VAULT_DATA_FILES
+                and exists(directory / _VAULT_DATA_FILES[store.type])
+                and not list_directory(directory, "*.sqlite3")
+            )
+        except OSError as error:
+            raise InvalidRequest(f"{directory}: {error.strerror}") from error
+        if has_vault_data:
             raise InvalidRequest(
                 f"{directory} contains Vault or OpenBao data: configure a different path, and migrate "
                 f"this data with `caveau operator adopt -config=FILE {directory}` (see docs/moving.md)"

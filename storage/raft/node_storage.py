@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ...framework.errors import DamagedFile, StorageDamaged, StoreError
 from ...framework.host.files import sync
-from ...framework.host.paths import glob
+from ...framework.host.paths import list_directory
 from ..schema import FORMAT
 from ..table import sqlite_store_error
 from . import quarantine
@@ -255,7 +255,7 @@ class NodeStorage:
 
 def _check_segment_sizes(directory: Path) -> None:
     """Raise StoreError if a segment of the log was truncated, which ``Wal`` would take for the end of the log."""
-    for segment in glob(directory, f"*{SEGMENT_SUFFIX}"):
+    for segment in list_directory(directory, f"*{SEGMENT_SUFFIX}"):
         if (size := segment.stat().st_size) < SEGMENT_BYTES:
             raise StoreError(f"{segment.name} of the Raft log is damaged: it is truncated at byte {size}")
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from ...framework.errors import StoredByNewer
 from ...framework.host.files import UNREADABLE_ERRNOS, sync_path
-from ...framework.host.paths import exists, glob
+from ...framework.host.paths import exists, list_directory
 from ..table import PUT_SQL, is_corruption
 from .log.disk import Disk
 from .log.wal import INCOMPLETE_MARKER, SEGMENT_SUFFIX, mark_incomplete
@@ -76,7 +76,7 @@ def take_back(directory: Path) -> None:
         if exists(directory / _LEAVING):
             _move_aside(directory)
         numbers, placeholder = _numbers(directory), state_file.generation_path(directory, 1)
-        has_snapshot = any(path != placeholder for path in glob(directory, _DATA_PATTERNS[0]))
+        has_snapshot = any(path != placeholder for path in list_directory(directory, _DATA_PATTERNS[0]))
         if not numbers or has_snapshot or not exists(directory / INCOMPLETE_MARKER):
             return
         _move_aside(directory)
@@ -95,7 +95,7 @@ def delete_set_aside(directory: Path) -> None:
 
 def _numbers(directory: Path) -> list[int]:
     """Return the numbers of the subdirectories with files that were set aside."""
-    suffixes = (path.name.removeprefix(_PREFIX) for path in glob(directory, f"{_PREFIX}*"))
+    suffixes = (path.name.removeprefix(_PREFIX) for path in list_directory(directory, f"{_PREFIX}*"))
     return [int(suffix) for suffix in suffixes if suffix.isdecimal()]
 
 
@@ -114,7 +114,7 @@ def _move_aside(directory: Path) -> Path:
 def _move_data(source: Path, target: Path) -> None:
     """Durably move the files of the log and of the state machine."""
     for pattern in _DATA_PATTERNS:
-        for path in glob(source, pattern):
+        for path in list_directory(source, pattern):
             path.rename(target / path.name)
     sync_path(target)
     sync_path(source)

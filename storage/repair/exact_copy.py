@@ -14,7 +14,7 @@ from pathlib import Path
 from zlib import crc32
 
 from ...framework.errors import InvalidRequest, RequestTooLarge, StoreError
-from ...framework.host.paths import glob
+from ...framework.host.paths import list_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log.commands import NO_OP
@@ -84,7 +84,7 @@ def rebuild(
             done = state.checkpoint() - base.last_index
             on_progress(f"rebuilding the storage: applied {done:,} of {last_index - base.last_index:,} log entries")
     # The damaged file's digest is no reference, because each write over a damaged entry has falsified it.
-    with closing(sqlite3.connect(file := max(glob(work, "state-*.sqlite3")))) as rebuilt:
+    with closing(sqlite3.connect(file := max(list_directory(work, "state-*.sqlite3")))) as rebuilt:
         if digest.stored(rebuilt) != digest.compute(rebuilt):
             raise StoreError(f"{file}: {digest.MISMATCH}")
     return file

@@ -12,7 +12,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from ...framework.errors import StoreError
-from ...framework.host.paths import glob, is_directory
+from ...framework.host.paths import is_directory, list_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands
@@ -86,7 +86,7 @@ def heal_log(location: Location, state: SqliteStateMachine, log: RaftLog, cause:
         return False
     with file_errors(location.directory), work_directory(location):
         current = segment_name(log.wal.start_again(log.entries[-1]))
-        segments = sorted(glob(location.directory, f"*{SEGMENT_SUFFIX}"))
+        segments = sorted(list_directory(location.directory, f"*{SEGMENT_SUFFIX}"))
         _replace(location, [file for file in segments if file.name != current], cause)
     log.wal.compact(log.last_index)
     return True

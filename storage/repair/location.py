@@ -12,7 +12,7 @@ from glob import escape
 from pathlib import Path
 
 from ...framework.errors import DamagedFile, StoreError, StoreInUse
-from ...framework.host.paths import exists, glob
+from ...framework.host.paths import exists, list_directory
 from ...framework.records import dataclass
 from ..table import DATABASE_FILE_NAME, sqlite_store_error
 
@@ -47,12 +47,13 @@ class Location:
 
     @classmethod
     def find(cls, path: Path) -> Location:
-        """Recognize the storage at ``path`` by its files. Raises StoreError if there is none."""
-        if any(any(glob(path, pattern)) for pattern in (*_RAFT_PATTERNS, "repair-*ing")):
-            return cls(path, is_raft=True)
-        location = cls.of_sqlite(path)
-        if any(glob(location.directory, f"{escape(location.path.name)}*")):
-            return location
+        """Recognize the storage at ``path`` by its files. Raises StoreError if there is none, or it is unreadable."""
+        with file_errors(path):
+            if any(any(list_directory(path, pattern)) for pattern in (*_RAFT_PATTERNS, "repair-*ing")):
+                return cls(path, is_raft=True)
+            location = cls.of_sqlite(path)
+            if any(list_directory(location.directory, f"{escape(location.path.name)}*")):
+                return location
         raise StoreError(f'{path} contains no data of storage "raft" or "sqlite"')
 
     @property
@@ -66,7 +67,9 @@ class Location:
             return self.path
         # A WAL without its database shows that the newest state file is the one that is missing.
         names = (
-            file.name.removesuffix("-wal") for file in glob(self.path, "state-*.sqlite3*") if file.name[-4:] != "-shm"
+            file.name.removesuffix("-wal")
+            for file in list_directory(self.path, "state-*.sqlite3*")
+            if file.name[-4:] != "-shm"
         )
         return self.path / max(names, default=FIRST_STATE_FILE_NAME)
 
@@ -77,7 +80,7 @@ class Location:
     def data_files(self) -> list[Path]:
         """Return the existing files that contain entries."""
         if self.is_raft:
-            return sorted(file for pattern in _RAFT_PATTERNS for file in glob(self.path, pattern))
+            return sorted(file for pattern in _RAFT_PATTERNS for file in list_directory(self.path, pattern))
         return [file for suffix in ("", "-wal", "-shm") if exists(file := Path(f"{self.path}{suffix}"))]
 
     def state_files(self) -> list[Path]:
@@ -87,11 +90,11 @@ class Location:
     def log_files(self) -> list[Path]:
         """Return the files that a new Raft log replaces. A spare has old records, whose numbers it would use again."""
         patterns = ("*.wal", "*.retained", "spare*", "log-base") if self.is_raft else ()
-        return [file for pattern in patterns for file in glob(self.path, pattern)]
+        return [file for pattern in patterns for file in list_directory(self.path, pattern)]
 
     def damaged_directories(self) -> list[Path]:
         """Return the directories in which replaced files are kept."""
-        return sorted(glob(self.directory, escape(self.side_file("damaged-").name) + "*"))
+        return sorted(list_directory(self.directory, escape(self.side_file("damaged-").name) + "*"))
 
     @contextmanager
     def locked(self) -> Iterator[None]:

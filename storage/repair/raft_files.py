@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ...framework.errors import StoreError
-from ...framework.host.paths import exists, glob
+from ...framework.host.paths import exists, list_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands
@@ -85,7 +85,7 @@ def read_segments(location: Location, first: int) -> Iterator[SalvagedLog]:
 
 
 def read_log(location: Location, *, with_retained: bool = False) -> SalvagedLog:
-    used = (int(file.stem, 16) for file in glob(location.directory, f"*{SEGMENT_SUFFIX}"))
+    used = (int(file.stem, 16) for file in list_directory(location.directory, f"*{SEGMENT_SUFFIX}"))
     *_, log = read_segments(location, 0 if with_retained else min(used, default=0))
     return log
 

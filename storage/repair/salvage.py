@@ -9,7 +9,7 @@ from contextlib import closing, suppress
 from itertools import chain
 from pathlib import Path
 
-from ...framework.host.paths import glob
+from ...framework.host.paths import list_directory
 from .. import digest
 from ..raft.interface import Configuration, Server
 from ..raft.log import commands
@@ -330,7 +330,7 @@ class Salvage:
         starts = (index for index, entry in log.entries.items() if index < end and entry.command == _START_OF_RESTORE)
         start = max(starts, default=0)
         # If its start has been compacted, it has created a staged file, which exists until it becomes the state file.
-        if end > applied and (start or any(glob(self._location.directory, "staged-*.sqlite3"))):
+        if end > applied and (start or any(list_directory(self._location.directory, "staged-*.sqlite3"))):
             for table in ("kv", "earlier"):
                 self._connection.execute(f"DELETE FROM {table}")  # noqa: S608 - a constant
             self.gaps = [] if all(index in log.entries for index in range(start, end)) else [KeyRange()]

@@ -420,6 +420,16 @@ LISTED = {
         "test_an_outdated_value_is_reported",
         "test_a_flipped_bit_in_the_tag_of_an_entry_raises_no_alarm",
     ),
+    "A repair stops at an I/O error in a snapshot directory": Change(
+        "test_listings",
+        "test_a_repair_does_not_ignore_a_failing_snapshot_directory",
+        "test_a_repair_continues_without_a_missing_or_forbidden_snapshot_directory",
+    ),
+    "`operator adopt` rejects a `raft/snapshots` directory that it cannot list": Change(
+        "test_listings",
+        "test_adopt_does_not_overlook_a_received_snapshot",
+        "test_adopt_accepts_a_read_only_or_missing_snapshot_directory",
+    ),
     "A repair restores whole objects": Change(
         "test_repair",
         "test_a_repair_does_not_make_a_revoked_certificate_valid",

@@ -148,8 +148,11 @@ class StorageMonitor:
 
     async def report_replaced_files(self) -> None:
         if location := location_of(self._seal.physical):
-            kept = await asyncio.to_thread(location.damaged_directories)
-            self._problems.replace("storage_replaced", {str(path): f"{_REPLACED} {path}" for path in kept}, log=False)
+            with suppress(PermissionError):  # a reminder must not prevent unsealing
+                kept = await asyncio.to_thread(location.damaged_directories)
+                self._problems.replace(
+                    "storage_replaced", {str(path): f"{_REPLACED} {path}" for path in kept}, log=False
+                )
 
     async def _report_unhealed_difference(self) -> None:
         """Raise the alarm for a digest that does not match, once no peer and no repair of an entry can correct it."""

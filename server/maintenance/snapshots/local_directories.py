@@ -5,6 +5,7 @@ The schedules themselves are encrypted, and are in the storage that a repair fin
 
 from __future__ import annotations
 
+import errno
 import logging
 import os
 from collections.abc import Callable
@@ -26,17 +27,31 @@ _MAX_DIRECTORIES = 16
 
 def remember_directory(location: Location, directory: Path) -> None:
     """Add a directory to the file, unless it is already listed. Errors are only logged."""
-    if directory not in (recorded := _recorded_directories(location)):
-        lines = (os.fsencode(path) + b"\n" for path in [*recorded, directory][-_MAX_DIRECTORIES:])
+    try:
         try:
-            write_private(location.side_file(_FILE_NAME), b"".join(lines))
+            recorded = _recorded_directories(location)
         except OSError as error:
-            _log.warning("failed to record the snapshot directory for `caveau operator repair`: %s", error)
+            # A file with the wrong owner or a bad block stays unreadable, and would hide all future snapshots from a
+            # repair. After any other error, such as too many open files, the next snapshot tries again.
+            if error.errno not in (errno.EACCES, errno.EIO):
+                raise
+            _log.warning("replacing the unreadable list of snapshot directories: %s", error)
+            recorded = []
+        if directory not in recorded:
+            lines = (os.fsencode(path) + b"\n" for path in [*recorded, directory][-_MAX_DIRECTORIES:])
+            write_private(location.side_file(_FILE_NAME), b"".join(lines))
+    except OSError as error:
+        _log.warning("failed to record the snapshot directory for `caveau operator repair`: %s", error)
 
 
-def known_directories(location: Location) -> list[Path]:
+def _known_directories(location: Location, on_skipped: Callable[[str], None]) -> list[Path]:
     """Return the recorded directories, and the one that ``caveau setup`` uses."""
-    return [*_recorded_directories(location), location.directory.absolute().parent / "snapshots"]
+    default = location.directory.absolute().parent / "snapshots"
+    try:
+        return [*_recorded_directories(location), default]
+    except OSError as error:  # the file is on the damaged disk, so it must not prevent the repair
+        on_skipped(f"{location.side_file(_FILE_NAME)} cannot be read: {error.strerror}")
+        return [default]
 
 
 def local_snapshots(
@@ -48,8 +63,8 @@ def local_snapshots(
     number starts again in a new store. It is therefore ignored if it is from another ``sqlite`` store, or if it exceeds
     ``log_index``, which is the end of the Raft log if that is known.
 
-    ``on_skipped`` receives a message for each directory that may not be listed. Other errors raise InvalidRequest,
-    because a repair would give up entries that a snapshot still has.
+    ``on_skipped`` receives a message for each directory that may not be listed, and for an unreadable list of them.
+    Other errors raise InvalidRequest, because a repair would give up entries that a snapshot still has.
     """
     counter = None if location.is_raft else CommitCounter.recorded(location)
 
@@ -65,21 +80,21 @@ def local_snapshots(
         return is_complete, writes if isinstance(writes, int) else 0, file.name.rpartition("-")[2]
 
     files: list[Path] = []
-    for directory in dict.fromkeys(known_directories(location)):
+    for directory in dict.fromkeys(_known_directories(location, on_skipped)):
         try:
             files += list_directory(directory, "*.snap")
         except PermissionError as error:  # the directory next to the data may belong to another application
             on_skipped(f"{directory} cannot be listed: {error.strerror}")
         except OSError as error:
             raise InvalidRequest(
-                f"the snapshots in {directory} cannot be listed: {error.strerror}. Specify a snapshot, or rename or "
-                "unmount the directory to repair without it"
+                f"the snapshots in {directory} cannot be listed: {error.strerror}. Specify a snapshot that has the "
+                "lost entries, or rename or unmount the directory to repair without it"
             ) from error
     return sorted(files, key=rank, reverse=True)
 
 
 def _recorded_directories(location: Location) -> list[Path]:
-    with suppress(OSError):
+    with suppress(FileNotFoundError):
         lines = location.side_file(_FILE_NAME).read_bytes().splitlines()
         return [Path(os.fsdecode(line)) for line in lines if line.startswith(b"/") and b"\0" not in line]
     return []

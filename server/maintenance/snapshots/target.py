@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.host.files import describe_os_error, sync_path
+from ....framework.host.paths import list_directory
 from ....framework.records import dataclass
 
 if TYPE_CHECKING:
@@ -74,12 +75,13 @@ class LocalDirectory:
         self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
         size = file.stat().st_size
         if self.max_bytes:
-            prefix = name.rpartition("-")[0]
-            used_bytes = sum(
-                existing.stat().st_size
-                for existing in self.path.glob("*.snap")
-                if existing.name.startswith(f"{prefix}-")
-            )
+            prefix, used_bytes = name.rpartition("-")[0], 0
+            with contextlib.suppress(PermissionError):  # store the snapshot anyway; sync_path reports the error
+                used_bytes = sum(
+                    existing.stat().st_size
+                    for existing in list_directory(self.path, "*.snap")
+                    if existing.name.startswith(f"{prefix}-")
+                )
             if used_bytes + size > self.max_bytes:
                 raise StoreError(
                     f"{self.path}: the new snapshot ({size} bytes) would bring the total size above local_max_space "

@@ -14,7 +14,7 @@ from statistics import median
 
 from ....framework.errors import CaveauError, InvalidRequest, StoreInUse
 from ....framework.host.files import sync
-from ....framework.host.paths import exists, glob, is_directory
+from ....framework.host.paths import exists, is_directory, list_directory
 from ....framework.storage import Physical
 from ....storage.sqlite import SqliteStore
 from ....storage.table import Table
@@ -109,10 +109,14 @@ def _check_directory(result: Check, path: Path, file: Path | None, seal_config: 
         message = f"{path} belongs to user {owner}, so the store was not opened."
         result.add("Check Storage Access", WARNING, message, _WRONG_USER_ADVICE)
         return False
-    has_data = any(glob(directory, "state-*.sqlite3")) or any(glob(directory, "*.wal")) or (file and exists(file))
+    has_data = (
+        any(list_directory(directory, "state-*.sqlite3"))
+        or any(list_directory(directory, "*.wal"))
+        or (file and exists(file))
+    )
     if has_data and not _check_integrity(result, file or directory, seal_config):
         return False
-    if state := max(glob(directory, "state-*.sqlite3"), default=None):
+    if state := max(list_directory(directory, "state-*.sqlite3"), default=None):
         result.add(
             "Check Storage Access",
             message="The directory contains Raft data, and only the server can open the Raft log.",

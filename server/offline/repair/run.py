@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ....framework.errors import InvalidRequest
 from ....framework.host.files import write_private
-from ....framework.host.paths import glob
+from ....framework.host.paths import list_directory
 from ....framework.records import dataclass
 from ....storage.raft import quarantine
 from ....storage.raft.interface import Configuration, Server
@@ -129,7 +129,9 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path, ou
         old_files.append(location.side_file(UNSEAL_COPY))
     if own:
         write_private(work / NODE_ID_FILE_NAME, f"{own.id}\n".encode())
-        old_files += [file for pattern in _CLUSTER_FILE_PATTERNS for file in glob(location.directory, pattern)]
+        old_files += [
+            file for pattern in _CLUSTER_FILE_PATTERNS for file in list_directory(location.directory, pattern)
+        ]
     _save_alarm(location, work, outcome)
     outcome.saved_in = replace_files(location, old_files, format_sections(outcome))
     return outcome

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from ....framework.host.files import sync_path, write_private
-from ....framework.host.paths import exists, glob
+from ....framework.host.paths import exists, list_directory
 
 RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"
 MAX_RETAINED_BYTES = 256 << 20
@@ -61,7 +61,7 @@ class Retention:
     def enforce_limit(self) -> None:
         """Give up the copy if it takes too much space. A part of the log would be of no use."""
         retained_bytes, state_bytes = (
-            sum(file.stat().st_size for file in glob(self._directory, pattern))
+            sum(file.stat().st_size for file in list_directory(self._directory, pattern))
             for pattern in (f"*{RETAINED_SUFFIX}", "state-*.sqlite3")
         )
         is_scarce = shutil.disk_usage(self._directory).free < _MIN_FREE_BYTES + _MIN_FREE_STATE_COPIES * state_bytes
@@ -77,6 +77,6 @@ class Retention:
             write_private(self._directory / BASE_FILE_NAME, json.dumps(base).encode())
             sync_path(self._directory)
         self.base = base
-        for segment in glob(self._directory, f"*{RETAINED_SUFFIX}"):
+        for segment in list_directory(self._directory, f"*{RETAINED_SUFFIX}"):
             if base is None or int(segment.stem, 16) < base.segment:
                 segment.unlink(missing_ok=True)

@@ -23,7 +23,7 @@ from typing import BinaryIO
 
 from ....framework.errors import DamagedFile, StorageDamaged, StoreError
 from ....framework.host.files import sync_data, sync_path
-from ....framework.host.paths import exists, glob
+from ....framework.host.paths import exists, list_directory
 from ... import digest
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database, remove_gradually
@@ -87,14 +87,14 @@ class SqliteStateMachine:
     def open(self) -> None:
         """Open the newest state file or create an empty one, and delete leftover files. Raises StoreError."""
         try:
-            state_paths = sorted(glob(self._path, "state-*.sqlite3"))
+            state_paths = sorted(list_directory(self._path, "state-*.sqlite3"))
             self.has_crashed = any(exists(wal_path(path)) for path in state_paths)
-            for leftover in glob(self._path, "*.part*"):
+            for leftover in list_directory(self._path, "*.part*"):
                 leftover.unlink()
             if not state_paths:
                 # SQLite would apply this WAL to the new file, which would then have the position of the old one, but
                 # only some of its pages.
-                for wal in glob(self._path, "state-*.sqlite3-wal"):
+                for wal in list_directory(self._path, "state-*.sqlite3-wal"):
                     if has_wal(missing := wal.with_suffix(".sqlite3")):
                         raise DamagedFile(missing, f"{missing} is missing, although its write-ahead log exists")
                 partial_path = self._path / "state.part"
@@ -142,7 +142,7 @@ class SqliteStateMachine:
         """Continue with the file that ``replace`` puts in place of the open one, at the same index."""
         with self._checkpoint_lock, self._write_lock:
             replace()
-            self._switch_to(int(max(glob(self._path, "state-*.sqlite3")).stem.removeprefix("state-"), 16))
+            self._switch_to(int(max(list_directory(self._path, "state-*.sqlite3")).stem.removeprefix("state-"), 16))
 
     def reset_digest(self, error: int | None = None) -> None:
         """Declare the stored entries to be the right ones. Thread-safe. Raises StoreError."""
@@ -213,13 +213,13 @@ class SqliteStateMachine:
     def _remove_old_generations(self) -> None:
         """Delete all state files but the current one. Their space is freed when their last reader is done."""
         current = self._generation_path(self._generation)
-        for path in glob(self._path, "state-*.sqlite3"):
+        for path in list_directory(self._path, "state-*.sqlite3"):
             if path != current:
                 state_file.discard(path, self._readers.pop(path, lambda: None))
 
     def _remove_staged(self, needed: StagedSnapshot | None) -> None:
         """Delete all staging files, except that of ``needed``."""
-        for path in glob(self._path, "staged-*.sqlite3"):
+        for path in list_directory(self._path, "staged-*.sqlite3"):
             if needed is None or path != needed.path:
                 state_file.discard(path)
 

@@ -12,6 +12,7 @@ import hashlib
 import logging
 import sqlite3
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from glob import escape
 from pathlib import Path
 from typing import Self
@@ -19,7 +20,7 @@ from typing import Self
 import msgpack
 
 from ....framework.host.files import sync_path, write_private
-from ....framework.host.paths import glob
+from ....framework.host.paths import list_directory
 from ....framework.records import dataclass
 from ...digest import undoing_damage
 from ...schema import FORMAT
@@ -69,8 +70,9 @@ class UnsealCopy:
         No outdated copy remains, even if the write fails. Key shares from before a rekey would open such a copy, and a
         node that started over from it would reject the current shares.
         """
-        for leftover in glob(path.parent, f"{escape(path.name)}.*.new"):  # from a write that a crash has interrupted
-            leftover.unlink()
+        with suppress(PermissionError):  # the leftovers of a crash must not keep an outdated copy in place
+            for leftover in list_directory(path.parent, f"{escape(path.name)}.*.new"):
+                leftover.unlink()
         if not (self.rows or self.has_peers):
             path.unlink(missing_ok=True)
             return

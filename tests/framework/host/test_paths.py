@@ -1,7 +1,7 @@
 """A path that cannot be examined does not count as missing."""
 
 import pytest
-from caveau.framework.host.paths import exists, glob, is_directory, is_file, list_directory
+from caveau.framework.host.paths import exists, is_directory, is_file, list_directory
 
 TESTS = exists, is_directory, is_file
 
@@ -27,23 +27,22 @@ def test_other_errors_are_raised(tmp_path, test):
         test(tmp_path / ("a" * 300))
 
 
-def test_glob_matches_names(tmp_path):
+def test_a_listing_matches_names(tmp_path):
     for name in ("1.wal", "1.wal.old"):
         (tmp_path / name).touch()
-    assert glob(tmp_path, "*.wal") == [tmp_path / "1.wal"]
-    assert glob(tmp_path / "missing", "*") == glob(tmp_path / "1.wal", "*") == []
+    assert list_directory(tmp_path, "*.wal") == [tmp_path / "1.wal"]
+    assert list_directory(tmp_path / "missing", "*") == list_directory(tmp_path / "1.wal", "*") == []
 
 
-def test_glob_does_not_mistake_an_error_for_an_empty_directory(tmp_path):
+def test_a_listing_does_not_mistake_an_error_for_an_empty_directory(tmp_path):
     with pytest.raises(OSError, match="too long"):
-        glob(tmp_path / ("x" * 300), "*")
+        list_directory(tmp_path / ("x" * 300), "*")
 
 
-def test_only_glob_ignores_a_directory_that_may_not_be_listed(tmp_path, monkeypatch):
+def test_a_denied_listing_is_an_error(tmp_path, monkeypatch):
     def deny(path):  # file modes do not stop root
         raise PermissionError
 
     monkeypatch.setattr("os.listdir", deny)
-    assert glob(tmp_path, "*") == []
     with pytest.raises(PermissionError):
         list_directory(tmp_path, "*")

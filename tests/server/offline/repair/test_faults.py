@@ -13,6 +13,7 @@ import tempfile
 from contextlib import closing, contextmanager, suppress
 from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, StorageDamaged
@@ -179,6 +180,23 @@ def test_a_snapshot_directory_that_may_not_be_listed_is_reported(history, files,
     zero_page_of(location, history.entries[history.key("/060")])
     monkeypatch.setattr(os, "listdir", deny)
     assert history.repair(location).skipped_snapshots == [f"{directory} cannot be listed: Permission denied"]
+
+
+def test_an_unreadable_list_of_snapshot_directories_is_reported(history, files):
+    location = files("sqlite")
+    (file := location.side_file("snapshot-directories")).mkdir()
+    zero_page_of(location, history.entries[history.key("/060")])
+    assert history.repair(location).skipped_snapshots == [f"{file} cannot be read: Is a directory"]
+
+
+@pytest.mark.parametrize(("code", "kept"), [(errno.EMFILE, "/old"), (errno.EIO, "/new"), (errno.EACCES, "/new")])
+def test_the_list_of_snapshot_directories_is_replaced_only_after_a_lasting_error(files, caplog, code, kept):
+    location = files("sqlite")
+    remember_directory(location, Path("/old"))
+    with patch.object(Path, "read_bytes", side_effect=OSError(code, "the cause")):
+        remember_directory(location, Path("/new"))
+    assert location.side_file("snapshot-directories").read_text().split() == [kept]
+    assert "the cause" in caplog.text
 
 
 # A backup that is copied over the data directory
