@@ -19,6 +19,7 @@ from ...storage.prefix import PrefixView
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
+from ..access.tokens.entry import TokenEntry
 from ..mounts.mounts import Mount, MountEntry, Router, stored_mounts
 from .records import Alias, Entity, Profile
 
@@ -81,6 +82,17 @@ def username_on(mount: Mount, profile: Profile) -> str | None:
     if alias is None or mount.entry.type != "userpass" or not isinstance(mount.engine, PasskeyAuthMethod):
         return None
     return alias.name.lower()
+
+
+def login_alias(mount: Mount, profile: Profile, token: TokenEntry) -> Alias | None:
+    """Return the alias through which a token logged in, or None if its entity has lost that alias.
+
+    After a rename or a merge, the entity's alias can name another user. Only userpass tokens reliably show that.
+    """
+    username = username_on(mount, profile)
+    if username is not None and username != token.meta.get("username", "").lower():
+        return None
+    return profile.aliases.get(mount.entry.accessor)
 
 
 @dataclass

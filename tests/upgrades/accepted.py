@@ -179,6 +179,9 @@ LISTED = {
     "A webhook loses the policies that its owner loses": Change(
         "test_webhooks", "test_a_removed_policy_stops_a_webhook", "test_a_webhook_keeps_what_its_owner_may_still_see"
     ),
+    "A userpass session cannot create a webhook once its alias is replaced": Change(
+        "test_webhooks", "test_a_renamed_alias_allows_no_new_webhook", "test_a_respelled_alias_allows_a_new_webhook"
+    ),
     "A new webhook stops when its userpass user or AppRole is deleted": Change(
         "test_accounts", "test_a_recreated_account_stops_a_batch_webhook", "test_an_update_keeps_a_batch_webhook"
     ),

@@ -17,6 +17,7 @@ from ...access.policy.policies import normalize_policy_names
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import ACCOUNT, CREATOR, TokenEntry
+from ...identity.accounts import login_alias
 from ...identity.records import Profile
 from ...namespaces.tenant import Tenant
 from .webhook import Webhook
@@ -63,7 +64,8 @@ async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[str, ...]:
     elif not account and isinstance(engine, AssignsPolicies) and (key := _ACCOUNT_NAME_KEYS.get(match[0].entry.type)):
         # A batch token from before 0.4.0 names its account only in its metadata.
         account = engine.login_account(IssuedInternal({key: token.meta.get(key, "").lower()}, token.creation_time))
-    return accessor, token.entity_id, _alias_name(profile, accessor), *account
+    alias = login_alias(match[0], profile, token) if profile else None
+    return accessor, token.entity_id, alias.name.lower() if alias else "", *account
 
 
 async def with_inferred_login(tenant: Tenant, webhook: Webhook) -> Webhook:

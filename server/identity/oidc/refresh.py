@@ -18,7 +18,7 @@ from ....framework.clock import is_from_future
 from ....framework.formats.base64text import encode_urlsafe
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import random_id
-from ..accounts import username_on
+from ..accounts import login_alias
 from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from .base import OAuthError, OidcEngine
@@ -60,11 +60,9 @@ class RefreshTokens(OidcEngine):
         now = self.clock.time()
         session = await self.tokens.session(req, code)
         match = self.routing.router.match(session.path) if session else None
-        if session is None or match is None or (alias := identity.aliases.get(match[0].entry.accessor)) is None:
+        if session is None or match is None or (alias := login_alias(match[0], identity, session)) is None:
             return None
-        engine, username = match[0].engine, username_on(match[0], identity)
-        if username is not None and username != session.meta.get("username", "").lower():
-            return None  # After a rename or a merge, the entity's alias names another user than the one who logged in.
+        engine = match[0].engine
         internal = IssuedInternal(session.internal, session.creation_time)
         account = engine.login_account(internal) if isinstance(engine, StoresAccounts) else ()
         token = RefreshToken(identity.id, random_id(_RANDOM_LENGTH), random_id(_RANDOM_LENGTH))

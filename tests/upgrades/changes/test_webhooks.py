@@ -54,6 +54,26 @@ def test_a_webhook_keeps_what_its_owner_may_still_see(release, api, ann):
     assert receives(api)
 
 
+def receives_after_rename(api, ann, settings, name):
+    """Rename the user's alias, and return whether their session can then create a webhook that works."""
+    (alias,) = api.read(f"identity/entity/id/{ann['entity_id']}")["aliases"]
+    api.write(f"identity/entity-alias/id/{alias['id']}", {"name": name})
+    api.call("POST", HOOK + "-new", settings, ann["client_token"])
+    return receives(api, hook=HOOK + "-new")
+
+
+@compared_with(V0_3)
+def test_a_renamed_alias_allows_no_new_webhook(release, api, ann, settings):
+    received = receives_after_rename(api, ann, settings, "kim")
+    with release.fixed():
+        assert not received
+
+
+@compared_with(V0_3)
+def test_a_respelled_alias_allows_a_new_webhook(api, ann, settings):
+    assert receives_after_rename(api, ann, settings, "Ann")
+
+
 @compared_with(V0_3)
 def test_a_recovery_stops_the_webhook_of_a_thief(release, api, ann):
     api.write(f"identity/entity/id/{ann['entity_id']}/reset-password")
