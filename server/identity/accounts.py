@@ -89,10 +89,15 @@ def login_alias(mount: Mount, profile: Profile, token: TokenEntry) -> Alias | No
 
     After a rename or a merge, the entity's alias can name another user. Only userpass tokens reliably show that.
     """
-    username = username_on(mount, profile)
-    if username is not None and username != token.meta.get("username", "").lower():
-        return None
-    return profile.aliases.get(mount.entry.accessor)
+    if username_on(mount, profile) is None:
+        return profile.aliases.get(mount.entry.accessor)
+    return named_alias(profile, mount.entry.accessor, token.meta.get("username", ""))
+
+
+def named_alias(profile: Profile, accessor: str, name: str) -> Alias | None:
+    """Find an alias, ignoring case. An entity that was adopted from Vault can have several on one mount."""
+    on_mount = (alias for alias in profile.entity.aliases if alias.mount_accessor == accessor)
+    return next((alias for alias in on_mount if alias.name.lower() == name.lower()), None)
 
 
 @dataclass

@@ -17,8 +17,7 @@ from ...access.policy.policies import normalize_policy_names
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import ACCOUNT, CREATOR, TokenEntry
-from ...identity.accounts import login_alias
-from ...identity.records import Profile
+from ...identity.accounts import login_alias, named_alias
 from ...namespaces.tenant import Tenant
 from .webhook import Webhook
 
@@ -77,7 +76,7 @@ async def with_inferred_login(tenant: Tenant, webhook: Webhook) -> Webhook:
     (accessor,) = profile.aliases
     if not any(mount.entry.accessor == accessor and mount.entry.type == "userpass" for mount in home.router):
         return webhook
-    name = _alias_name(profile, accessor)
+    name = profile.aliases[accessor].name.lower()
     inferred = replace(webhook, login=(accessor, webhook.entity_id, name, name))
     policies = await current_policies(tenant, inferred)
     return inferred if policies is not None and set(webhook.policies) <= set(policies) else webhook
@@ -93,8 +92,8 @@ async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] 
     if mount is None:
         return None
     if entity_id:
-        current_name = _alias_name(await home.identity.profile(home.store, entity_id), accessor)
-        if not current_name or current_name != alias_name:
+        profile = await home.identity.profile(home.store, entity_id)
+        if profile is None or not alias_name or named_alias(profile, accessor, alias_name) is None:
             return None
     if not account or not isinstance(mount.engine, AssignsPolicies):
         return webhook.policies
@@ -115,8 +114,3 @@ async def _generations(tenant: Tenant, view: ReadView, webhook: Webhook) -> tupl
         home = await tenant.token_tenant(TokenEntry(namespace=namespace))
         generations.append(await home.identity.webhook_generations.current(view, entity_id))
     return tuple(generations)
-
-
-def _alias_name(profile: Profile | None, accessor: str) -> str:
-    alias = profile.aliases.get(accessor) if profile else None
-    return alias.name.lower() if alias else ""

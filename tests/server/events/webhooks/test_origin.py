@@ -311,3 +311,15 @@ async def test_the_webhook_of_an_older_batch_token_stops_with_its_account(server
     await server.call("delete", path)
     await server.call("update", path, settings)
     assert await received(server, receiver) == ""
+
+
+async def test_an_adopted_entity_can_have_two_users_on_one_mount(server, receiver, ann):
+    entities = server.tenant.identity.entities
+    entity = await entities.get(server.tenant.store, ann)
+    (alias,) = entity.aliases
+    adopted = entity.with_alias(replace(alias, id="second", name="kim"))
+    await server.tenant.store.run(lambda txn: entities.save(txn, adopted, entity))
+    await create(server, receiver)
+    assert await received(server, receiver) == "ab"
+    await server.call("delete", f"identity/entity-alias/id/{alias.id}")
+    assert await received(server, receiver) == ""
