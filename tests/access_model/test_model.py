@@ -32,6 +32,7 @@ def test_a_few_sequences_keep_the_rules():
 
 
 @pytest.mark.long
+@pytest.mark.slow
 @pytest.mark.timeout(_SECONDS + 600)
 def test_many_sequences_keep_the_rules():
     search = Search()
