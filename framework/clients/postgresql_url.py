@@ -202,6 +202,7 @@ class Url:
                 self._text,
                 host=host or None,
                 port=port,
+                connection_class=_Connection,
                 timeout=None,
                 command_timeout=COMMAND_TIMEOUT_SECONDS,
                 target_session_attrs="any",
@@ -230,6 +231,19 @@ class Url:
         for name, option in _SOCKET_OPTIONS.items():
             if self._numbers[name] and hasattr(socket, option):
                 connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), self._numbers[name])
+
+
+class _Connection(asyncpg.Connection):  # type: ignore[misc]
+    """A connection that one task can terminate while another is using it."""
+
+    _protocol: object
+
+    def terminate(self) -> None:
+        # asyncpg discards the protocol, so the next step of a running query would raise AttributeError. The closed
+        # protocol raises InterfaceError instead, as it does when the database closes the connection.
+        protocol = self._protocol
+        super().terminate()
+        self._protocol = protocol
 
 
 class _LoopProxy:

@@ -1,4 +1,4 @@
-"""Logins that the database rejects."""
+"""Logins that the database rejects, and connections that are dropped while in use."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import asyncpg
 import pytest
 from caveau.framework.clients.postgresql_url import Url
 from caveau.storage.postgresql import sessions
-from caveau.storage.postgresql.errors import to_store_error
+from caveau.storage.postgresql.errors import DATABASE_ERRORS, is_disconnect, to_store_error
 
 
 def test_a_login_that_pgbouncer_rejects_is_described_as_such():
@@ -29,3 +29,20 @@ async def test_rejected_logins_are_repeated_ever_more_rarely(postgresql, psql, d
     await psql("ALTER ROLE rotated PASSWORD 'old'")
     for _ in range(2):
         (await rotated.open()).terminate()
+
+
+async def test_a_connection_dropped_between_the_steps_of_a_query_is_a_disconnect(postgresql, database, monkeypatch):
+    opened = sessions.Sessions(Url(postgresql.url(database)))
+    connection, prepare = await opened.open(), asyncpg.Connection._get_statement
+
+    async def prepare_and_drop(*arguments, **options):
+        statement = await prepare(*arguments, **options)
+        opened.drop_all()
+        return statement
+
+    monkeypatch.setattr(asyncpg.Connection, "_get_statement", prepare_and_drop)
+    with pytest.raises(DATABASE_ERRORS) as raised:
+        await connection.fetch("SELECT 1")
+    assert is_disconnect(raised.value)
+    connection.terminate()
+    assert connection.is_closed()
