@@ -2,6 +2,7 @@
 
 import os
 import sys
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -35,11 +36,10 @@ def lose_a_secret(node, *snapshot_directories):
 
 @compared_with(V0_3)
 def test_a_repair_does_not_ignore_a_failing_snapshot_directory(release, node, tmp_path):
-    if not release.is_current and sys.version_info < (3, 13):
-        pytest.skip("Path.glob hides this error only since Python 3.13")
     lose_a_secret(node, tmp_path / ("x" * 300))  # an error that needs no faulty disk
     result = node.caveau("operator", "repair", f"-config={node.config_file}")
-    with release.fixed():
+    # Path.glob hides this error only since Python 3.13.
+    with release.fixed() if sys.version_info >= (3, 13) else nullcontext():
         assert result.returncode == 1
 
 
