@@ -72,6 +72,13 @@ def running_login(server, mount, home, **settings):
             process.kill()
 
 
+@pytest.fixture
+def chromium(chromium):
+    """The browser, without a session at the provider."""
+    chromium.delete_cookies()
+    return chromium
+
+
 def sign_in(page):
     page.wait_for_text("Sign-in")
     page.run("for (const name of ['login', 'password']) document.querySelector(`[name=${name}]`).value = 'ada'")
@@ -94,7 +101,6 @@ def test_the_browser_returns_to_the_command(dev_server, root, mount, callback, c
 def test_device_flow(dev_server, mount, chromium, tmp_path):
     with running_login(dev_server, mount, tmp_path, role="tv", callbackmode="device") as (instructions, auth_results):
         url = re.search(r"http://\S+", instructions)[0]
-        chromium.delete_cookies()  # Start a new session at the provider.
         chromium.open(url)
         chromium.wait_for_text(re.search(r"type (\S+)", instructions)[1])
         chromium.click("Continue")
