@@ -196,13 +196,13 @@ class Url:
     async def connect_to(self, endpoint: Endpoint, **options: Any) -> asyncpg.Connection:
         """Log in at one address, without a timeout and whether or not it accepts writes."""
         host, port, address = endpoint
+        options.setdefault("connection_class", Connection)
         replace_context = self._without_client_cert if self._omit_client_cert and "ssl" not in options else None
         try:
             return await asyncpg.connect(
                 self._text,
                 host=host or None,
                 port=port,
-                connection_class=_Connection,
                 timeout=None,
                 command_timeout=COMMAND_TIMEOUT_SECONDS,
                 target_session_attrs="any",
@@ -233,7 +233,7 @@ class Url:
                 connection.setsockopt(socket.IPPROTO_TCP, getattr(socket, option), self._numbers[name])
 
 
-class _Connection(asyncpg.Connection):  # type: ignore[misc]
+class Connection(asyncpg.Connection):  # type: ignore[misc]
     """A connection that one task can terminate while another is using it."""
 
     _protocol: object

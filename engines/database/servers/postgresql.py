@@ -32,7 +32,7 @@ from .statements import decode_statements, fill_placeholders, placeholder_values
 with extra("postgresql", "the database plugin for PostgreSQL"):
     import asyncpg
 
-    from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Url, is_login_rejected
+    from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Connection, Url, is_login_rejected
 
 _DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
 _REJECTION_ERRORS = (
@@ -77,7 +77,7 @@ class _Conflict(DatabaseFailed):
     """The statements had no effect because of a conflict with a concurrent transaction."""
 
 
-class Session(asyncpg.Connection):  # type: ignore[misc]
+class Session(Connection):
     """A connection without prepared statements, which PgBouncer does not support in its transaction mode."""
 
     async def fetchval(self, query: str) -> Any:
