@@ -87,7 +87,8 @@ class Client:
     def stored(self):
         """Return the contents of the store, after background work has finished."""
         self.wait(0)
-        return self._server.store.copy()
+        # A timer saves the number of encryptions in the keyring, at a moment that depends on the machine's speed.
+        return {key: value for key, value in self._server.store.copy().items() if key != "core/keyring"}
 
     async def request(self, token, method, path, headers=None, /, **data):
         """Send a request without logging it. ``token`` is empty for an unauthenticated one."""
