@@ -5,11 +5,12 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import suppress
 
 import orjson
 import pytest
 import pytest_asyncio
-from caveau.framework.errors import CaveauError
+from caveau.framework.errors import CaveauError, NotFound
 from caveau.plugins.engine import engine_factory
 from caveau.plugins.process import ProcessPool
 from caveau.plugins.proto.host import StorageGetReply
@@ -43,6 +44,9 @@ async def error_of(server, op, path, data=None, **options):
 
 
 async def test_requests_reach_the_plugin(server):
+    with suppress(NotFound):  # Other tests may have left rooms.
+        for name in (await server.call("list", "rooms/room")).data["keys"]:
+            await server.call("delete", f"rooms/room/{name}")
     written = await server.call("update", "rooms/room/a", {"floor": 200, "tags": "x,y"})
     assert written.warnings == ["this is a high house"]
     assert (await server.call("read", "rooms/room/a")).data == {"floor": 200, "tags": ["x", "y"]}
