@@ -169,11 +169,10 @@ class Accounts:
         no request reaches it.
         """
         logins = list[tuple[MountEntry, Alias, Mount | None]]()
-        aliases = {alias.mount_accessor: alias for alias in entity.aliases}
         enabled = {mount.entry.uuid: mount for mount in self._router}
-        for entry in await self.auth_mounts(req, aliases.keys()):
+        for entry in await self.auth_mounts(req, {alias.mount_accessor for alias in entity.aliases}):
             mount = enabled.get(entry.uuid) if entry.type == "userpass" else None
             if mount is None and entry.type == "userpass" and not entry.registered:
                 mount = await self._build_mount(entry, root_view(req))
-            logins.append((entry, aliases[entry.accessor], mount))
+            logins += [(entry, alias, mount) for alias in entity.aliases if alias.mount_accessor == entry.accessor]
         return sorted(logins, key=lambda login: login[0].point)

@@ -271,6 +271,9 @@ LISTED = {
     "More events revoke credentials": Change(
         "test_users", "test_enabling_a_user_revives_no_credentials", "test_updating_a_user_revokes_no_credentials"
     ),
+    "Offboarding covers all aliases on a mount": Change(
+        "test_several_aliases", "test_offboarding_deletes_both_users", "test_offboarding_keeps_other_users"
+    ),
     "Offboarding covers disabled userpass mounts": Change(
         "test_users",
         "test_a_restored_mount_admits_no_offboarded_user",

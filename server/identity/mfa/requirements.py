@@ -209,7 +209,8 @@ class Requirements:
 
     async def _logins(self, req: CoreRequest, profile: Profile) -> list[tuple[MountEntry, Alias]]:
         mounts = await self._accounts.auth_mounts(req, profile.aliases.keys())
-        return [(mount, profile.aliases[mount.accessor]) for mount in mounts]
+        aliases = profile.entity.aliases
+        return [(mount, alias) for mount in mounts for alias in aliases if alias.mount_accessor == mount.accessor]
 
     async def _lost(self, req: CoreRequest, mount: MountEntry, before: Profile, after: Profile) -> set[Demand]:
         return await self._demands_of(req, mount, before) - await self._demands_of(req, mount, after)
@@ -286,8 +287,8 @@ def _with_entity(profile: Profile, entity: Entity) -> Profile:
 
 
 def _has_login(profile: Profile, mount: MountEntry, alias: Alias) -> bool:
-    own = profile.aliases.get(alias.mount_accessor)
-    return own is not None and mount.canonical_alias(own.name) == mount.canonical_alias(alias.name)
+    names = (own.name for own in profile.entity.aliases if own.mount_accessor == alias.mount_accessor)
+    return mount.canonical_alias(alias.name) in map(mount.canonical_alias, names)
 
 
 def _methods(demands: Iterable[Demand]) -> frozenset[str]:
