@@ -211,6 +211,9 @@ LISTED = {
     "New `jwt`, `oidc`, `cert` and `approle` mounts have case-sensitive aliases": Change(
         "test_alias_case", "test_another_spelling_gets_another_entity", "test_a_user_keeps_their_entity"
     ),
+    "Offboarding covers all aliases on a mount": Change(
+        "test_several_aliases", "test_offboarding_deletes_both_users", "test_offboarding_keeps_other_users"
+    ),
     "Denying `identity/mfa/self/*` also blocks `totp/generate`": Change(
         "test_second_factors",
         "test_a_shared_account_cannot_enroll_a_key",
@@ -270,9 +273,6 @@ LISTED = {
     # Users
     "More events revoke credentials": Change(
         "test_users", "test_enabling_a_user_revives_no_credentials", "test_updating_a_user_revokes_no_credentials"
-    ),
-    "Offboarding covers all aliases on a mount": Change(
-        "test_several_aliases", "test_offboarding_deletes_both_users", "test_offboarding_keeps_other_users"
     ),
     "Offboarding covers disabled userpass mounts": Change(
         "test_users",

@@ -6,6 +6,11 @@ import pytest
 from caveau.tests.released import V0_3
 
 from .comparison import compared_with
+from .test_second_factors import enable_app, help_desk, start_login
+
+ALIAS_CHANGES = pytest.mark.parametrize(
+    ("method", "body"), [("DELETE", None), ("POST", {"name": "eve"})], ids=["delete", "rename"]
+)
 
 
 def stored_keys(api, folder):
@@ -13,19 +18,36 @@ def stored_keys(api, folder):
         yield from stored_keys(api, folder + name) if name.endswith("/") else [folder + name]
 
 
+def aliases(api, auth):
+    """Return the path of each alias of a login's entity, by name."""
+    entity = api.read(f"identity/entity/id/{auth['entity_id']}")
+    return {alias["name"]: f"identity/entity-alias/id/{alias['id']}" for alias in entity["aliases"]}
+
+
 @pytest.fixture
-def remaining_users(api):
+def ann(api):
+    """The login of ann, whose entity has kim as its second alias."""
+    auth, other_id = api.log_in("ann"), api.log_in("kim")["entity_id"]
+    # The API rejects a second alias, so kim's is moved in storage, with the index entries that a login reads.
+    paths = [f"sys/raw/{key}" for key in stored_keys(api, "")]
+    (path,) = (each for each in paths if each.endswith(f"/entity/{auth['entity_id']}"))
+    entity = json.loads(api.read(path)["value"])
+    entity["aliases"] += json.loads(api.read(path.replace(auth["entity_id"], other_id))["value"])["aliases"]
+    index = [each for each in paths if "alias" in each and api.read(each)["value"] == other_id]
+    assert len(index) == 2
+    api.require("DELETE", f"identity/entity/id/{other_id}")
+    api.write(path, {"value": json.dumps(entity)})
+    for each in index:
+        api.write(each, {"value": auth["entity_id"]})
+    assert list(aliases(api, auth)) == ["ann", "kim"]
+    return auth
+
+
+@pytest.fixture
+def remaining_users(api, ann):
     """The users that are left of ann, kim and bob after the entity of the first two is offboarded."""
-    entity_id = api.log_in("ann")["entity_id"]
     api.log_in("bob")
-    api.write("auth/userpass/users/kim", {"password": "secret"})
-    # The API rejects a second alias, so it is added to the stored entity.
-    (key,) = (key for key in stored_keys(api, "") if key.endswith(f"/entity/{entity_id}"))
-    entity = json.loads(api.read(f"sys/raw/{key}")["value"])
-    entity["aliases"].append(entity["aliases"][0] | {"id": "second", "name": "kim"})
-    api.write(f"sys/raw/{key}", {"value": json.dumps(entity)})
-    assert len(api.read(f"identity/entity/id/{entity_id}")["aliases"]) == 2
-    api.write(f"identity/entity/id/{entity_id}/offboard")
+    api.write(f"identity/entity/id/{ann['entity_id']}/offboard")
     return api.require("LIST", "auth/userpass/users").data["keys"]
 
 
@@ -39,3 +61,18 @@ def test_offboarding_deletes_both_users(release, remaining_users):
 def test_offboarding_keeps_other_users(remaining_users):
     assert "bob" in remaining_users
     assert "kim" not in remaining_users
+
+
+@compared_with(V0_3)
+@ALIAS_CHANGES
+def test_a_help_desk_cannot_remove_2fa_by_changing_the_first_alias(api, ann, method, body):
+    assert enable_app(api, ann["client_token"]).ok
+    assert api.call(method, aliases(api, ann)["ann"], body, help_desk(api)).status == 403
+    assert not start_login(api)["client_token"]
+
+
+@compared_with(V0_3)
+@ALIAS_CHANGES
+def test_a_help_desk_changes_the_first_alias_of_a_user_without_2fa(api, ann, method, body):
+    api.require(method, aliases(api, ann)["ann"], body, help_desk(api))
+    assert list(aliases(api, ann)) == (["eve", "kim"] if body else ["kim"])
