@@ -7,7 +7,7 @@ import logging
 from ...framework import Auth
 from ...framework.storage import ReadView
 from ..mounts.mounts import CASE_SENSITIVE_TYPES, MountEntry
-from .directory import Directory, T, alias_name
+from .directory import Directory, T, alias_names
 from .store import IdentityStore
 
 _log = logging.getLogger(__name__)
@@ -33,9 +33,9 @@ async def check_case(identity: IdentityStore, view: ReadView, mount: MountEntry,
 async def _check_name(directory: Directory[T], view: ReadView, mount: MountEntry, name: str) -> bool:
     """Log a name that differs from an alias only in case, and return whether the login matches that alias."""
     record = await directory.by_alias(view, mount.accessor, name)
-    if record is None or (stored := alias_name(record, mount.accessor)) == name:
+    if record is None or name in (stored := alias_names(record, mount.accessor)):
         return False
-    matches = mount.canonical_alias(stored) == mount.canonical_alias(name)
+    matches = mount.canonical_alias(name) in map(mount.canonical_alias, stored)
     _log.warning(
         "the name %a of a login at %s differs only in case from the alias of %s %s, which it %s (case_sensitive_alias)",
         name[:_MAX_LOGGED_LENGTH], mount.point, directory.kind, record.id, "matches" if matches else "does not match",

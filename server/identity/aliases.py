@@ -74,7 +74,7 @@ class AliasRoutes(RouteGroup):
             raise InvalidRequest("'id' or 'mount_accessor' and 'name' must be provided")
         else:
             owner = await find_by_alias(self.router, view, identity.entities, p.mount_accessor, p.name)
-            alias = None if owner is None else owner.alias_on(p.mount_accessor)
+            alias = None if owner is None else owner.alias_on(p.mount_accessor, p.name)
         if p.mount_accessor:
             AliasFormatter(self.router).require_mount(p.mount_accessor)
         if owner is None or alias is None:
@@ -123,7 +123,7 @@ class AliasRoutes(RouteGroup):
                 else "Alias cannot be updated as the given entity already has an alias for this mount "
             )
         name_owner = await find_by_alias(self.router, view, entities, alias.mount_accessor, alias.name)
-        if name_owner is not None and name_owner.alias_on(alias.mount_accessor) != old:
+        if name_owner is not None and name_owner.alias_on(alias.mount_accessor, alias.name) != old:
             raise InvalidRequest("alias with combination of mount accessor and name already exists")
         alias = replace(alias, last_update_time=self.clock.time())
         if target.id != owner.id or not AliasFormatter(self.router).is_same_login(alias, old):

@@ -52,12 +52,13 @@ class Directory(Folder[T]):
         shared_key, exact_key = self._alias_name_keys(accessor, name)
         record = await self._get_by_index(view, exact_key)
         # An older node may have renamed the alias without deleting this entry.
-        if record is not None and alias_name(record, accessor) == name:
+        if record is not None and name in alias_names(record, accessor):
             return record
         record = await self._get_by_index(view, shared_key)
         if record is None or mount is None:
             return record
-        return record if mount.canonical_alias(alias_name(record, accessor)) == mount.canonical_alias(name) else None
+        names = map(mount.canonical_alias, alias_names(record, accessor))
+        return record if mount.canonical_alias(name) in names else None
 
     async def alias_accessors(self, view: ReadView) -> list[str]:
         """Return the accessors of the mounts that have aliases, including mounts that no longer exist."""
@@ -242,8 +243,9 @@ class GroupStore(Directory[Group]):
         return groups
 
 
-def alias_name(record: Entity | Group, accessor: str) -> str:
-    return next((alias.name for alias in record.aliases if alias.mount_accessor == accessor), "")
+def alias_names(record: Entity | Group, accessor: str) -> list[str]:
+    """Return a record's names on a mount. An entity that was adopted from Vault can have several."""
+    return [alias.name for alias in record.aliases if alias.mount_accessor == accessor]
 
 
 def _without(ids: tuple[str, ...], id_: str) -> tuple[str, ...]:

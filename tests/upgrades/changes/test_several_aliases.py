@@ -76,3 +76,21 @@ def test_a_help_desk_cannot_remove_2fa_by_changing_the_first_alias(api, ann, met
 def test_a_help_desk_changes_the_first_alias_of_a_user_without_2fa(api, ann, method, body):
     api.require(method, aliases(api, ann)["ann"], body, help_desk(api))
     assert list(aliases(api, ann)) == (["eve", "kim"] if body else ["kim"])
+
+
+@compared_with(V0_3)
+def test_the_second_alias_logs_in_as_the_same_entity(api, ann):
+    assert start_login(api, "kim")["entity_id"] == ann["entity_id"]
+    assert enable_app(api, ann["client_token"]).ok
+    assert not start_login(api, "kim")["client_token"]
+    api.write(f"identity/entity/id/{ann['entity_id']}", {"disabled": True})
+    assert api.call("POST", "auth/userpass/login/kim", {"password": "secret"}, "").status == 403
+
+
+@compared_with(V0_3)
+def test_writing_the_second_alias_does_not_rename_the_first(release, api, ann):
+    accessor = api.read("sys/auth")["userpass/"]["accessor"]
+    api.write("identity/entity-alias", {"name": "kim", "mount_accessor": accessor, "canonical_id": ann["entity_id"]})
+    names = list(aliases(api, ann))
+    with release.fixed():
+        assert names == ["ann", "kim"]
