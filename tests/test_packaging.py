@@ -110,7 +110,7 @@ def test_a_server_starts_with_few_libraries():
     ) as server:
         for line in server.stdout:
             report.append(line)
-            if "server started" in line:
+            if "Caveau server started" in line:  # Only once, because a second signal kills the server.
                 server.terminate()
     assert server.returncode == 0, "".join(report)
     loaded = {line.rpartition("|")[2].strip().partition(".")[0] for line in report if line.startswith("import time:")}
