@@ -138,7 +138,7 @@ def replica(database):
             client.config_set("masterauth", password)
             client.replicaof("127.0.0.1", port)
         with redis.Redis("127.0.0.1", port, password=password) as client:
-            client.set("shop:1", "x")
+            client.set("replicated", "x")
             while not client.wait(1, 100):
                 pass
         yield replica_server
