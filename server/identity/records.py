@@ -87,7 +87,7 @@ class Entity(StoredRecord):
     def alias_on(self, accessor: str, name: str = "") -> Alias | None:
         """Return the alias on a mount. An adopted entity can have several, of which ``name`` selects one."""
         on_mount = [alias for alias in self.aliases if alias.mount_accessor == accessor]
-        return min(on_mount, key=lambda alias: alias.name.lower() != name.lower(), default=None)
+        return min(on_mount, key=lambda alias: (alias.name != name, alias.name.lower() != name.lower()), default=None)
 
     def without_alias(self, id_: str) -> Entity:
         return replace(self, aliases=tuple(alias for alias in self.aliases if alias.id != id_))

@@ -94,3 +94,15 @@ def test_writing_the_second_alias_does_not_rename_the_first(release, api, ann):
     names = list(aliases(api, ann))
     with release.fixed():
         assert names == ["ann", "kim"]
+
+
+@compared_with(V0_3)
+def test_writing_an_alias_does_not_rename_one_that_differs_only_in_case(release, api, ann):
+    (path,) = (f"sys/raw/{key}" for key in stored_keys(api, "") if key.endswith(f"/entity/{ann['entity_id']}"))
+    entity = json.loads(api.read(path)["value"])
+    entity["aliases"][0]["name"] = "Kim"
+    api.write(path, {"value": json.dumps(entity)})
+    api.write("identity/entity-alias", {"name": "kim", "mount_accessor": entity["aliases"][0]["mount_accessor"]})
+    names = list(aliases(api, ann))
+    with release.fixed():
+        assert names == ["Kim", "kim"]
