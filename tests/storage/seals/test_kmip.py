@@ -20,6 +20,7 @@ from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.conftest import CertificateAuthority
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from kmip.core.enums import CryptographicAlgorithm, CryptographicUsageMask, Operation, State
+from kmip.core.exceptions import ConnectionClosed
 from kmip.core.messages.contents import ProtocolVersion
 from kmip.core.policy import policies
 from kmip.pie.objects import SymmetricKey
@@ -32,6 +33,16 @@ from .fake_kms import KmsFixture, serve_fixed_response
 pytestmark = pytest.mark.filterwarnings("ignore::sqlalchemy.exc.SAWarning")  # caused by the PyKMIP server
 
 
+class Session(KmipSession):
+    """A session that ends when its connection breaks. PyKMIP would retry forever, and log errors into other tests."""
+
+    def _handle_message_loop(self) -> None:
+        try:
+            super()._handle_message_loop()
+        except OSError as error:
+            raise ConnectionClosed from error
+
+
 @contextlib.contextmanager
 def serve_kmip(engine: KmipEngine, context: ssl.SSLContext) -> Iterator[str]:
     """Serve ``engine`` over TLS, and yield its HOST:PORT."""
@@ -41,7 +52,7 @@ def serve_kmip(engine: KmipEngine, context: ssl.SSLContext) -> Iterator[str]:
             while True:
                 connection, address = listener.accept()
                 secure = context.wrap_socket(connection, server_side=True, do_handshake_on_connect=False)
-                KmipSession(engine, secure, address, "test", enable_tls_client_auth=False).start()
+                Session(engine, secure, address, "test", enable_tls_client_auth=False).start()
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         thread = threading.Thread(target=accept, daemon=True)
