@@ -103,6 +103,8 @@ async def test_a_global_quota(db):
 async def _assert_quota_exceeded(db, op, path, **data):
     with pytest.raises(RateLimited):
         await db.call(op, path, data)
+    while await db.reap():  # The rejected lease counts until it is revoked.
+        pass
 
 
 async def _count(db, name="q"):
