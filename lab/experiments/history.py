@@ -146,7 +146,8 @@ def _role_event(before: NodeState, after: NodeState) -> NodeEvent | None:
     if before.role == "leader":
         return None  # it has recorded why it steps down
     if term > before.term:
-        return NodeEvent(at, "newer", f"{node} adopts the higher term {term} from {after.peer}")
+        text = f"{node} adopts the higher term {term} from {after.peer}"
+        return NodeEvent(at, "newer", text, is_major=not after.voted_for)  # the report lists a vote, which implies this
     return NodeEvent(at, "timeout", f"The election timeout of {node} elapses at term {term}")
 
 

@@ -19,6 +19,7 @@ from .run import Run
 NO_VIOLATION_NOTE = "The safety checks found no violation."
 _POSITION = re.compile(r"\b(?:entry|term|before) \d+")
 _WARM_UP_NOTE = 'The first leader was lost during the warm-up. To see why, start the faults with "at 0s:".'
+_CLOCK_NOTE = "The durations in a node's reasons are measured by its own clock, and all other times by the lab's."
 _STALL_FACTOR = 10  # how many times longer than the p99 a wait must be to count as a stall
 
 
@@ -53,11 +54,12 @@ def describe_run(run: Run) -> list[str]:
 
 
 def conclusions(run: Run) -> list[str]:
-    """Return a sentence for each period without a leader, and for each trigger whose event has not occurred."""
+    """Return notes on the events, and a sentence for each period without a leader and each unfired trigger."""
     unfired = [f"Never triggered: {trigger}" for trigger in unfired_triggers(run)]
     leaders = [state.node for state in run.states if not state.at and state.role == "leader"]
     warm_up = [_WARM_UP_NOTE] if run.states and leaders != [run.experiment.nodes[0]] else []
-    return [*warm_up, *describe_vacancies(run), *unfired]
+    clocks = [_CLOCK_NOTE] if "clock-rate" in run.experiment.keywords else []
+    return [*warm_up, *clocks, *describe_vacancies(run), *unfired]
 
 
 def unfired_triggers(run: Run) -> list[str]:

@@ -181,5 +181,21 @@ def test_an_election_timeout_follows_the_rate_of_the_clock(rate, earliest, lates
     assert earliest < measured(run, "leaderless") < latest
 
 
+def test_the_report_says_which_clock_measured_a_reason():
+    cut_off = "at 100ms: partition n1 | others", "at 2s: end"
+    slow = report(simulate("clock-rate n1 = 0.5", *cut_off))
+    assert re.search(r"1\.[56]\d s  n1 steps down .* for 720 ms", slow)
+    assert "measured by its own clock" in slow
+    assert "its own clock" not in report(simulate(*cut_off))
+
+
+def test_the_report_shows_a_term_that_a_node_adopts_without_voting():
+    text = report(simulate("pre-vote = off", "leases = off", "at 100ms: partition n1 | n3", "at 2s: end"))
+    assert re.search(
+        r"n2 adopts the higher term 2 from n3.*n1 steps down and adopts the higher term 2 from n2", text, re.S
+    )
+    assert "adopts" not in report(simulate("at 100ms: kill n1", "at 2s: end"))
+
+
 def test_clients_keep_their_pace_on_a_node_with_a_slow_clock():
     assert measured(simulate("clock-rate n1 = 0.5", "at 500ms: end"), "writes") == 10
