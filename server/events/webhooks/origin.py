@@ -71,12 +71,12 @@ async def with_inferred_login(tenant: Tenant, webhook: Webhook) -> Webhook:
     """Add the login to a webhook of unknown origin, if only one userpass user can have assigned its policies."""
     home = await tenant.token_tenant(webhook.owner())
     profile = await home.identity.profile(home.store, webhook.entity_id)
-    if profile is None or len(profile.aliases) != 1:
+    if profile is None or len(profile.entity.aliases) != 1:
         return webhook
-    (accessor,) = profile.aliases
+    (alias,) = profile.entity.aliases
+    accessor, name = alias.mount_accessor, alias.name.lower()
     if not any(mount.entry.accessor == accessor and mount.entry.type == "userpass" for mount in home.router):
         return webhook
-    name = profile.aliases[accessor].name.lower()
     inferred = replace(webhook, login=(accessor, webhook.entity_id, name, name))
     policies = await current_policies(tenant, inferred)
     return inferred if policies is not None and set(webhook.policies) <= set(policies) else webhook

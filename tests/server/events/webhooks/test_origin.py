@@ -318,7 +318,11 @@ async def test_an_adopted_entity_can_have_two_users_on_one_mount(server, receive
     entity = await entities.get(server.tenant.store, ann)
     (alias,) = entity.aliases
     adopted = entity.with_alias(replace(alias, id="second", name="kim"))
+    older = Webhook(policies=("a",), entity_id=ann)
+    await server.call("update", "auth/userpass/users/kim", {"password": "secret", "token_policies": "a"})
+    assert (await origin.with_inferred_login(server.tenant, older)).login
     await server.tenant.store.run(lambda txn: entities.save(txn, adopted, entity))
+    assert await origin.with_inferred_login(server.tenant, older) == older
     await create(server, receiver)
     assert await received(server, receiver) == "ab"
     await server.call("delete", f"identity/entity-alias/id/{alias.id}")
