@@ -16,7 +16,7 @@ from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
 from .base import METADATA, AliasFormatter, check_metadata, find_by_alias, list_response
 from .credentials import CredentialRevoker, Event
-from .directory import Directory, T
+from .directory import Directory, T, alias_names
 from .mfa.requirements import Requirements
 from .records import EXTERNAL, Alias, Entity, Group, new_id
 from .store import IdentityStore
@@ -125,11 +125,16 @@ class AliasRoutes(RouteGroup):
         name_owner = await find_by_alias(self.router, view, entities, alias.mount_accessor, alias.name)
         if name_owner is not None and name_owner.alias_on(alias.mount_accessor, alias.name) != old:
             raise InvalidRequest("alias with combination of mount accessor and name already exists")
+        remaining = owner.without_alias(old.id)
+        # The moved alias would take the login, although the old entity would seem to keep it, and with it its 2FA. It
+        # does not matter whether the mount is case-sensitive now, because that can change.
+        if target.id != owner.id and alias.name.lower() in map(str.lower, alias_names(remaining, alias.mount_accessor)):
+            raise InvalidRequest("another alias of the entity differs from this one only in case: delete it first")
         alias = replace(alias, last_update_time=self.clock.time())
         if target.id != owner.id or not AliasFormatter(self.router).is_same_login(alias, old):
             await self.revoker.revoke(req, Event.ALIAS_REMOVED, owner, {old.mount_accessor})
         if target.id != owner.id:
-            await self.requirements.save_entity(req, owner.without_alias(old.id), owner)
+            await self.requirements.save_entity(req, remaining, owner)
         await self.requirements.save_entity(req, target.with_alias(alias), target)
         return {"canonical_id": target.id, "id": alias.id}
 

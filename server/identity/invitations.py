@@ -22,13 +22,13 @@ from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import random_id
 from ..mounts.mounts import Mount
 from ..mounts.route_groups import RouteGroup
-from .accounts import Accounts
+from .accounts import Account, Accounts
 from .base import EntityId
 from .mfa.changes import Change, Enrollments, change_factors
 from .mfa.status import TwoFactor, account_name
 from .mfa_records import PASSKEY_METHOD_ID
 from .passkeys.ceremonies import Ceremonies
-from .records import Invitation
+from .records import Invitation, Profile
 from .store import IdentityStore
 
 _LIFETIME_SECONDS: Final = 7 * 86_400
@@ -133,7 +133,9 @@ class InvitationRoutes(RouteGroup):
         # The enrollment is checked before the device creates a passkey.
         change = Change(entity_id, added=frozenset({PASSKEY_METHOD_ID}))
         await self.enrollments.authorize(req, change, assigned=invitation.assigns_passkey)
-        name = account_name(req.namespace, await self.identity.profile_of(req, entity_id), mount)
+        profile = await self.identity.profile_of(req, entity_id)
+        self._passkey_account(invitation, mount, profile)
+        name = account_name(req.namespace, profile, mount)
         purpose = _passkey_purpose(invitation)
         return await self.ceremonies.creation_options(req, purpose, entity_id, name, (), strict=True)
 
@@ -160,12 +162,22 @@ class InvitationRoutes(RouteGroup):
         """Withdraw the pending invitation of an entity."""
         self.identity.invitations.delete(self.identity.view(req), p.id)
 
+    def _passkey_account(self, invitation: Invitation, mount: Mount, profile: Profile) -> Account:
+        """Return the account that the entity's passkeys log in to. Raises InvalidRequest if it is not the invited one.
+
+        An entity that was adopted from Vault can have several accounts on a mount, but only one of them has passkeys.
+        """
+        account = existing(self.accounts.account_on(mount, profile))
+        if account.username != invitation.username:
+            raise InvalidRequest("a passkey would log in as another user of the same entity: choose a password instead")
+        return account
+
     async def _add_passkey(
         self, req: CoreRequest, entity_id: str, invitation: Invitation, mount: Mount, p: AcceptParams
     ) -> None:
         """Store an invited user's passkey. Raises InvalidRequest if it is invalid or cannot replace the password."""
         profile = await self.identity.profile_of(req, entity_id)
-        account = existing(self.accounts.account_on(mount, profile))
+        account = self._passkey_account(invitation, mount, profile)
         binding = await account.bind(req)
         if not p.password:
             await account.mark_passkey_only(req)

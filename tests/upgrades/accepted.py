@@ -214,6 +214,16 @@ LISTED = {
     "Offboarding covers all aliases on a mount": Change(
         "test_several_aliases", "test_offboarding_deletes_both_users", "test_offboarding_keeps_other_users"
     ),
+    "An invitation creates no passkey for another user": Change(
+        "test_several_aliases",
+        "test_an_invitation_gives_no_passkey_for_the_other_user",
+        "test_the_first_user_chooses_a_password_and_the_second_adds_a_passkey",
+    ),
+    "An alias cannot move away from one that differs only in case": Change(
+        "test_several_aliases",
+        "test_moving_one_of_two_spellings_does_not_remove_2fa",
+        "test_an_alias_with_another_name_moves_to_its_own_entity",
+    ),
     "Denying `identity/mfa/self/*` also blocks `totp/generate`": Change(
         "test_second_factors",
         "test_a_shared_account_cannot_enroll_a_key",

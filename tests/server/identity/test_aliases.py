@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 
@@ -67,6 +69,33 @@ async def test_an_alias_moves_to_another_entity(server):
     assert (await alias(server, "ann", canonical_id=target))["canonical_id"] == target
     assert await server.login("ann") == target
     assert (await server.read(f"entity/id/{created['canonical_id']}"))["aliases"] == []
+
+
+async def adopted_spellings(server):
+    """Return the alias kim, whose entity also has the alias Kim."""
+    created = await alias(server, "kim")
+    entities = server.tenant.identity.entities
+    entity = await entities.get(server.tenant.store, created["canonical_id"])
+    adopted = entity.with_alias(replace(entity.aliases[0], id="second", name="Kim"))
+    await server.tenant.store.run(lambda txn: entities.save(txn, adopted, entity))
+    return created
+
+
+async def test_an_adopted_alias_moves_only_without_its_other_spelling(server):
+    created, bob = await adopted_spellings(server), await server.entity("bob")
+    with pytest.raises(InvalidRequest, match="only in case"):
+        await server.write(f"entity-alias/id/{created['id']}", canonical_id=bob)
+    assert await server.login("kim") == created["canonical_id"]
+    await server.call("delete", "identity/entity-alias/id/second")
+    await server.write(f"entity-alias/id/{created['id']}", canonical_id=bob)
+    assert await server.login("kim") == bob
+
+
+async def test_disabling_the_mount_does_not_let_one_spelling_move(server):
+    created, bob = await adopted_spellings(server), await server.entity("bob")
+    await server.call("delete", "sys/auth/one")
+    with pytest.raises(InvalidRequest, match="only in case"):
+        await server.write(f"entity-alias/id/{created['id']}", canonical_id=bob)
 
 
 async def test_an_unchanged_alias_returns_an_empty_response(server):

@@ -1,12 +1,22 @@
 """An entity with two aliases on one mount, as older versions of Vault allow and ``operator adopt`` keeps."""
 
+import contextlib
 import json
 
 import pytest
 from caveau.tests.released import V0_3
+from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
 
 from .comparison import compared_with
-from .test_second_factors import enable_app, help_desk, start_login
+from .test_second_factors import (
+    accept_with_passkey,
+    accessor,
+    add_passkey,
+    enable_app,
+    help_desk,
+    passkey_login,
+    start_login,
+)
 
 ALIAS_CHANGES = pytest.mark.parametrize(
     ("method", "body"), [("DELETE", None), ("POST", {"name": "eve"})], ids=["delete", "rename"]
@@ -22,6 +32,25 @@ def aliases(api, auth):
     """Return the path of each alias of a login's entity, by name."""
     entity = api.read(f"identity/entity/id/{auth['entity_id']}")
     return {alias["name"]: f"identity/entity-alias/id/{alias['id']}" for alias in entity["aliases"]}
+
+
+def store_names(api, auth, names):
+    """Rename the aliases of a login's entity in storage."""
+    (path,) = (f"sys/raw/{key}" for key in stored_keys(api, "") if key.endswith(f"/entity/{auth['entity_id']}"))
+    entity = json.loads(api.read(path)["value"])
+    entity["aliases"] = [alias | {"name": name} for alias, name in zip(entity["aliases"], names, strict=True)]
+    api.write(path, {"value": json.dumps(entity)})
+
+
+def move_alias(api, auth, name, token):
+    target = api.write("identity/entity", {"name": "empty"}).data["id"]
+    return api.call("POST", aliases(api, auth)[name], {"canonical_id": target}, token)
+
+
+@pytest.fixture
+def device(api):
+    api.write("identity/passkey/config", {"origins": [ORIGIN]})
+    return Authenticator()
 
 
 @pytest.fixture
@@ -89,8 +118,8 @@ def test_the_second_alias_logs_in_as_the_same_entity(api, ann):
 
 @compared_with(V0_3)
 def test_writing_the_second_alias_does_not_rename_the_first(release, api, ann):
-    accessor = api.read("sys/auth")["userpass/"]["accessor"]
-    api.write("identity/entity-alias", {"name": "kim", "mount_accessor": accessor, "canonical_id": ann["entity_id"]})
+    alias = {"name": "kim", "mount_accessor": accessor(api), "canonical_id": ann["entity_id"]}
+    api.write("identity/entity-alias", alias)
     names = list(aliases(api, ann))
     with release.fixed():
         assert names == ["ann", "kim"]
@@ -98,11 +127,44 @@ def test_writing_the_second_alias_does_not_rename_the_first(release, api, ann):
 
 @compared_with(V0_3)
 def test_writing_an_alias_does_not_rename_one_that_differs_only_in_case(release, api, ann):
-    (path,) = (f"sys/raw/{key}" for key in stored_keys(api, "") if key.endswith(f"/entity/{ann['entity_id']}"))
-    entity = json.loads(api.read(path)["value"])
-    entity["aliases"][0]["name"] = "Kim"
-    api.write(path, {"value": json.dumps(entity)})
-    api.write("identity/entity-alias", {"name": "kim", "mount_accessor": entity["aliases"][0]["mount_accessor"]})
+    store_names(api, ann, ["Kim", "kim"])
+    api.write("identity/entity-alias", {"name": "kim", "mount_accessor": accessor(api)})
     names = list(aliases(api, ann))
     with release.fixed():
         assert names == ["Kim", "kim"]
+
+
+@compared_with(V0_3)
+@pytest.mark.parametrize("names", [["kim", "Kim"], ["Kim", "kim"]], ids=["first", "second"])
+def test_moving_one_of_two_spellings_does_not_remove_2fa(release, api, ann, names):
+    assert enable_app(api, ann["client_token"]).ok
+    store_names(api, ann, names)
+    move_alias(api, ann, "kim", help_desk(api))
+    token = start_login(api, "kim")["client_token"]
+    with release.fixed() if names[0] == "kim" else contextlib.nullcontext():
+        assert not token
+
+
+@compared_with(V0_3)
+def test_an_alias_with_another_name_moves_to_its_own_entity(api, ann):
+    moved = move_alias(api, ann, "ann", help_desk(api))
+    assert start_login(api)["entity_id"] == moved.data["canonical_id"] != ann["entity_id"]
+    assert start_login(api, "kim")["entity_id"] == ann["entity_id"]
+
+
+@compared_with(V0_3)
+def test_an_invitation_gives_no_passkey_for_the_other_user(release, api, ann, device):
+    reset = api.write(f"identity/entity/id/{ann['entity_id']}/reset-password").data
+    assert reset["username"] == "ann"
+    user = accept_with_passkey(api, reset, device) and passkey_login(api, device).auth["metadata"]["username"]
+    with release.fixed():
+        assert user != "kim"
+
+
+@compared_with(V0_3)
+def test_the_first_user_chooses_a_password_and_the_second_adds_a_passkey(api, ann, device):
+    token = api.write(f"identity/entity/id/{ann['entity_id']}/reset-password").data["invitation"]["token"]
+    api.write("identity/invitation/accept", {"token": token, "password": "a new password"}, "")
+    assert start_login(api, password="a new password")["client_token"]
+    add_passkey(api, start_login(api, "kim")["client_token"], device)
+    assert passkey_login(api, device).auth["metadata"] == {"username": "kim"}

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.identity.passkeys import ceremonies
@@ -159,6 +161,22 @@ async def test_an_invitation_enrolls_one_passkey_that_can_replace_the_password(s
     assert (await server.passkey_login(device))["metadata"] == {"username": "mia"}
     with pytest.raises(InvalidRequest, match="invitation is not valid"):
         await server.accept(invitation)
+
+
+async def test_an_invitation_creates_no_passkey_for_another_user_of_an_adopted_entity(server):
+    invitation = await server.post(f"identity/entity/id/{server.ann}/reset-password", server.root)
+    token = invitation["invitation"]["token"]
+    credential = Authenticator().create(await server.post("identity/invitation/passkey-options", token=token))
+    await server.call("update", "auth/userpass/users/kim", {"password": PASSWORD})
+    entities = server.tenant.identity.entities
+    entity = await entities.get(server.tenant.store, server.ann)
+    adopted = entity.with_alias(replace(entity.aliases[0], id="second", name="kim"))
+    await server.tenant.store.run(lambda txn: entities.save(txn, adopted, entity))
+    for route, data in (("passkey-options", {}), ("accept", {"credential": credential})):
+        with pytest.raises(InvalidRequest, match="as another user"):
+            await server.post(f"identity/invitation/{route}", token=token, **data)
+    await server.post("identity/invitation/accept", token=token, password="new")
+    assert await log_in(server, "ann", "new")
 
 
 async def test_a_password_reset_and_its_invitation_do_not_bypass_the_second_factor(server):
