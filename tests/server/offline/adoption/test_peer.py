@@ -215,6 +215,8 @@ async def test_database_users_are_revoked_with_their_migrated_leases(
         return int(await asyncio.to_thread(postgresql.psql, sql))
 
     first, second = old.leases
+    if not await users():  # All tests share these users, and their leases expire in any test that advances the clock.
+        await asyncio.to_thread(postgresql.psql, "; ".join(f'CREATE ROLE "{name}"' for name in old.leases.values()))
     assert await users() == 2
     renewed = await server.call("update", "sys/leases/renew", {"lease_id": first, "increment": 7200})
     assert (renewed.lease_id, renewed.lease_duration) == (first, 7200)
