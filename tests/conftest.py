@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ctypes
 import gc
 import os
 import signal
@@ -27,6 +28,8 @@ from caveau.tests.tiers import Tiers
 from caveau.tests.tools import MissingTools
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
+
+_PR_SET_DUMPABLE = 4
 
 # No deadline, because the machine may be busy. Every run tries the same examples, unless it is given a seed.
 settings.register_profile("busy", deadline=None, derandomize="--hypothesis-seed" not in " ".join(sys.argv))
@@ -66,6 +69,13 @@ def pytest_collection() -> None:
 def pytest_collection_finish() -> None:
     gc.freeze()
     gc.enable()
+
+
+def pytest_runtest_setup() -> None:
+    """Undo ``hide_memory``, which an in-process server with a plugin directory calls. Later tests could otherwise read
+    ``/proc/self`` only as root."""
+    if sys.platform == "linux":
+        ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
