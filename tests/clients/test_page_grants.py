@@ -38,7 +38,7 @@ def test_generated_policies_are_converted_and_a_reduction_is_shown(chromium, acc
     chromium.wait_for_text("The policy v2-reader was not converted")
     assert grants() == {}
     chromium.click("Convert")
-    until(lambda: "v2-family-reader" not in chromium.text)
+    until(lambda: "through the policy v2-family-reader" not in chromium.text)  # the name remains as a suggestion
     assert grants() == {"v2/family/": "reader"}
 
     chromium.click("Add grant")
