@@ -86,6 +86,14 @@ def _is_slow(item: pytest.Item) -> bool:
     return item.get_closest_marker("slow") is not None
 
 
+def _start_order(item: pytest.Item) -> int:
+    """Return 0 for a test that may take an hour, 1 for another slow test, and 2 for the rest."""
+    timeout = item.get_closest_marker("timeout")
+    if timeout and timeout.args[0] >= 3600:
+        return 0
+    return 1 if _is_slow(item) else 2
+
+
 def _group_tests(items: list[pytest.Item]) -> list[list[int]]:
     """Split the tests into groups of indexes to distribute among processes.
 
@@ -95,9 +103,7 @@ def _group_tests(items: list[pytest.Item]) -> list[list[int]]:
     groups: dict[str, list[int]] = {}
     for index, item in enumerate(items):
         groups.setdefault(_group_name(item), []).append(index)
-    return sorted(
-        groups.values(), key=lambda group: (not any(_is_slow(items[member]) for member in group), -len(group))
-    )
+    return sorted(groups.values(), key=lambda group: (min(_start_order(items[index]) for index in group), -len(group)))
 
 
 _SLOW_TO_START = {"rabbitmq", "kubernetes"}
