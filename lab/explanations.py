@@ -25,7 +25,7 @@ _ABORTS = "aborts the transfer and resumes writes because "
 
 WORDINGS = {
     Reason.STALE_TERM: Wording(
-        "newer", _REJECTS + "{peer} sent it in a term before {raft.term}", "had an outdated term"
+        "newer", _REJECTS + "it is already at term {raft.term}, and {peer} was not", "had an outdated term"
     ),
     Reason.RECOVERING: Wording(
         "recover",

@@ -18,8 +18,10 @@ from ..storage.raft.log.wal import Entry
 from ..storage.raft.state_machine.base import Update
 from ..storage.raft.transport.base import Transport
 from ..storage.raft.transport.messages import Message
+from .experiments.history import MIN_STALL_SECONDS
 from .explanations import WORDINGS, explain
 from .trace import Record
+from .units import duration
 
 
 class TracedRaft(Raft):
@@ -153,6 +155,13 @@ class TracedDriver(Driver):
         if errors:
             self.raft.record_decision("take over", f"rejects the transfer because {errors[0]}")
         self.wake()
+
+    async def _wait_for_quorum_without(self, node_id: str) -> None:
+        started = self._clock()
+        await super()._wait_for_quorum_without(node_id)
+        if (seconds := self._clock() - started) > MIN_STALL_SECONDS:
+            delay = f"has postponed the removal of {node_id} for {duration(seconds)}"
+            self.raft.record_decision("membership", f"{delay} because no quorum of the remaining voters responded")
 
     def _on_failure(self, reason: str) -> None:
         super()._on_failure(reason)

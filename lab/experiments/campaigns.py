@@ -45,6 +45,9 @@ class Campaign:
             return ["could not reach a quorum"]
         return list(self.rejections.values())
 
+    def describe_quorum(self) -> str:
+        return f"its configuration requires {self.quorum} of {enumeration(sorted(self.voters))}"
+
     def __str__(self) -> str:
         is_pre_vote = self.request == "PreVote"
         text = f"{self.node} starts {'a pre-vote for' if is_pre_vote else 'an election at'} term {self.term}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from ..units import duration
+from ..units import duration, enumeration
 from .run import LeaderChange, NodeState, Run, Violation
 
 MIN_STALL_SECONDS = 0.1
@@ -102,12 +102,12 @@ def node_events(run: Run) -> Iterator[NodeEvent]:
     yield from (NodeEvent(decision.at, decision.rule, decision.text) for decision in run.decisions)
     forces_snapshots = "snapshot" in run.experiment.keywords
     writes = {(stages.node, stages.trace["index"]) for stages in run.stages}
-    for before, after, _ in _transitions(run.states):
+    for before, after, committed in _transitions(run.states):
         if event := _role_event(before, after):
             yield event
         if after.role in _STOPPED_ROLES:
             continue
-        yield from _configuration_events(before, after)
+        yield from _configuration_events(before, after, committed.commit)
         installs = after.first > before.commit and after.role != "leader"
         if (installs or forces_snapshots) and after.first > before.first and after.cause != "start":
             change = "installs a snapshot" if installs else "compacts its log"
@@ -151,16 +151,15 @@ def _role_event(before: NodeState, after: NodeState) -> NodeEvent | None:
     return NodeEvent(at, "timeout", f"The election timeout of {node} elapses at term {term}")
 
 
-def _configuration_events(before: NodeState, after: NodeState) -> Iterator[NodeEvent]:
-    """Describe a node's change to another configuration, and a leader's commit of one."""
-    node, is_leader = after.node, after.role == "leader"
+def _configuration_events(before: NodeState, after: NodeState, highest_commit: int) -> Iterator[NodeEvent]:
+    """Describe a node's change to another configuration, and the first commit of one."""
+    node, index, is_leader = after.node, after.configuration_index, after.role == "leader"
     if (before.voters, before.learners) != (after.voters, after.learners) and after.voters:
         members = f"voters {' '.join(after.voters)}" + f", learners {' '.join(after.learners)}" * bool(after.learners)
         verb = "appends" if is_leader else "uses"
-        yield NodeEvent(after.at, "membership", f"{node} {verb} a configuration: {members}", is_leader)
-    is_own = after.term_at(after.configuration_index) == after.term  # an earlier leader may have committed any other
-    if is_leader and is_own and before.commit < after.configuration_index <= after.commit:
-        yield NodeEvent(after.at, "membership", f"{node} commits the configuration", is_major=True)
+        yield NodeEvent(after.at, "membership", f"{node} {verb} a configuration: {members} (entry {index})", is_leader)
+    if is_leader and highest_commit < index <= after.commit:
+        yield NodeEvent(after.at, "membership", f"{node} commits the configuration in entry {index}", is_major=True)
 
 
 def _slow_no_op_events(run: Run) -> Iterator[NodeEvent]:
@@ -170,19 +169,28 @@ def _slow_no_op_events(run: Run) -> Iterator[NodeEvent]:
         if _has_won(before, after):
             waiting[after.node] = after
         if (winner := waiting.get(after.node)) and (after.role != "leader" or after.commit >= winner.last):
-            yield from _no_op_wait(waiting.pop(after.node), after.at, has_committed=after.role == "leader")
+            yield from _no_op_wait(run, waiting.pop(after.node), after.at, has_committed=after.role == "leader")
     for winner in waiting.values():
-        yield from _no_op_wait(winner, run.experiment.end, has_committed=False)
+        yield from _no_op_wait(run, winner, run.experiment.end, has_committed=False)
 
 
-def _no_op_wait(winner: NodeState, until: float, *, has_committed: bool) -> Iterator[NodeEvent]:
+def _no_op_wait(run: Run, winner: NodeState, until: float, *, has_committed: bool) -> Iterator[NodeEvent]:
     if until - winner.at > MIN_STALL_SECONDS:
         outcome = "which takes" if has_committed else "which it has not done after"
         text = (
             f"{winner.node} serves no clients and changes no membership until it commits its no-op "
             f"(entry {winner.last}), {outcome} {duration(until - winner.at)}"
         )
+        if not has_committed:
+            text += f": {_no_op_copies(run, winner, until)}"
         yield NodeEvent(winner.at, "first commit", text, is_major=True)
+
+
+def _no_op_copies(run: Run, winner: NodeState, until: float) -> str:
+    """Compare the voters that have received a new leader's no-op with its quorum."""
+    holders = {state.node for state in run.states if state.at <= until and state.term_at(winner.last) == winner.term}
+    voters, quorum = sorted(holders.intersection(winner.voters)), len(winner.voters) // 2 + 1
+    return f"it needs acknowledgements from {quorum} voters, and the entry has reached {enumeration(voters)}"
 
 
 def _commit_event(leader: NodeState) -> NodeEvent:

@@ -14,10 +14,10 @@ from .experiment import Expectation
 from .history import MIN_STALL_SECONDS, node_events
 from .leaderless import describe_vacancies
 from .measures import MEASURES, SECONDS
-from .run import Run
+from .run import NodeState, Run
 
 NO_VIOLATION_NOTE = "The safety checks found no violation."
-_POSITION = re.compile(r"\b(?:entry|term|before) \d+")
+_POSITION = re.compile(r"\b(?:entry|term) \d+")
 _WARM_UP_NOTE = 'The first leader was lost during the warm-up. To see why, start the faults with "at 0s:".'
 _CLOCK_NOTE = "The durations in a node's reasons are measured by its own clock, and all other times by the lab's."
 _STALL_FACTOR = 10  # how many times longer than the p99 a wait must be to count as a stall
@@ -106,19 +106,24 @@ def _events(run: Run) -> Iterator[tuple[float, str]]:
     yield from _network_delays(run)
     # Every follower notices a crash, so only the summary of the period mentions it.
     explanations = [(decision.at, decision.text) for decision in run.decisions if decision.rule != "disconnect"]
+    changes_membership = not {"add", "remove"}.isdisjoint(run.experiment.keywords)
     for campaign in campaigns(run):
+        description = f"{campaign} ({campaign.describe_quorum()})" if changes_membership else str(campaign)
         if campaign.request == "RequestVote":
-            yield campaign.at, str(campaign)
+            yield campaign.at, description
         elif campaign.has_failed:
-            explanations.append((campaign.at, str(campaign)))
+            explanations.append((campaign.at, description))
     yield from _without_repetitions(run, explanations)
     won_at = {turn.term: turn.at for turn in run.leader_changes if turn.node == turn.leader}
+    non_voters = {(state.node, state.term): state.role for state in _votes(run) if state.node not in state.voters}
     reported = set()  # deduplicates snapshot chunks
     for message in run.messages:
         if message.kind == "vote":
             description = f"{message.source} votes for {message.target}"
             if message.sent > won_at.get(message.term, inf) + MIN_STALL_SECONDS:
                 description += f" in term {message.term}, whose election is already decided"
+            if role := non_voters.get((message.source, message.term)):
+                description += f", although it is a {role} in its own configuration"
         elif message.kind == "state":
             description = f"{message.source} sends a snapshot to {message.target}"
         else:
@@ -127,6 +132,11 @@ def _events(run: Run) -> Iterator[tuple[float, str]]:
             reported.add((description, message.term, message.last))
             yield message.sent, description
     yield from ((event.at, event.text) for event in node_events(run) if event.is_major)
+
+
+def _votes(run: Run) -> Iterator[NodeState]:
+    """Yield the state of each node immediately after it has granted a vote."""
+    return (state for state in run.states if state.cause == "RequestVote" and state.voted_for == state.peer)
 
 
 def _network_delays(run: Run) -> Iterator[tuple[float, str]]:

@@ -50,7 +50,31 @@ CASES = {
         "n2 serves no clients and changes no membership until it commits its no-op",
         "), which takes 3",
     ),
-    "lost no-op": ("drop no-op; at 10ms: transfer n2; at 300ms: end", "which it has not done after 28"),
+    "lost no-op": (
+        "nodes = 5; drop no-op n2 -> n3 n4 n5; at 10ms: transfer n2; at 300ms: end",
+        "which it has not done after 28",
+        "it needs acknowledgements from 3 voters, and the entry has reached n1 and n2\n",
+    ),
+    "missed promotion": (
+        "at 10ms: add n4; after 30ms when n1 appends a configuration: drop AppendEntries n1 -> n4; "
+        "at 200ms: kill n1; at 1.5s: end",
+        "starts an election at term 2 (its configuration requires 3 of n1, n2, n3 and n4)",
+        ", although it is a learner in its own configuration",
+    ),
+    "inherited configuration": (
+        "nodes = 4; writers = 0; at 10ms: remove n4; when n1 appends a configuration: drop AppendEntriesResponse "
+        "others -> n1; at 50ms: kill n1; at 1.5s: end",
+        "n1 appends a configuration: voters n1 n2 n3 (entry 9)",
+        "commits the configuration in entry 9",
+    ),
+    "configuration that two leaders commit": (
+        "nodes = 4; writers = 0; at 10ms: remove n4; after 10ms when n1 commits: kill it; at 1.5s: end",
+        "commits the configuration",
+    ),
+    "postponed removal": (
+        "at 10ms for 1s: pause n2; at 700ms: remove n3; at 1.2s: end",
+        "n1 has postponed the removal of n3 for 3",
+    ),
     "crash before the no-op commits": (
         "drop no-op; at 10ms: transfer n2; at 200ms: kill n2; at 300ms: end",
         "which it has not done after 18",
