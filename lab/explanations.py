@@ -32,11 +32,11 @@ WORDINGS = {
         "ignores {request} from {peer} because it has lost data, and waits for {remedy}",
         "needed the vote of a recovering node",
     ),
-    Reason.IN_LEASE: Wording("lease", _REJECTS + "{lease}", "campaigned before a voter's lease had expired"),
+    Reason.IN_LEASE: Wording("lease", _REJECTS + "{lease}{term_note}", "campaigned before a voter's lease had expired"),
     Reason.CANDIDATE_BEHIND: Wording(
         "vote",
         _REJECTS + "the log of {peer} is behind: it ends at entry {message.last_log_index} of term "
-        "{message.last_log_term}, and must reach entry {required_log[1]} of term {required_log[0]}",
+        "{message.last_log_term}, and must reach entry {required_log[1]} of term {required_log[0]}{log_source}",
         "had an outdated log",
     ),
     Reason.ALREADY_VOTED: Wording(
@@ -103,6 +103,15 @@ def explain(raft: Raft, reason: Reason, peer: str, message: messages.Message | N
     return WORDINGS[reason].sentence.format_map(_facts(raft, peer, message))
 
 
+def explain_recovery(raft: Raft) -> str:
+    """Return the sentence for a recovering node that has just received the last response that it needed."""
+    term, index = raft.election.required_log
+    return (
+        f"stops waiting because {enumeration(raft.recovery.responders)} responded, which covers the voters in the most "
+        f"up-to-date of their logs: it resumes at term {raft.term}, and must catch up to entry {index} of term {term}"
+    )
+
+
 def _describe_silence(raft: Raft) -> str:
     """Name the voters that a leader misses."""
     silent = enumeration(raft.replication.silent_voters(raft.clock() - raft.timeouts.check_quorum), "or")
@@ -112,14 +121,17 @@ def _describe_silence(raft: Raft) -> str:
 def _facts(raft: Raft, peer: str, message: messages.Message | None) -> dict[str, Any]:
     log, request = raft.log, type(message).__name__
     is_rejection = isinstance(message, messages.StaleTermResponse)
+    is_own_log = raft.election.required_log == (log.last_term, log.last_index)
     return {
         "raft": raft,
         "peer": peer,
         "message": message,
         "request": request,
         "lease": _describe_lease(raft),
-        "remedy": "responses from all other voters" if raft.recovery.is_querying else "a snapshot",
+        "remedy": _describe_remedy(raft),
         "required_log": raft.election.required_log,
+        "log_source": "" if is_own_log else f", which another voter reported when {raft.node_id} had lost data",
+        "term_note": ", and ignores the candidate's term" if isinstance(message, messages.RequestVote) else "",
         "vote": "itself" if log.voted_for == raft.node_id else log.voted_for,
         "preceding": _describe_conflict(raft, message) if isinstance(message, messages.AppendEntries) else "",
         "news": "which has rejected its request" if is_rejection else f"which has sent {request}",
@@ -130,10 +142,20 @@ def _facts(raft: Raft, peer: str, message: messages.Message | None) -> dict[str,
     }
 
 
+def _describe_remedy(raft: Raft) -> str:
+    if not raft.recovery.is_querying:
+        return "a snapshot"
+    responders = raft.recovery.responders
+    return f"responses from all other voters: it has heard from {enumeration(responders) if responders else 'none'}"
+
+
 def _describe_conflict(raft: Raft, request: messages.AppendEntries) -> str:
     term = raft.log.term_at(request.prev_log_index)
     if term is None:
-        return f"cannot be compared: a snapshot has replaced its log before entry {raft.log.first_index}"
+        return (
+            f"cannot be compared: a snapshot has replaced its log before entry {raft.log.first_index}. After a "
+            "rejection, a leader resumes one entry early to check for divergence, until that has failed several times"
+        )
     return f"must have term {request.prev_log_term}, but has term {term} in its log"
 
 

@@ -19,7 +19,7 @@ from ..storage.raft.state_machine.base import Update
 from ..storage.raft.transport.base import Transport
 from ..storage.raft.transport.messages import Message
 from .experiments.history import MIN_STALL_SECONDS
-from .explanations import WORDINGS, explain
+from .explanations import WORDINGS, explain, explain_recovery
 from .trace import Record
 from .units import duration
 
@@ -42,7 +42,10 @@ class TracedRaft(Raft):
         self.record_state("start")
 
     def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
+        was_querying = self.recovery.is_querying
         requires_cycle = super().step(sender, message)
+        if was_querying and not self.recovery.is_querying:
+            self.record_decision("recover", explain_recovery(self))
         self.record_state(type(message).__name__, sender)
         return requires_cycle
 

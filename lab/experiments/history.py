@@ -136,7 +136,11 @@ def _role_event(before: NodeState, after: NodeState) -> NodeEvent | None:
         text = f"{node} starts at term {term}, and its log ends at entry {after.last}"
         return NodeEvent(at, "restart", text, is_major=True)
     if _has_won(before, after):
-        return NodeEvent(at, "lead", f"{node} becomes leader at term {term}", is_major=True)
+        text = f"{node} becomes leader at term {term}"
+        if len(after.voters) == 1:
+            text += f" with its own vote: its configuration (entry {after.configuration_index}) has no other voter"
+            text += ", and applies even before it is committed" * (after.configuration_index > after.commit)
+        return NodeEvent(at, "lead", text, is_major=True)
     if after.role == "candidate" and term > before.term:
         return NodeEvent(at, "request", f"{node} becomes a candidate at term {term}")
     if (before.term, before.leader) == (term, after.leader):

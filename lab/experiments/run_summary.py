@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from operator import attrgetter, itemgetter
 
-from ..units import duration
+from ..units import duration, enumeration
 from .campaigns import campaigns
 from .experiment import Expectation
 from .history import MIN_STALL_SECONDS, node_events
@@ -59,7 +59,19 @@ def conclusions(run: Run) -> list[str]:
     leaders = [state.node for state in run.states if not state.at and state.role == "leader"]
     warm_up = [_WARM_UP_NOTE] if run.states and leaders != [run.experiment.nodes[0]] else []
     clocks = [_CLOCK_NOTE] if "clock-rate" in run.experiment.keywords else []
-    return [*warm_up, *clocks, *describe_vacancies(run), *unfired]
+    return [*warm_up, *clocks, *describe_vacancies(run), *_final_membership(run), *unfired]
+
+
+def _changes_membership(run: Run) -> bool:
+    return bool(run.states) and not {"add", "remove", "lose-disk"}.isdisjoint(run.experiment.keywords)
+
+
+def _final_membership(run: Run) -> Iterator[str]:
+    """Name the voters at the end, which shows whether the requested changes have completed."""
+    if _changes_membership(run):
+        committed = (state for state in run.states if state.voters and state.configuration_index <= state.commit)
+        if last := max(committed, key=attrgetter("configuration_index"), default=None):
+            yield f"Voters in the last committed configuration: {enumeration(sorted(last.voters))}."
 
 
 def unfired_triggers(run: Run) -> list[str]:
@@ -106,7 +118,7 @@ def _events(run: Run) -> Iterator[tuple[float, str]]:
     yield from _network_delays(run)
     # Every follower notices a crash, so only the summary of the period mentions it.
     explanations = [(decision.at, decision.text) for decision in run.decisions if decision.rule != "disconnect"]
-    changes_membership = not {"add", "remove"}.isdisjoint(run.experiment.keywords)
+    changes_membership = _changes_membership(run)
     for campaign in campaigns(run):
         description = f"{campaign} ({campaign.describe_quorum()})" if changes_membership else str(campaign)
         if campaign.request == "RequestVote":

@@ -71,6 +71,30 @@ CASES = {
         "nodes = 4; writers = 0; at 10ms: remove n4; after 10ms when n1 commits: kill it; at 1.5s: end",
         "commits the configuration",
     ),
+    "removal that ends a recovery": (
+        "nodes = 5; at 10ms: kill n5; at 100ms: corrupt-disk n2; at 3s: remove n5; at 4s: end",
+        "waits for responses from all other voters: it has heard from n1, n3 and n4 (",
+        "n2 stops waiting because n1, n3 and n4 responded",
+        "Voters in the last committed configuration: n1, n2, n3 and n4.",
+    ),
+    "vote with the log of another node": (
+        "at 10ms: drop AppendEntries n1 -> n3; at 300ms: kill n1; at 300ms: corrupt-disk n2; at 2.5s: restart n1; "
+        "drop PreVote n1 -> others; at 6s: end",
+        ", which another voter reported when n2 had lost data",
+    ),
+    "sole voter": (
+        "nodes = 2; at 10ms: remove n1; when any appends a configuration for 100ms: kill it; at 1s: end",
+        "n2 becomes leader at term 3 with its own vote",
+        "has no other voter, and applies even before it is committed",
+    ),
+    "uncommitted removal": (
+        "at 10ms: remove n3; when n1 appends a configuration: kill all; at 100ms: end",
+        "Voters in the last committed configuration: n1, n2 and n3.",
+    ),
+    "candidate during a lease": (
+        "pre-vote = off; at 10ms: timeout n3; at 15ms: end",
+        "within the lease of 500 ms, and ignores the candidate's term",
+    ),
     "postponed removal": (
         "at 10ms for 1s: pause n2; at 700ms: remove n3; at 1.2s: end",
         "n1 has postponed the removal of n3 for 3",

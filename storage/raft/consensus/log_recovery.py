@@ -91,6 +91,11 @@ class LogRecovery:
         if damage.log_incomplete:
             self._start_round(is_second=False)
 
+    @property
+    def responders(self) -> list[str]:
+        """The peers that have responded in the latest round."""
+        return sorted(self._responses)
+
     def handle_match_index_check(self, leader: str, request: MatchIndexCheck) -> None:
         """Start to recover if the log ends before an entry that this node has acknowledged to the current leader."""
         self._election.accept_leader(leader)

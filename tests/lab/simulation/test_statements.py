@@ -74,7 +74,7 @@ def test_open_loop_writes_before_the_measurement_do_not_count():
 
 def test_the_leader_is_removed_and_added_again():
     run = simulate("at 100ms: remove leader", "at 1s: add n1", "at 4s: end")
-    assert re.search(r"becomes leader.*voters n2 n3\n.*n1 learns that it was removed.*learners n1", report(run), re.S)
+    assert re.search(r"becomes leader.*voters n2 n3 \(.*n1 learns that it was removed.*learners n1", report(run), re.S)
     assert [state.voters for state in final_states(run).values()] == [["n2", "n3", "n1"]] * 3
 
 
@@ -87,7 +87,7 @@ def test_a_node_that_is_cut_off_is_not_promoted():
     ("fault", "steps"),
     [
         ("corrupt-disk", "n1 may have lost entries.*sends a snapshot to n1.*n1 has recovered its log"),
-        ("lose-disk", "voters n2 n3\n.*learners n1.*voters n2 n3 n1"),
+        ("lose-disk", r"voters n2 n3 \(.*learners n1.*voters n2 n3 n1"),
     ],
 )
 def test_a_leader_with_a_damaged_disk_gets_its_data_back(fault, steps):

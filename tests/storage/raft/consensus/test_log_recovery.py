@@ -56,6 +56,7 @@ def test_it_neither_votes_nor_acknowledges_until_all_other_voters_have_responded
     node = RecoveringNode(make_configuration("abcde"))
     node.start_second_round()
     node.receive_positions("bcd")
+    assert node.raft.recovery.responders == ["b", "c", "d"]
     assert not node.grants_vote(term=9, last_term=8, last_index=99)
     node.receive_append(entry(3), prev=2, prev_term=1, term=3)
     assert append_responses(node.run_cycle()) == []
