@@ -107,8 +107,8 @@ def explain_recovery(raft: Raft) -> str:
     """Return the sentence for a recovering node that has just received the last response that it needed."""
     term, index = raft.election.required_log
     return (
-        f"stops waiting because {enumeration(raft.recovery.responders)} responded, which covers the voters in the most "
-        f"up-to-date of their logs: it resumes at term {raft.term}, and must catch up to entry {index} of term {term}"
+        f"stops waiting because {enumeration(raft.recovery.responders)} responded, and their latest configuration has "
+        f"no other voter: it resumes at term {raft.term}, and must catch up to entry {index} of term {term}"
     )
 
 

@@ -6,6 +6,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Callable
 from functools import partial
+from math import ceil
 from operator import attrgetter
 from pathlib import Path
 from typing import Any, cast
@@ -17,7 +18,7 @@ from ..storage.raft.interface import Role
 from ..storage.raft.log.wal import Entry
 from ..storage.raft.state_machine.base import Update
 from ..storage.raft.transport.base import Transport
-from ..storage.raft.transport.messages import Message
+from ..storage.raft.transport.messages import InstallSnapshot, Message
 from .experiments.history import MIN_STALL_SECONDS
 from .explanations import WORDINGS, explain, explain_recovery
 from .trace import Record
@@ -46,6 +47,9 @@ class TracedRaft(Raft):
         requires_cycle = super().step(sender, message)
         if was_querying and not self.recovery.is_querying:
             self.record_decision("recover", explain_recovery(self))
+        if isinstance(message, InstallSnapshot) and not message.offset and 0 < len(message.data) < message.size:
+            chunk = f"the first of {ceil(message.size / len(message.data))} chunks of a snapshot from {sender}"
+            self.record_decision("state", f"receives {chunk}, which it can install only if all of them arrive")
         self.record_state(type(message).__name__, sender)
         return requires_cycle
 
@@ -59,6 +63,13 @@ class TracedRaft(Raft):
         updates = super().commit()
         self.record_state("cycle")
         return updates
+
+    def _on_log_durable(self) -> None:
+        flush = self.log.wal.last_flush
+        if flush is not self._last_flush and flush.sync_seconds > MIN_STALL_SECONDS and not self.election.leader_id:
+            wait = f"has waited {duration(flush.sync_seconds)} for an fsync, which has held back its messages"
+            self.record_decision("vote", f"{wait}: its term and vote must be on disk first", "waited for a slow fsync")
+        super()._on_log_durable()
 
     def force_compaction(self) -> None:
         self._compaction.is_forced = True

@@ -69,8 +69,11 @@ def campaigns(run: Run) -> list[Campaign]:
     """Return all campaigns in the order of their start."""
     rounds: defaultdict[tuple[str, str], list[Campaign]] = defaultdict(list)
     states: defaultdict[str, list[NodeState]] = defaultdict(list)
+    candidacies: dict[tuple[str, int, str], float] = {}
     for state in run.states:
         states[state.node].append(state)
+        if state.role == "candidate":
+            candidacies.setdefault((state.node, state.term, "RequestVote"), state.at)
 
     def current(node: str, request: str, term: int, at: float) -> Campaign | None:
         own = rounds[node, request]
@@ -86,7 +89,9 @@ def campaigns(run: Run) -> list[Campaign]:
                 voters = (
                     history[bisect_right(history, message.sent, key=attrgetter("at")) - 1].voters if history else ()
                 )
-                campaign = Campaign(message.sent, message.source, request, message.term, set(voters))
+                # A candidate sends its requests only after an fsync.
+                at = candidacies.pop((message.source, message.term, request), message.sent)
+                campaign = Campaign(at, message.source, request, message.term, set(voters))
                 rounds[message.source, request].append(campaign)
             campaign.asked.add(message.target)
     for message in run.messages:

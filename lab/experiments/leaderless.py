@@ -46,14 +46,18 @@ def vacancies(run: Run) -> Iterator[Vacancy]:
         has_leader = leads and leader not in paused
         if has_leader and vacancy:
             if at > vacancy.since:
-                outcome = "resumed" if change == "resume" else f"won term {term}"
-                yield vacancy._replace(until=at, outcome=f"{leader} {outcome}")
+                outcome = f"{leader} resumed" if change == "resume" else _victory(leader, term)
+                yield vacancy._replace(until=at, outcome=outcome)
             vacancy = None
         elif not has_leader and not vacancy:
             cause = "was paused" if leads else _LOSSES.get(change, "stepped down")
             vacancy = Vacancy(at, run.experiment.end, f"{leader} {cause}")
     if vacancy:
         yield vacancy
+
+
+def _victory(node: str, term: int) -> str:
+    return f"{node} won term {term}"
 
 
 def leaderless_seconds(run: Run) -> float:
@@ -77,7 +81,10 @@ def _describe(run: Run, vacancy: Vacancy, all_campaigns: Sequence[Campaign]) -> 
     ]
     if attempts:
         facts.append((attempts[0].at, attempts[0].node, f"campaigned after {duration(attempts[0].at - since)}"))
-    facts += [(lost.at, lost.node, obstacle) for lost in attempts if lost.has_failed for obstacle in lost.obstacles]
+    # A campaign that started during the winning election has not prolonged the period.
+    won = [each.at for each in attempts if each.request == "RequestVote" and outcome == _victory(each.node, each.term)]
+    failed = [each for each in attempts if each.has_failed and each.at <= min(won, default=until)]
+    facts += [(lost.at, lost.node, obstacle) for lost in failed for obstacle in lost.obstacles]
     nodes_by_fact: dict[str, set[str]] = {}
     for _, node, fact in sorted(facts, key=itemgetter(0)):
         nodes_by_fact.setdefault(fact, set()).add(node)

@@ -119,14 +119,17 @@ def _events(run: Run) -> Iterator[tuple[float, str]]:
     # Every follower notices a crash, so only the summary of the period mentions it.
     explanations = [(decision.at, decision.text) for decision in run.decisions if decision.rule != "disconnect"]
     changes_membership = _changes_membership(run)
+    wins = {turn.term: turn for turn in run.leader_changes if turn.node == turn.leader}
     for campaign in campaigns(run):
         description = f"{campaign} ({campaign.describe_quorum()})" if changes_membership else str(campaign)
         if campaign.request == "RequestVote":
             yield campaign.at, description
         elif campaign.has_failed:
+            if (win := wins.get(campaign.term - 1)) and win.node == campaign.node and win.at > campaign.at:
+                description += f". Meanwhile, it still counts the votes of term {win.term}"
             explanations.append((campaign.at, description))
     yield from _without_repetitions(run, explanations)
-    won_at = {turn.term: turn.at for turn in run.leader_changes if turn.node == turn.leader}
+    won_at = {term: turn.at for term, turn in wins.items()}
     non_voters = {(state.node, state.term): state.role for state in _votes(run) if state.node not in state.voters}
     reported = set()  # deduplicates snapshot chunks
     for message in run.messages:

@@ -64,8 +64,8 @@ ACTIONS = {
     "timeout": Keyword("Make a node's election timeout elapse. This has no effect on a leader", "timeout n3"),
     "transfer": Keyword("Ask the leader, once, to transfer its leadership to this node", "transfer n2"),
     "snapshot": Keyword(
-        "Make a node checkpoint its state machine and discard the applied entries of its log. A follower that still "
-        "needs them then gets InstallSnapshot",
+        "Make a running node checkpoint its state machine and discard the applied entries of its log. A follower that "
+        "still needs them then gets an InstallSnapshot for each MiB",
         "snapshot leader"),
     "add": Keyword(
         "Add a new or removed node, with an empty disk, as a learner (a non-voter), and promote it once it has caught "

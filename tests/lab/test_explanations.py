@@ -82,6 +82,18 @@ CASES = {
         "drop PreVote n1 -> others; at 6s: end",
         ", which another voter reported when n2 had lost data",
     ),
+    "slow disks": (
+        "writers = 0; at 10ms: disk-delay n2 n3 = 2s; at 10ms: pause n1; at 600ms: timeout n2; at 5s: end",
+        "0.60 s  n2 starts an election at term 2",
+        "2.60 s  n2 has waited 2.0 s for an fsync",
+        "it still counts the votes of term 2",
+        "n2 campaigned after 590 ms; n2 and n3 waited for a slow fsync; then n2 won term 2.",
+    ),
+    "interrupted snapshot": (
+        "at 10ms for 300ms: kill n3; at 10ms for 100ms: writers = 3 of 512KB every 200ms; at 200ms: snapshot all; "
+        "when n3 receives InstallSnapshot: kill n1; at 800ms: end",
+        "n3 receives the first of 2 chunks of a snapshot from n1",
+    ),
     "sole voter": (
         "nodes = 2; at 10ms: remove n1; when any appends a configuration for 100ms: kill it; at 1s: end",
         "n2 becomes leader at term 3 with its own vote",
