@@ -62,6 +62,8 @@ class Real(NamedTuple):
     log: dict | None = None
     voters: str = ""
     recovering: bool = False
+    configuration_index: int = 0
+    querying: bool = False
 
 
 class Observer:
@@ -127,6 +129,8 @@ class Observer:
             {entry.index: entry.term for entry in log.entries},
             " ".join(voter.id for voter in status.configuration.voters),
             status.log_incomplete,
+            status.configuration.index,
+            driver._raft.recovery.is_querying,
         )
         self.states[status.node].append(state)
 
@@ -222,15 +226,18 @@ def is_true(real, at, rule, text):
             )
             return was_committed == (rule == "lost") and begins(lambda s: s.log.get(index) != before.log[index])
         case "membership", [_, "appends" | "uses", *_]:
-            return holds(lambda s: s.voters == text.partition("voters ")[2].partition(",")[0])
+            voters = re.search(r"voters (n\d( n\d)*)", text)[1]
+            return holds(lambda s: (s.voters, s.configuration_index) == (voters, numbers[0]))
         case "membership", [_, "commits", *_]:
-            return holds(lambda s: s.role == "leader" and s.commit > real.around(node, at)[0].commit)
+            return holds(lambda s: s.role == "leader" and s.commit >= numbers[0] > real.around(node, at)[0].commit)
         case "membership", [_, "learns", *_]:
             return begins(lambda s: s.role == "removed")
         case "restart", _:
             return begins(lambda s: [s.term, s.last] == numbers)
         case "recover", [_, "may" | "has" as verb, *_]:
             return begins(lambda s: s.recovering == (verb == "may"))
+        case "recover", [_, "stops", *_]:
+            return begins(lambda s: s.recovering and not s.querying and s.term == numbers[0])
         case "recover", [_, "asks", *_]:
             return holds(lambda s: s.recovering)
         case "recover", [_, "reports", *_]:
