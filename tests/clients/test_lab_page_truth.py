@@ -1,7 +1,7 @@
 """The figures and statements of an experiment's page agree with the real state of the simulated nodes.
 
 The real state does not come from the lab's trace. The test reads it from each node after every callback of its process,
-and before every disk operation.
+after every message, and before every disk operation.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from caveau.lab.simulation.wires import Wires
 from caveau.lab.simulation.world import simulate_run
 from caveau.lab.timeline.page import write
 from caveau.lab.traced_raft import TracedDriver
+from caveau.storage.raft.consensus.raft import Raft
 from caveau.tests.docs.test_experiments import EXPERIMENTS
 
 TOLERANCE_SECONDS = 1e-5
@@ -86,6 +87,11 @@ class Observer:
 
             run(process, observed, args, context)
 
+        def step_and_observe(raft, sender, message, step=Raft.step):
+            requires_cycle = step(raft, sender, message)
+            self._observe(driver_of_process.get(None))
+            return requires_cycle
+
         def observe_and_use_disk(disk, operation, size=0):
             if not disk.took:
                 self._observe(driver_of_process.get(None))
@@ -106,6 +112,7 @@ class Observer:
 
         monkeypatch.setattr(TracedDriver, "__init__", remember_driver)
         monkeypatch.setattr(Process, "run", run_and_observe)
+        monkeypatch.setattr(Raft, "step", step_and_observe)
         monkeypatch.setattr(TimedDisk, "begin_operation", observe_and_use_disk)
         monkeypatch.setattr(SimulatedHost, "kill", observe_kill)
         monkeypatch.setattr(Wires, "set_links", observe_links)
