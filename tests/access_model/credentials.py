@@ -48,6 +48,7 @@ class Token(Credential):
     creator: Token | None = None  # its parent, even if it has become an orphan
     account: object = None  # with which it, or the token that created it, logged in
     deletions: int = 0  # of that account, at the time
+    mount_path: str = ""  # likewise
     policies: frozenset[str] = frozenset()  # including those of the entity, when it was last looked up
     token_policies: tuple[str, ...] = ()
     works: bool = True

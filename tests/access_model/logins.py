@@ -40,6 +40,7 @@ def record_token(world, name, auth, account, *, is_login=False, parent=None):
     token = Token("token", name, entity, set(), secret=auth["client_token"], accessor=auth["accessor"], batch=batch)
     token.parent = token.creator = parent
     token.is_login, token.account, token.deletions = is_login, account, account.deletions
+    token.mount_path = account.mount.path
     token.token_policies = tuple(auth["token_policies"])
     token.expires = world.client.now + auth["lease_duration"]
     token.use = lambda: world.client.send(token.secret, "read", "auth/token/lookup-self")

@@ -182,6 +182,9 @@ LISTED = {
     "A userpass session cannot create a webhook once its alias is replaced": Change(
         "test_webhooks", "test_a_renamed_alias_allows_no_new_webhook", "test_a_respelled_alias_allows_a_new_webhook"
     ),
+    "A batch token cannot create a webhook once its auth method is moved or disabled": Change(
+        "test_webhooks", "test_a_moved_mount_allows_no_lasting_webhook", "test_a_batch_webhook_survives_a_move"
+    ),
     "A new webhook stops when its userpass user or AppRole is deleted": Change(
         "test_accounts", "test_a_recreated_account_stops_a_batch_webhook", "test_an_update_keeps_a_batch_webhook"
     ),

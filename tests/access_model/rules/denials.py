@@ -52,6 +52,8 @@ def _is_allowed(world, caller, method, path):
     writes_webhook = method == "update" and path.startswith("sys/events/webhooks/")
     if writes_webhook and caller.login and not current_account(world, caller.login):
         return False  # The webhook would receive nothing.
+    if writes_webhook and caller.login and caller.login.mount_path != caller.login.account.mount.path:
+        return False  # A batch token outlives a move, but names its auth method only by the old path.
     if path.endswith("/change-password") and "userpass-own-login" in caller.policies:
         own = [each for each in world.accounts_of(caller.entity) if each.mount is world.auth_mounts[0]]
         if any(path.startswith(f"{each.path}/") for each in own):

@@ -74,6 +74,33 @@ def test_a_respelled_alias_allows_a_new_webhook(api, ann, settings):
     assert receives_after_rename(api, ann, settings, "Ann")
 
 
+@pytest.fixture
+def batch_token(api, ann):
+    return api.log_in("kim", token_policies=["watch"], token_type="batch")["client_token"]
+
+
+def move_userpass(api):
+    api.write("sys/remount", {"from": "auth/userpass", "to": "auth/moved"})
+    until(lambda: "moved/" in api.read("sys/auth"))
+
+
+@compared_with(V0_3)
+def test_a_moved_mount_allows_no_lasting_webhook(release, api, batch_token, settings):
+    move_userpass(api)
+    api.call("POST", HOOK + "-new", settings, batch_token)
+    api.write("auth/moved/users/kim", {"token_policies": ["other"]})
+    received = receives(api, hook=HOOK + "-new")
+    with release.fixed():
+        assert not received
+
+
+@compared_with(V0_3)
+def test_a_batch_webhook_survives_a_move(api, batch_token, settings):
+    api.write(HOOK + "-new", settings, batch_token)
+    move_userpass(api)
+    assert receives(api, hook=HOOK + "-new")
+
+
 @compared_with(V0_3)
 def test_a_recovery_stops_the_webhook_of_a_thief(release, api, ann):
     api.write(f"identity/entity/id/{ann['entity_id']}/reset-password")
