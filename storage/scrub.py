@@ -9,14 +9,14 @@ from contextlib import suppress
 from typing import TypeVar
 
 from ..framework.concurrency.cooperative_yield import CooperativeYield
-from ..framework.errors import CorruptEntry, DamagedFile
+from ..framework.errors import DamagedFile
 from ..framework.listing import list_recursive
-from ..framework.storage import ListsKeys, ReadsAhead
+from ..framework.storage import ListsKeys
 from .barrier import Barrier
 from .data_file import HasDataFile, HasLog, evict_from_page_cache
 from .digest import DigestMismatch
 
-_PAGE_SIZE = 32  # entries per read; each can have many megabytes
+_PAGE_SIZE = 32  # entries between two pauses
 _COUNT_PAGE_SIZE = 500
 _PAUSE_FACTOR = 9
 """A throttled scrub pauses this many times as long as it has worked."""
@@ -128,16 +128,10 @@ class Scrub:
             self._working_since = time.monotonic()
 
     async def _check_entries(self, keys: Sequence[str]) -> None:
-        """Decrypt the entries at ``keys``. They are read in one batch if the store supports that."""
-        entries, yielder = {}, CooperativeYield()
-        if isinstance(self._physical, ReadsAhead):
-            with suppress(DamagedFile):
-                entries = dict(await self._physical.read_ahead(keys))
+        """Decrypt the entries at ``keys``. They are read one at a time, because each can have many megabytes."""
+        yielder = CooperativeYield()
         for key in keys:
-            try:
-                self._barrier.decrypt(key, entries[key])
-            except (KeyError, CorruptEntry):
-                await self._check_entry(key)
+            await self._check_entry(key)
             if self._inspect is not None:
                 with suppress(DamagedFile):  # ``check_file`` reports it
                     await self._inspect(key)
