@@ -9,9 +9,9 @@ from contextlib import suppress
 from typing import TypeVar
 
 from ..framework.concurrency.cooperative_yield import CooperativeYield
-from ..framework.errors import DamagedFile
+from ..framework.errors import CorruptEntry, DamagedFile
 from ..framework.listing import list_recursive
-from ..framework.storage import ListsKeys
+from ..framework.storage import ListsKeys, ReadsAhead
 from .barrier import Barrier
 from .data_file import HasDataFile, HasLog, evict_from_page_cache
 from .digest import DigestMismatch
@@ -131,11 +131,20 @@ class Scrub:
         """Decrypt the entries at ``keys``. They are read one at a time, because each can have many megabytes."""
         yielder = CooperativeYield()
         for key in keys:
-            await self._check_entry(key)
+            if not await self._decrypts(key):
+                await self._check_entry(key)
             if self._inspect is not None:
                 with suppress(DamagedFile):  # ``check_file`` reports it
                     await self._inspect(key)
             await yielder.maybe_yield()
+
+    async def _decrypts(self, key: str) -> bool:
+        """Return whether a read ahead shows that the entry is intact. Unlike ``get``, it never blocks on the disk."""
+        if isinstance(self._physical, ReadsAhead):
+            with suppress(DamagedFile, KeyError, CorruptEntry):
+                self._barrier.decrypt(key, (await self._physical.read_ahead([key]))[key])
+                return True
+        return False
 
     async def _check_entry(self, key: str) -> None:
         try:
