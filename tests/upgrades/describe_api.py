@@ -60,9 +60,10 @@ def describe(modules):
         for name in getattr(module, "__all__", defined_names):
             value = getattr(module, name)
             members = {
-                f"{name}.{attribute}": getattr(value, attribute, None)
+                f"{name}.{attribute}": getattr(value, attribute)
                 for attribute in dir(value)
-                if inspect.isclass(value)
+                # A deprecated alias is listed even if only subclasses or instances have its target.
+                if inspect.isclass(value) and hasattr(value, attribute)
             }
             for member, member_value in {name: value, **members}.items():
                 if "._" not in f".{member}" and name not in UNDOCUMENTED:
