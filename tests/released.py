@@ -20,6 +20,7 @@ RELEASES = {
     "c20ecf6a": "c20ecf6a9c4723050da93fee95687e098be21d19",
     "39766766": "397667661bbadcdac52e4ca641c4ef9f6f7ba2d6",
     "39768ac1": "39768ac19da12ee1fb396dada8088e56801496e4",
+    "a2eddce7": "a2eddce7b209f8fa7945a74a077eccfefba439bb",
 }
 """The commits of all releases, oldest first. Add each new release here."""
 OLDEST, *_, NEWEST = RELEASES
