@@ -17,7 +17,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
-from caveau.tests.postgresql import Cluster, cluster
+from caveau.tests.support.postgresql import Cluster, cluster
 from compare import Load, Row, Sample, alternating, describe_machine, format_table, run
 from servers import CAVEAU, OPENBAO, Server
 

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 
-from caveau.tests import postgresql
+from caveau.tests.support import postgresql
 from clusters import Cluster, wait_until
 from machine import command_output, describe_machine
 from servers import CAVEAU, LISTENER, Product, Server, free_port

@@ -30,7 +30,7 @@ from caveau.storage.raft.store import RaftStore
 from caveau.storage.sqlite import SqliteStore
 from caveau.storage.store import Store
 from caveau.storage.transaction import Transaction
-from caveau.tests.postgresql import cluster
+from caveau.tests.support.postgresql import cluster
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 VALUE_BYTES = 256

@@ -8,9 +8,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-
-from . import postgresql
-from .containers import Composition
+from caveau.tests.support import postgresql
+from caveau.tests.support.containers import Composition
 
 pytestmark = pytest.mark.slow
 

@@ -9,8 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-
-from .containers import ROOT, Composition
+from caveau.tests.support.containers import ROOT, Composition
 
 pytestmark = pytest.mark.slow
 

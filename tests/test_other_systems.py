@@ -17,7 +17,7 @@ from urllib.request import Request, urlopen
 import mypy
 import pytest
 from caveau.testing import Server
-from caveau.tests.peers import caveau_server
+from caveau.tests.support.peers import caveau_server
 
 STUBS = Path(mypy.__file__).parent / "typeshed" / "stdlib"
 MODULES = "errno", "fcntl", "mmap", "os", "resource", "select", "signal", "socket", "time"

@@ -20,7 +20,7 @@ from typing import NamedTuple
 
 import caveau
 import pytest
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 from caveau.version import RELEASE
 
 ROOT = Path(caveau.__file__).parent
@@ -204,10 +204,6 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     return Release(source, source / "dist" / f"caveau-{version}", version, run.stdout)
 
 
-GROUP = pytest.mark.same_process("release")  # One process builds the release for all tests.
-
-
-@GROUP
 @pytest.mark.slow
 def test_the_wheel_has_the_packages_and_nothing_else(release):
     with zipfile.ZipFile(release.files / f"caveau-{release.version}-py3-none-any.whl") as archive:
@@ -225,7 +221,6 @@ def test_the_wheel_has_the_packages_and_nothing_else(release):
     assert any(name.endswith("licenses/LICENSE") for name in names)
 
 
-@GROUP
 @pytest.mark.slow
 def test_a_release_has_checksums_and_an_sbom(release):
     lines = (release.files / "SHA256SUMS").read_text().splitlines()
@@ -244,7 +239,6 @@ def test_a_release_has_checksums_and_an_sbom(release):
     assert "](" not in re.sub(r"\]\(https?:", "", (release.files / "upgrading.md").read_text())
 
 
-@GROUP
 @pytest.mark.slow
 def test_a_release_has_the_documentation_site(release):
     name = f"caveau-{release.version}-docs"
@@ -253,7 +247,6 @@ def test_a_release_has_the_documentation_site(release):
     assert {f"{name}/index.html", f"{name}/search/search_index.js", f"{name}/reference/cli/kv.html"} <= files
 
 
-@GROUP
 @pytest.mark.slow
 def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
     image = release.files / f"caveau-{release.version}-image.tar"
@@ -267,7 +260,6 @@ def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
         assert config["Healthcheck"]
 
 
-@GROUP
 @pytest.mark.slow
 def test_no_two_releases_have_the_same_number(release, tmp_path):
     git = ["git", "-C", tmp_path, "-c", "user.name=a", "-c", "user.email=a@a"]
@@ -279,7 +271,6 @@ def test_no_two_releases_have_the_same_number(release, tmp_path):
     assert "raise RELEASE" in run.stderr
 
 
-@GROUP
 @pytest.mark.slow
 @pytest.mark.parametrize("package", ["caveau-{version}-py3-none-any.whl", "caveau-{version}.tar.gz", "git"])
 def test_a_package_installed_elsewhere_runs_a_server_for_tests(release, package, tmp_path):

@@ -13,9 +13,9 @@ import tempfile
 import time
 from pathlib import Path
 
-from caveau.tests import released
 from caveau.tests.access_model.machine import Search
 from caveau.tests.access_model.run import describe, replay, shorten
+from caveau.tests.support import released
 
 
 def _print(text):
@@ -62,7 +62,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--seed", default="0")
-    parser.add_argument("--release", help="a name in tests/released.py, 39766766 or later")
+    parser.add_argument("--release", help="a name in tests/support/released.py, 39766766 or later")
     parser.add_argument("--replay", type=Path, help="a file with a printed sequence, to shorten and explain")
     options = parser.parse_args()
     if options.release:

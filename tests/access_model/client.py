@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 from typing import NamedTuple
 
-import caveau.tests.quick_passwords  # noqa: F401 - importing it is enough
+import caveau.tests.support.quick_passwords  # noqa: F401 - importing it is enough
 import orjson
 from aiohttp import web
 from caveau.framework.errors import CaveauError

@@ -16,7 +16,7 @@ from caveau.tests.agent.conftest import Home, lookup_token
 from caveau.tests.auth.google import google
 from caveau.tests.auth.microsoft import CLIENT, RESOURCE, TENANT, azure
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 CONFIG = """
 vault {{ address = "{address}" }}

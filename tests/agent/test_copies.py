@@ -15,7 +15,7 @@ from caveau.agent.proxy.upstream import Reply, Unreachable, static_cache_key
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home
 from caveau.tests.agent.test_proxy import proxy, send_request
-from caveau.tests.waiting import TIMEOUT_SECONDS, until
+from caveau.tests.support.waiting import TIMEOUT_SECONDS, until
 
 CACHE = "cache {\nuse_auto_auth_token = true\ncache_static_secrets = true\n%s\n}"
 SECRET = "/v1/secret/data/app"

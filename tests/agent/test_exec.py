@@ -14,8 +14,8 @@ from caveau.agent.config import ExecConfig
 from caveau.agent.supervisor import Supervisor
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, run_process
-from caveau.tests.peers import bao_binary, clean_environment
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import bao_binary, clean_environment
+from caveau.tests.support.waiting import until
 
 CONFIG = """
 vault {{ address = "{address}" }}
@@ -89,7 +89,6 @@ time.sleep(60)
 
 
 @pytest.mark.parametrize("stops", [True, False])
-@pytest.mark.subprocess
 def test_updates_that_arrive_while_the_child_exits_apply_before_the_restart(
     home: Home, caplog: pytest.LogCaptureFixture, stops: bool
 ) -> None:

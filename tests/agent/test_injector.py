@@ -12,7 +12,7 @@ from caveau.testing import Server
 from caveau.tests.agent.conftest import Home
 from caveau.tests.agent.test_proxy import send_request
 from caveau.tests.auth.kubernetes_api import kubernetes_api
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 
 def injector_config(server: Server, home: Path, is_init: bool) -> dict[str, Any]:

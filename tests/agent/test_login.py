@@ -24,9 +24,9 @@ from caveau.agent.run import Agent
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.peers import REFUSING_ADDRESS, bao_binary, clean_environment
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import REFUSING_ADDRESS, bao_binary, clean_environment
+from caveau.tests.support.waiting import until
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256

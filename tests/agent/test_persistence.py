@@ -15,7 +15,7 @@ from caveau.server.config import ConfigError
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home
 from caveau.tests.agent.test_proxy import client
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 CONFIG = """
 vault {{ address = "{address}" }}

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, run_process
-from caveau.tests.peers import clean_environment
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import clean_environment
+from caveau.tests.support.waiting import until
 
 SCRIPT = """
 import os, signal, sys, time

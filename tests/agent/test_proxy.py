@@ -21,8 +21,8 @@ import pytest
 from caveau.framework.totp import Totp, parse_url
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token, run_process
-from caveau.tests.peers import caveau_server, clean_environment
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import caveau_server, clean_environment
+from caveau.tests.support.waiting import until
 from hvac.exceptions import Forbidden, InvalidRequest
 
 CONFIG = """

@@ -17,7 +17,7 @@ from caveau.agent.sources import Key, Sources
 from caveau.server.config import ConfigError
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256

@@ -9,8 +9,8 @@ import sys
 
 import pytest
 from caveau.agent.template import FUNCTIONS, Template, TemplateError
-from caveau.tests.peers import clean_environment
-from caveau.tests.tools import require
+from caveau.tests.support.peers import clean_environment
+from caveau.tests.support.tools import require
 
 ALL_BYTES = bytes(range(256))
 BINARY_EXPRESSIONS = [

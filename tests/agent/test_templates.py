@@ -13,7 +13,7 @@ from caveau.agent.sources import Sources
 from caveau.agent.template import UNSUPPORTED_FUNCTIONS, Template, TemplateError
 from caveau.testing import Server
 from caveau.tests.agent.template_cases import CASES, SECRETS
-from caveau.tests.peers import bao_binary, clean_environment
+from caveau.tests.support.peers import bao_binary, clean_environment
 
 
 @pytest.fixture(scope="module")

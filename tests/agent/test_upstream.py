@@ -14,7 +14,7 @@ from caveau.agent.proxy.upstream import Unreachable, Upstream
 from caveau.cli.transport import TLS, parse_address
 from caveau.framework.backoff import Backoff
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 from multidict import CIMultiDict
 
 OK_RESPONSE = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi"

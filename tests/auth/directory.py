@@ -20,8 +20,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from caveau.tests.peers import free_port, wait_for_ports
-from caveau.tests.tools import find
+from caveau.tests.support.peers import free_port, wait_for_ports
+from caveau.tests.support.tools import find
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec

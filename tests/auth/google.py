@@ -11,8 +11,8 @@ from typing import Any
 from urllib.parse import parse_qs, parse_qsl, unquote, urlsplit
 
 import jwt
-from caveau.tests.rsa_keys import OTHER_RSA, RSA
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
+from caveau.tests.support.rsa_keys import OTHER_RSA, RSA
 from cryptography.hazmat.primitives import serialization
 
 from .google_iam import Iam, google_error

@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from typing import Any
 
 import jwt
-from caveau.tests.rsa_keys import RSA
+from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec

@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
-from caveau.tests.kubernetes_schemas import validation_errors, versions
+from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 
 RBAC = "rbac.authorization.k8s.io"
 _KINDS = {

@@ -10,8 +10,8 @@ from typing import Any
 from urllib.parse import parse_qs, urlsplit
 
 import jwt
-from caveau.tests.rsa_keys import RSA
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
+from caveau.tests.support.rsa_keys import RSA
 
 from .microsoft_authorization import Authorization
 from .microsoft_graph import Directory, error

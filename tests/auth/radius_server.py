@@ -7,8 +7,8 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from caveau.tests.peers import free_port
-from caveau.tests.tools import find
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import find
 
 SECRET = "shared"
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import InvalidCredentials, InvalidRequest
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 
 KEY, NEVER = "the-key-of-the-role", "0001-01-01T00:00:00Z"
 CREATED = "2025-06-15T12:00:00.123456789+02:00"  # the clock of the server shows 15:06:40 UTC of this day

@@ -17,7 +17,7 @@ from caveau.framework.errors import InvalidRequest, NotFound, RateLimited
 from caveau.storage.prefix import PrefixView
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 from .amazon import ACCOUNT, ENVIRONMENT, REGION, aws, iam_login_params
 from .loopback import only_loopback

@@ -9,7 +9,7 @@ from base64 import b64encode
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 
 from .adopted import renew
 from .amazon import ACCOUNT, REGION, iam_login_params

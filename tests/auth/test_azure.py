@@ -9,8 +9,8 @@ from caveau.clouds import azure_hosts
 from caveau.framework import Intent, Request
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.storage.prefix import PrefixView
-from caveau.tests.rsa_keys import OTHER_RSA
 from caveau.tests.server.harness import Server
+from caveau.tests.support.rsa_keys import OTHER_RSA
 
 from .loopback import only_loopback
 from .microsoft import CLIENT, ISSUER, ISSUER_2, RESOURCE, TENANT, azure

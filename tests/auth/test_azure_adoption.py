@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 
 from .adopted import renew
 from .microsoft import CLIENT, RESOURCE, TENANT

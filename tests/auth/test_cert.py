@@ -19,10 +19,10 @@ import asn1crypto.x509
 import pytest
 from caveau.auth.cert import crls
 from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
-from caveau.tests.peers import REFUSING_ADDRESS
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import serve_fixed_response, serve_json
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import appears, clears
 from cryptography import x509
 from cryptography.hazmat import asn1
 from cryptography.hazmat.primitives import hashes, serialization

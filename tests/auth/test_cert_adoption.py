@@ -6,7 +6,7 @@ from base64 import b64encode
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec

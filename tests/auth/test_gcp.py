@@ -12,8 +12,8 @@ from caveau.clouds import server_credentials
 from caveau.clouds.gcp import keys as google_keys
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.prefix import PrefixView
-from caveau.tests.rsa_keys import RSA
 from caveau.tests.server.harness import Server
+from caveau.tests.support.rsa_keys import RSA
 
 from .google import SERVER, WEB, google
 from .loopback import only_loopback

@@ -7,7 +7,7 @@ import time
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 
 from .adopted import renew
 from .google import WEB

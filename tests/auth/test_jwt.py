@@ -15,12 +15,12 @@ from caveau.auth.jwt.config import Config
 from caveau.auth.jwt.keysets import KeySet
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.tests.auth.kubernetes_api import self_signed_context
-from caveau.tests.peers import REFUSING_ADDRESS
-from caveau.tests.problems import appears, clears
-from caveau.tests.rsa_keys import OTHER_RSA as OTHER
-from caveau.tests.rsa_keys import RSA as KEY
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_fixed_response, serve_json
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.rsa_keys import OTHER_RSA as OTHER
+from caveau.tests.support.rsa_keys import RSA as KEY
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 

@@ -6,8 +6,8 @@ import time
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.tests.adopting import adopt_mount
-from caveau.tests.tools import needs_cel
+from caveau.tests.support.adopting import adopt_mount
+from caveau.tests.support.tools import needs_cel
 
 from .adopted import renew
 from .test_jwt import pem, token
@@ -27,7 +27,6 @@ async def login(server, path="login", **data):
     return (await server.call("update", f"auth/jwt/{path}", {"jwt": token()} | data, token="")).auth
 
 
-@pytest.mark.subprocess
 @needs_cel
 async def test_tokens_log_in_as_before(server):
     entries = {"config": CONFIG, "role/ci": ROLE, "cel/role/ci": CEL}
@@ -42,7 +41,6 @@ async def test_tokens_log_in_as_before(server):
     assert (await server.call("read", "auth/jwt/cel/role/ci")).data["clock_skew_leeway"] == 60
 
 
-@pytest.mark.subprocess
 async def test_tokens_are_renewable_while_their_role_exists(server):
     await adopt_mount(server, "jwt", {"role/ci": ROLE, "cel/role/program": CEL | {"name": "program"}}, table="auth")
     assert (await renew(server, "jwt", {"role": "ci"}, {})).ttl == 60
@@ -58,7 +56,6 @@ async def test_a_role_does_not_lose_a_restriction(server):
         await server.call("read", "auth/jwt/role/ci")
 
 
-@pytest.mark.subprocess
 async def test_invalid_entries_are_migrated_and_reported(server):
     old = {key: value for key, value in ROLE.items() if key != "role_type"}  # predates OIDC logins
     entries = {

@@ -10,9 +10,9 @@ from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.framework.toolkit.cel import Evaluator
 from caveau.tests.auth.test_jwt import OTHER, pem, token
 from caveau.tests.server.harness import Server
-from caveau.tests.tools import needs_cel
+from caveau.tests.support.tools import needs_cel
 
-pytestmark = [pytest.mark.subprocess, needs_cel]
+pytestmark = needs_cel
 
 MOUNT = "auth/jwt/"
 

@@ -12,8 +12,8 @@ from caveau.framework.clients import kubernetes_api as api_server
 from caveau.framework.clients.http_client import HttpClient
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.host import pod
-from caveau.tests.rsa_keys import OTHER_RSA
 from caveau.tests.server.harness import Server
+from caveau.tests.support.rsa_keys import OTHER_RSA
 
 from .kubernetes_api import REVIEWER, kubernetes_api, self_signed_context
 

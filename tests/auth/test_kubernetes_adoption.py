@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 
 from .adopted import renew
 from .kubernetes_api import REVIEWER, kubernetes_api

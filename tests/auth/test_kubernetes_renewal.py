@@ -9,7 +9,7 @@ from functools import partial
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import eventually, until
+from caveau.tests.support.waiting import eventually, until
 
 from . import adopted
 from .kubernetes_api import REVIEWER, kubernetes_api

@@ -10,10 +10,10 @@ import socket
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
-from caveau.tests.peers import REFUSING_ADDRESS
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
-from caveau.tests.silent_peers import silent_peer
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.silent_peers import silent_peer
 
 from . import directory
 from .directory import BASE, GROUPS, PEOPLE, READER, READER_PASSWORD

@@ -14,10 +14,10 @@ import jwt
 import pytest
 from caveau.auth.jwt.claims import check_authorized_party
 from caveau.framework.errors import InvalidRequest, RateLimited
-from caveau.tests.peers import caveau_server
-from caveau.tests.rsa_keys import RSA
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.rsa_keys import RSA
 
 MOUNT = "auth/oidc/"
 CALLBACK = "http://localhost:8250/oidc/callback"

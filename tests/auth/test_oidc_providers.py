@@ -8,8 +8,8 @@ import jwt
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.rsa_keys import RSA
 from caveau.tests.server.harness import Server
+from caveau.tests.support.rsa_keys import RSA
 
 CALLBACK = "http://localhost:8250/oidc/callback"
 USERINFO = StubResponse(200, {"sub": "ann", "groups": ["family"]})

@@ -13,7 +13,7 @@ from caveau.framework.errors import InvalidCredentials, InvalidRequest, NotFound
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 MOUNT = "auth/okta/"
 API_TOKEN = "hush-api"

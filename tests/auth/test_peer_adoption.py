@@ -15,11 +15,11 @@ from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage.vault_data import OldBarrier
 from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
 from caveau.storage.vault_data.sources import read_old_entries
-from caveau.tests.adopting import InMemoryCopy
-from caveau.tests.peers import bao_server_sealed, free_port
 from caveau.tests.server.harness import Server
 from caveau.tests.server.offline.adoption.test_peer import CONFIG, Bao, SourceSnapshot
-from caveau.tests.tools import needs_cel
+from caveau.tests.support.adopting import InMemoryCopy
+from caveau.tests.support.peers import bao_server_sealed, free_port
+from caveau.tests.support.tools import needs_cel
 
 from .test_cert import CA, PEM, Identity, revocation_list
 from .test_jwt import pem, token

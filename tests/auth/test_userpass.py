@@ -5,8 +5,8 @@ from __future__ import annotations
 import bcrypt
 import pytest
 from caveau.framework.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
-from caveau.tests import quick_passwords
 from caveau.tests.server.harness import Server
+from caveau.tests.support import quick_passwords
 
 LOGIN = "auth/userpass/login/"
 USERS = "auth/userpass/users/"

@@ -6,9 +6,9 @@ from collections.abc import Iterator
 
 import hvac
 import pytest
+from caveau.tests.support.openbao import PRODUCTS
+from caveau.tests.support.peers import Server, bao_server, bao_server_sealed, caveau_server, caveau_server_sealed
 
-from ..openbao import PRODUCTS
-from ..peers import Server, bao_server, bao_server_sealed, caveau_server, caveau_server_sealed
 from .wire import Request, exchange
 
 

@@ -20,17 +20,17 @@ from pathlib import Path
 from typing import Any
 
 import psutil
+from caveau.tests.support.peers import CAVEAU, Server, free_port, server_at
+from caveau.tests.support.rsa_keys import RSA
+from caveau.tests.support.tools import HAS_CEL
+from caveau.tests.support.waiting import until
 from cryptography.hazmat.primitives import serialization
 from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 
 from ..engines.pki.acme.client import Client, b64, new_key
 from ..engines.pki.acme.dns_server import serve_dns
-from ..peers import CAVEAU, Server, free_port, server_at
-from ..rsa_keys import RSA
 from ..server.conftest import CertificateAuthority
 from ..server.identity.passkeys.authenticator import ORIGIN, Authenticator
-from ..tools import HAS_CEL
-from ..waiting import until
 from .wire import PeakMemory, RawResponse, Request, exchange
 
 MAX_CPU_SECONDS = 1.0

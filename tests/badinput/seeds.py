@@ -17,6 +17,7 @@ from urllib.parse import parse_qsl, quote, urlsplit
 
 import cbor2
 import pysequoia
+from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -25,7 +26,6 @@ from cryptography.x509 import ocsp
 from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 
 from ..engines.pki.acme.client import csr, new_key
-from ..rsa_keys import RSA
 from ..server.conftest import CertificateAuthority
 from .fuzzed_server import CALLBACK, FuzzedServer
 from .mutations import (

@@ -7,8 +7,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
+from caveau.tests.support.peers import Server
 
-from ..peers import Server
 from .cases import ONLY_CAVEAU, kv
 from .wire import CLOSED, PeakMemory, Request, exchange
 

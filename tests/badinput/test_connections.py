@@ -10,8 +10,8 @@ import time
 from collections.abc import Iterator
 
 import pytest
+from caveau.tests.support.peers import BAO_CONFIG, CAVEAU_CONFIG, Server, bao_server_sealed, caveau_server_sealed
 
-from ..peers import BAO_CONFIG, CAVEAU_CONFIG, Server, bao_server_sealed, caveau_server_sealed
 from .cases import ONLY_CAVEAU
 from .wire import CLOSED, connect, read_response
 

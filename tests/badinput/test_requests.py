@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
+from caveau.tests.support.peers import Server
 
-from ..peers import Server
 from . import cases
 from .cases import Case
 from .wire import PeakMemory, RawResponse, exchange

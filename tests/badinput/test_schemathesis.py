@@ -11,13 +11,12 @@ from contextlib import ExitStack, suppress
 import pytest
 import requests
 import schemathesis
+from caveau.tests.support.peers import Server, caveau_server
 from hypothesis import HealthCheck, Phase, given, seed, settings
 from hypothesis.errors import Unsatisfiable
 from schemathesis import GenerationMode
 from schemathesis.core.control import SkipTest
 from schemathesis.schemas import APIOperation
-
-from ..peers import Server, caveau_server
 
 EXAMPLES = int(os.environ.get("CAVEAU_FUZZ_EXAMPLES", "2"))
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
-from ..peers import Server
+from caveau.tests.support.peers import Server
 
 CLOSED = 0
 """The pseudo-status for a connection that the server closed without a response."""

@@ -12,8 +12,8 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from caveau.tests.tools import find, require
-from caveau.tests.waiting import until
+from caveau.tests.support.tools import find, require
+from caveau.tests.support.waiting import until
 
 BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 

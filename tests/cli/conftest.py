@@ -15,13 +15,13 @@ from typing import NamedTuple
 
 import pytest
 from caveau.cli.main import main
+from caveau.tests.support.logs import logging_restored
+from caveau.tests.support.peers import Server, bao_binary, bao_server
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from ..logs import logging_restored
-from ..peers import Server, bao_binary, bao_server
 from .stub import Stub, StubResponse, serving
 
 

@@ -16,7 +16,7 @@ from caveau.cli.flags import Flags, parse
 from caveau.cli.global_flags import HTTP
 from caveau.server.config import ListenerConfig
 from caveau.server.process.certificates.pair import load_or_create_pair
-from caveau.tests.peers import REFUSING_ADDRESS, Server
+from caveau.tests.support.peers import REFUSING_ADDRESS, Server
 
 from .conftest import Files, Runner
 from .stub import Stub, StubResponse, serving

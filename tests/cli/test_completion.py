@@ -11,7 +11,7 @@ from urllib.parse import quote
 import hvac
 import pytest
 from caveau.cli.completion import completions, print_completions
-from caveau.tests.peers import caveau_server, free_port
+from caveau.tests.support.peers import caveau_server, free_port
 
 
 @pytest.mark.parametrize(

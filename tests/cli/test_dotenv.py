@@ -13,7 +13,7 @@ from pathlib import Path
 import caveau
 import pytest
 from caveau.cli.dotenv import DotenvError, parse, render
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 VECTORS = json.loads((Path(caveau.__file__).parent / "ui/tests/secrets/dotenv-vectors.json").read_bytes())
 

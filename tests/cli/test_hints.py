@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from caveau.cli.hints import suggest_commands
 from caveau.cli.tree import ROOT
+from caveau.tests.support.peers import Server
 
-from ..peers import Server
 from .conftest import Runner
 from .stub import StubResponse, serving
 

@@ -14,9 +14,9 @@ import pytest
 from caveau.cli import mfa_prompt, terminal
 from caveau.cli.help import accepted_flags
 from caveau.framework.totp import Totp
+from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, caveau_server, caveau_server_sealed, free_port
+from caveau.tests.support.waiting import until
 
-from ..peers import CAVEAU, CAVEAU_CONFIG, caveau_server, caveau_server_sealed, free_port
-from ..waiting import until
 from .test_surface import COMMANDS
 
 RAFT_CONFIG = CAVEAU_CONFIG.replace('"sqlite"', '"raft"').replace("caveau.db", "data") + 'keep_deleted_for = "1h"'

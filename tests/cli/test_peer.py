@@ -22,14 +22,14 @@ from pathlib import Path
 
 import orjson
 import pytest
+from caveau.tests.support.peers import Server, bao_server
 
-from ..peers import Server, bao_server
 from .conftest import CommandResult, Runner
 
 RECORD = Path(__file__).with_name("bao.json")
 
 # Commands depend on the state that earlier ones leave, so they all run in order on one worker.
-pytestmark = [pytest.mark.peer, pytest.mark.same_process("cli-peer")]
+pytestmark = pytest.mark.peer
 
 READING = """
 read kv1/foo

@@ -8,10 +8,10 @@ import json
 import bcrypt
 import pytest
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.databases import run_process
-from caveau.tests.peers import CAVEAU, caveau_server, free_port
-from caveau.tests.reverse_proxies import caddy
-from caveau.tests.waiting import until
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.peers import CAVEAU, caveau_server, free_port
+from caveau.tests.support.reverse_proxies import caddy
+from caveau.tests.support.waiting import until
 
 BASIC = "Basic YW5uOnBAc3M="  # ann:p@ss
 

@@ -41,7 +41,6 @@ def test_environment_wins_over_the_file(home: Path, monkeypatch: pytest.MonkeyPa
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
-@pytest.mark.subprocess
 def test_files_as_windows_saves_them(home: Path, encoding: str) -> None:
     (home / ".vault-token").write_text("hvs.stored\r\n", encoding=encoding)
     assert token_store.current_token() == "hvs.stored"
@@ -63,7 +62,6 @@ def test_a_failed_write_keeps_the_old_token(home: Path, monkeypatch: pytest.Monk
     assert token_store.current_token() == "old"
 
 
-@pytest.mark.subprocess
 def test_a_helper_gets_the_token_on_standard_input(home: Path) -> None:
     helper = home / "helper"
     helper.write_text(HELPER)
@@ -75,7 +73,6 @@ def test_a_helper_gets_the_token_on_standard_input(home: Path) -> None:
     assert not (home / ".vault-token").exists()
 
 
-@pytest.mark.subprocess
 def test_a_helper_that_fails_is_an_error(home: Path) -> None:
     (home / ".vault").write_text('token_helper = "/bin/false"\n')
     with pytest.raises(token_store.TokenStoreError, match="failed"):

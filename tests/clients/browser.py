@@ -13,11 +13,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from caveau.tests.tools import find
-from caveau.tests.waiting import until
-
-from ..databases import run_process
-from ..peers import free_port
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import find
+from caveau.tests.support.waiting import until
 
 TIMEOUT_SECONDS = 120
 # The one in bin/ is a wrapper script; stopping it would leave Chromium running.

@@ -13,9 +13,8 @@ from pathlib import Path
 import caveau
 import hvac
 import pytest
-
-from ..openbao import AND_VAULT
-from ..peers import (
+from caveau.tests.support.openbao import AND_VAULT
+from caveau.tests.support.peers import (
     Server,
     bao_server,
     bao_server_sealed,
@@ -26,7 +25,8 @@ from ..peers import (
     vault_server,
     vault_server_sealed,
 )
-from ..tools import require, require_for_script
+from caveau.tests.support.tools import require, require_for_script
+
 from .browser import Browser, browser
 
 _numbers = itertools.count()

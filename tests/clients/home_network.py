@@ -18,10 +18,10 @@ from caveau.cli.client import Client, ClientError
 from caveau.cli.setup.first_login import LocalServer
 from caveau.cli.setup.site import Site
 from caveau.tests.clients.conftest import run
-from caveau.tests.databases import run_process
-from caveau.tests.forked import Forked
-from caveau.tests.peers import clean_environment, wait_for_start
-from caveau.tests.tools import require, require_success
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.forked import Forked
+from caveau.tests.support.peers import clean_environment, wait_for_start
+from caveau.tests.support.tools import require, require_success
 
 HOST_NAME = "caveau.home.arpa"
 CA_FILE = "caveau-ca.pem"

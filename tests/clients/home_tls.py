@@ -10,10 +10,10 @@ import urllib.request
 from pathlib import Path
 
 from caveau.tests.clients.home_network import HOST_NAME
-from caveau.tests.databases import run_process
-from caveau.tests.peers import clean_environment, free_port
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.tools import require
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.peers import clean_environment, free_port
+from caveau.tests.support.tools import require
 
 # lego's "exec" DNS provider calls this with present or cleanup, the record's name, and its value.
 _DNS_HOOK = """#!/bin/sh

@@ -20,7 +20,7 @@ from caveau.lab.simulation.world import simulate_run
 from caveau.lab.timeline.page import write
 from caveau.tests.clients.browser import Browser, browser
 from caveau.tests.clients.conftest import log_in
-from caveau.tests.peers import Server, caveau_server
+from caveau.tests.support.peers import Server, caveau_server
 from PIL import Image
 
 DOCS = Path(caveau.__file__).parent / "docs"

@@ -15,10 +15,9 @@ import caveau
 import hvac
 import pytest
 from caveau.tests.engines.pki.acme.dns_server import DnsServer, serve_dns
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import caveau_server, caveau_server_sealed, clean_environment
+from caveau.tests.support.waiting import until
 from cryptography import x509
-
-from ..peers import caveau_server, caveau_server_sealed, clean_environment
 
 pytestmark = pytest.mark.slow
 

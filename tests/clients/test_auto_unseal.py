@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import hvac
 import pytest
-from caveau.tests.peers import CAVEAU, bao_binary, bao_server, caveau_server, server_at
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, bao_binary, bao_server, caveau_server, server_at
+from caveau.tests.support.waiting import until
 
 POLICY = """
 path "transit/encrypt/unseal" { capabilities = ["update"] }

@@ -8,7 +8,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import CAVEAU, Server, bao_binary, clean_environment, server_at, wait_until_auto_unseal_stops
+from caveau.tests.support.peers import (
+    CAVEAU,
+    Server,
+    bao_binary,
+    clean_environment,
+    server_at,
+    wait_until_auto_unseal_stops,
+)
 
 from .test_auto_unseal import wait_until_active
 

@@ -9,9 +9,8 @@ from functools import partial
 
 import hvac
 import pytest
-from caveau.tests.waiting import until
-
-from ..three import Node, three_node_cluster
+from caveau.tests.support.three import Node, three_node_cluster
+from caveau.tests.support.waiting import until
 
 SEAL = """
 seal "static" {

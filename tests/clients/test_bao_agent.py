@@ -12,12 +12,20 @@ from typing import Any
 
 import hvac
 import pytest
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import (
+    CAVEAU,
+    CAVEAU_CONFIG,
+    Server,
+    bao_binary,
+    clean_environment,
+    free_port,
+    server_at,
+)
+from caveau.tests.support.waiting import until
 from hvac.exceptions import Forbidden
 
 from ..auth.kubernetes_api import kubernetes_api
 from ..auth.test_jwt import pem, token
-from ..peers import CAVEAU, CAVEAU_CONFIG, Server, bao_binary, clean_environment, free_port, server_at
 from .test_login_cert import CA, write_certificates
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.own_client]

@@ -10,9 +10,9 @@ from pathlib import Path
 
 import hvac
 import pytest
+from caveau.tests.support.peers import Server, clean_environment
+from caveau.tests.support.postgresql import Cluster
 
-from ..peers import Server, clean_environment
-from ..postgresql import Cluster
 from .test_bao_agent import AGENT_BINARIES, TIMEOUT_SECONDS, command, wait_for_agent
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.own_client]

@@ -48,7 +48,7 @@ from caveau.cli.tree import ROOT
 from caveau.tests.differential.compare import Difference, Response, differences, is_same_number, normalize
 from caveau.tests.differential.intended import INTENDED, Intended
 from caveau.tests.differential.script import substitute_variables
-from caveau.tests.peers import (
+from caveau.tests.support.peers import (
     Server,
     bao_binary,
     bao_server_like_vault,

@@ -9,9 +9,8 @@ from pathlib import Path
 
 import hvac
 import pytest
-from caveau.tests.waiting import until
-
-from ..peers import Server, bao_binary, bao_server_sealed, caveau_server_sealed, clean_environment
+from caveau.tests.support.peers import Server, bao_binary, bao_server_sealed, caveau_server_sealed, clean_environment
+from caveau.tests.support.waiting import until
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 

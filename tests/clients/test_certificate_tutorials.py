@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-from caveau.tests.tools import require, require_success
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.tools import require, require_success
 
-from ..peers import caveau_server
 from .conftest import run
 
 pytestmark = pytest.mark.slow

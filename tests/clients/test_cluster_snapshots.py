@@ -7,9 +7,8 @@ from pathlib import Path
 
 import hvac
 import pytest
-from caveau.tests.waiting import until
-
-from ..peers import caveau_server_sealed
+from caveau.tests.support.peers import caveau_server_sealed
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

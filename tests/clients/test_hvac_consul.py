@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import hvac
 import pytest
-
-from ..acl_servers import FakeConsul, run_fake_server
+from caveau.tests.support.acl_servers import FakeConsul, run_fake_server
 
 
 @pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)

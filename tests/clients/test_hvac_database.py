@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 import hvac
-
-from ..postgresql import Cluster
+from caveau.tests.support.postgresql import Cluster
 
 CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 

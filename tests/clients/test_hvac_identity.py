@@ -4,9 +4,8 @@ from __future__ import annotations
 
 import hvac
 import pytest
+from caveau.tests.support.peers import Server
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest
-
-from ..peers import Server
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ from typing import Any
 
 import hvac
 import pytest
-from caveau.tests.peers import Server, wait_for_kv_v2
+from caveau.tests.support.peers import Server, wait_for_kv_v2
 from hvac.exceptions import InvalidPath, InvalidRequest
 
 

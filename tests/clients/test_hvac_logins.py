@@ -6,9 +6,8 @@ from collections.abc import Iterator
 
 import hvac
 import pytest
+from caveau.tests.support.peers import Server
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest
-
-from ..peers import Server
 
 
 @pytest.fixture

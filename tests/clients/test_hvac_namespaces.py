@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterator
 
 import hvac
 import pytest
+from caveau.tests.support.peers import Server, wait_for_kv_v2
 from hvac.exceptions import Forbidden, InvalidPath
-
-from ..peers import Server, wait_for_kv_v2
 
 pytestmark = pytest.mark.not_vault  # only its Enterprise edition has namespaces
 

@@ -6,8 +6,7 @@ import json
 
 import hvac
 import pytest
-
-from ..rabbitmq import PASSWORD, ROOT, RabbitMq
+from caveau.tests.support.rabbitmq import PASSWORD, ROOT, RabbitMq
 
 FULL = {"configure": ".*", "write": ".*", "read": ".*"}
 TOPIC = {"write": "^orders", "read": ".*"}

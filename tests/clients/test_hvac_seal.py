@@ -8,9 +8,8 @@ from dataclasses import dataclass
 
 import hvac
 import pytest
+from caveau.tests.support.peers import Server
 from hvac.exceptions import InvalidRequest, VaultDown, VaultError
-
-from ..peers import Server
 
 SHARES, THRESHOLD = 3, 2
 

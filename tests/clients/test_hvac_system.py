@@ -8,9 +8,8 @@ from collections.abc import Iterator
 
 import hvac
 import pytest
+from caveau.tests.support.peers import REFUSING_ADDRESS, Server
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest, UnexpectedError, VaultError
-
-from ..peers import REFUSING_ADDRESS, Server
 
 READ_ONLY = 'path "secret/data/app/*" { capabilities = ["read", "list"] }'
 

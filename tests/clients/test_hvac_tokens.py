@@ -6,9 +6,8 @@ from collections.abc import Callable, Iterator
 
 import hvac
 import pytest
+from caveau.tests.support.peers import Server
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest, VaultError
-
-from ..peers import Server
 
 
 @pytest.fixture

@@ -11,7 +11,6 @@ TITLE = "</script><script>document.body.remove()</script> & <b>a leader</b> that
 CURRENT = "return document.querySelector('#events [aria-current] span').textContent"
 
 
-@pytest.mark.same_process("node")
 def test_election_timeline(chromium, accessible, tmp_path):
     experiment = parse_experiment(f"title = {TITLE}\nat 300ms: partition leader | others\nat 2500ms: end")
     write(tmp_path / "run.html", simulate_run(experiment, 1), {"seed": "1", "<i>disk</i>": "<i>fast</i>"})
@@ -46,7 +45,6 @@ def test_election_timeline(chromium, accessible, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.same_process("node")
 def test_state_transfer_is_drawn_among_many_messages(chromium, tmp_path):
     experiment = parse_experiment("writers = 1, 2 of 512KB every 20ms\nat 100ms for 1s: kill n3\nat 2s: end")
     write(tmp_path / "run.html", simulate_run(experiment, 1), {})

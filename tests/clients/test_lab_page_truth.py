@@ -278,7 +278,6 @@ def shows(state, row):
 
 
 @pytest.mark.slow
-@pytest.mark.same_process("node")
 @pytest.mark.parametrize(
     "text",
     [MIXED, *(text for text in EXPERIMENTS if text.startswith(TITLES))],

@@ -11,7 +11,7 @@ from pathlib import Path
 import hvac
 import pytest
 from caveau.tests.auth.test_cert import CA, OTHER, Identity
-from caveau.tests.peers import bao_binary, caveau_server, clean_environment, free_port
+from caveau.tests.support.peers import bao_binary, caveau_server, clean_environment, free_port
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 

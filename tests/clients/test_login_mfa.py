@@ -17,8 +17,7 @@ import hvac
 import orjson
 import pytest
 from caveau.framework.totp import Totp
-
-from ..peers import Server, bao_binary, clean_environment
+from caveau.tests.support.peers import Server, bao_binary, clean_environment
 
 TIMEOUT_SECONDS = 60.0  # seconds
 PROMPT = r":(\x1b\[0m)? "  # bao's is in colour
@@ -58,7 +57,9 @@ def user(root: hvac.Client, name: str) -> User:
     return User(path, method, name, Totp(parse_qs(urlsplit(url).query)["secret"][0]))
 
 
-@pytest.fixture(params=[pytest.param("bao", marks=pytest.mark.peer), "caveau"])
+@pytest.fixture(
+    params=[pytest.param("bao", marks=pytest.mark.peer), pytest.param("caveau", marks=pytest.mark.own_client)]
+)
 def command(request: pytest.FixtureRequest) -> list[str]:
     return [bao_binary()] if request.param == "bao" else [sys.executable, "-m", "caveau"]
 

@@ -13,7 +13,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import hvac
 import pytest
-from caveau.tests.peers import bao_binary, clean_environment, free_port
+from caveau.tests.support.peers import bao_binary, clean_environment, free_port
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
@@ -40,7 +40,7 @@ def mount(root: hvac.Client, dev_server, name: str) -> tuple[str, hvac.Client]:
     user.adapter.close()
 
 
-@pytest.mark.parametrize("cli", ["bao", "caveau"])
+@pytest.mark.parametrize("cli", ["bao", pytest.param("caveau", marks=pytest.mark.own_client)])
 @pytest.mark.parametrize("mode", ["query", "form_post"])
 def test_callback_to_the_command(mount, root: hvac.Client, dev_server, mode, cli, tmp_path: Path):
     """In ``form_post`` mode the browser posts a form, which bao forwards to the server before it requests the token."""

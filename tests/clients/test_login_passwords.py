@@ -12,7 +12,7 @@ from caveau.tests.auth.directory import GROUPS, MANAGER, MANAGER_PASSWORD, PEOPL
 from caveau.tests.auth.radius_server import SECRET, radius_server
 from caveau.tests.differential import recorded
 from caveau.tests.differential.report import Report
-from caveau.tests.peers import bao_binary, clean_environment
+from caveau.tests.support.peers import bao_binary, clean_environment
 
 pytestmark = [pytest.mark.peer, pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)]
 

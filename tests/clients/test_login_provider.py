@@ -13,10 +13,10 @@ from pathlib import Path
 import hvac
 import pytest
 from caveau.tests.clients.conftest import openid_provider
-from caveau.tests.peers import clean_environment, free_port
+from caveau.tests.support.peers import clean_environment, free_port
 
 pytestmark = [
-    pytest.mark.slow, pytest.mark.same_process("node"), pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
+    pytest.mark.slow, pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
 ]  # fmt: skip
 
 

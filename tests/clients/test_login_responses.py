@@ -10,7 +10,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import hvac
 import pytest
 from caveau.tests.clients.conftest import log_out
-from caveau.tests.peers import caveau_server
+from caveau.tests.support.peers import caveau_server
 
 pytestmark = pytest.mark.slow
 

@@ -6,12 +6,10 @@ import subprocess
 from pathlib import Path
 
 import pytest
-
-from ..peers import Server, clean_environment
+from caveau.tests.support.peers import Server, clean_environment
 
 
 @pytest.mark.slow
-@pytest.mark.same_process("node")
 def test_server_lifecycle(node: Path, new_server: Server, tmp_path: Path) -> None:
     result = subprocess.run(
         ["node", node / "session.js", new_server.address],

@@ -8,12 +8,12 @@ import hvac
 import pytest
 from caveau.tests.clients.conftest import log_in, log_out
 from caveau.tests.clients.passkeys import add_user_with_passkey, log_in_with_passkey, turn_on_passkeys
-from caveau.tests.databases import run_process
-from caveau.tests.peers import caveau_server, free_port
-from caveau.tests.reverse_proxies import oauth2_proxy
-from caveau.tests.waiting import until
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.peers import caveau_server, free_port
+from caveau.tests.support.reverse_proxies import oauth2_proxy
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 PASSKEY_PROMPT = "Log in with a passkey"
 

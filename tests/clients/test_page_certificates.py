@@ -6,11 +6,11 @@ from urllib.parse import unquote
 
 import pytest
 from caveau.tests.clients.browser import Browser
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 def download_content(page: Browser, label: str) -> bytes:

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 from caveau.tests.clients.conftest import log_in
 from caveau.tests.clients.passkeys import turn_on_passkeys
-from caveau.tests.peers import caveau_server
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

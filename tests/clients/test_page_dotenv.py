@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from caveau.cli import dotenv
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 def test_a_file_is_imported_into_a_secret_and_exported_again(page, client, accessible, tmp_path):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from caveau.tests.support.waiting import until
 
 from ..server.identity.grants.test_conversion import generated_reader
-from ..waiting import until
 from .conftest import log_in
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 POLICIES = {"v2-family-reader": generated_reader("family"), "v2-reader": generated_reader("+")}
 

@@ -22,15 +22,15 @@ import pytest
 import yaml
 from caveau.tests.clients.browser import Browser
 from caveau.tests.clients.conftest import CAVEAU_BINARY, log_in, log_out, run
-from caveau.tests.peers import Server, caveau_server, clean_environment, free_port
-from caveau.tests.tools import find, require
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import Server, caveau_server, clean_environment, free_port
+from caveau.tests.support.tools import find, require
+from caveau.tests.support.waiting import until
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from hvac.exceptions import Forbidden, InvalidRequest
 from jwt.algorithms import ECAlgorithm
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 # Has a meaning in policies, HCL, templates, YAML, shell commands, URLs and GitHub's expressions.
 AWKWARD_NAME = """a'b" ${{ x }} $(touch y) %{z} \\ #: *"""

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 def test_import_does_not_overwrite_existing_secrets(page, accessible, tmp_path):

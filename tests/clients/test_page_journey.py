@@ -28,11 +28,11 @@ from caveau.tests.clients.home_network import (
 from caveau.tests.clients.home_tls import Lego, start_caddy
 from caveau.tests.clients.passkeys import log_in_with_passkey
 from caveau.tests.clients.test_page_applications import copy
-from caveau.tests.peers import free_port
-from caveau.tests.tools import require
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import require
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -7,11 +7,11 @@ from dataclasses import replace
 
 import hvac
 import pytest
+from caveau.tests.support.waiting import until
 
-from ..waiting import until
 from .conftest import log_in, log_out
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 HAS_LABEL_JS = "return document.querySelector(`[aria-label='${arguments[0]}']`) !== null"
 

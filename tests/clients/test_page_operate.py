@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 from caveau.framework.totp import Totp
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 def test_daily_snapshots_are_scheduled(page, accessible, tmp_path):

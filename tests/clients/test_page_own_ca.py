@@ -13,13 +13,13 @@ import pytest
 from caveau.tests.clients.conftest import log_in, log_out, run
 from caveau.tests.clients.home_network import CA_FILE, HomeServer
 from caveau.tests.clients.test_page_applications import copy
-from caveau.tests.databases import run_process
 from caveau.tests.engines.pki.acme.dns_server import serve_dns
-from caveau.tests.peers import clean_environment, free_port
-from caveau.tests.tools import find, require
-from caveau.tests.waiting import until
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.peers import clean_environment, free_port
+from caveau.tests.support.tools import find, require
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

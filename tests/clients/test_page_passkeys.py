@@ -15,10 +15,10 @@ from caveau.tests.clients.passkeys import (
     scanned_code,
     turn_on_passkeys,
 )
-from caveau.tests.peers import caveau_server
 from caveau.tests.server.identity.passkeys.authenticator import Authenticator
+from caveau.tests.support.peers import caveau_server
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -10,10 +10,10 @@ import hvac
 import pytest
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.clients.conftest import choose_method, openid_provider
-from caveau.tests.peers import REFUSING_ADDRESS, caveau_server, free_port
-from caveau.tests.reverse_proxies import caddy, oauth2_proxy, oauth2_proxy_config
+from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server, free_port
+from caveau.tests.support.reverse_proxies import caddy, oauth2_proxy, oauth2_proxy_config
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 CLIENT_SECRET = "the secret of caveau"
 
 

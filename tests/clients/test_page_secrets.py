@@ -5,10 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from caveau.tests.support.waiting import until
 
-from ..waiting import until
-
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 def confirm(page, label: str) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.tests.clients.browser import Browser
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 LINK = "return document.querySelector('input[readonly]').value"
 

@@ -6,10 +6,10 @@ import hvac
 import pytest
 from caveau.tests.clients.conftest import log_in, log_out, openid_provider
 from caveau.tests.clients.passkeys import scanned_code
-from caveau.tests.peers import caveau_server
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

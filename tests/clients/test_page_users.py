@@ -7,10 +7,10 @@ from dataclasses import replace
 import hvac
 import pytest
 from caveau.tests.clients.conftest import log_in
-from caveau.tests.peers import caveau_server
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 CHECKBOX = "[...document.querySelectorAll('label')].find((each) => each.textContent.trim() === arguments[0]).click()"
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hvac
 import pytest
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
-from caveau.tests.three import three_node_cluster
-from caveau.tests.waiting import until
+from caveau.tests.support.three import three_node_cluster
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.long
 

@@ -14,9 +14,9 @@ from typing import Any
 
 import hvac
 import pytest
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, Server, _run_from_config, bao_binary, free_port
+from caveau.tests.support.waiting import until
 
-from ..peers import CAVEAU, Server, _run_from_config, bao_binary, free_port
 from .conftest import run
 
 pytestmark = pytest.mark.slow

@@ -7,10 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.tests.openbao import PRODUCTS
-from caveau.tests.waiting import until
-
-from ..three import Node, three_node_cluster
+from caveau.tests.support.openbao import PRODUCTS
+from caveau.tests.support.three import Node, three_node_cluster
+from caveau.tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.own_client]
 

@@ -11,8 +11,7 @@ from pathlib import Path
 import hvac
 import pytest
 import yaml
-
-from ..peers import Server, caveau_server, clean_environment
+from caveau.tests.support.peers import Server, caveau_server, clean_environment
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 

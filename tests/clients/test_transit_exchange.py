@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import pytest
+from caveau.tests.support.peers import Server, bao_server, caveau_server
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -20,10 +21,9 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import load_pem_x509_csr
 from cryptography.x509.oid import NameOID
 
-from ..peers import Server, bao_server, caveau_server
 from .transit_exchange import KEY_CASES, MESSAGE, VERSIONS, KeyCase, summary
 
-pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.same_process("transit-exchange")]
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 
 class TransitClient:

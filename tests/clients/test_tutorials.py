@@ -10,8 +10,8 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from caveau.tests.support.peers import Server, bao_binary, free_port
 
-from ..peers import Server, bao_binary, free_port
 from .conftest import run
 
 pytestmark = [pytest.mark.slow, pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)]

@@ -12,11 +12,10 @@ from typing import Any, TypeVar
 import hvac
 import pytest
 import requests
-from caveau.tests.peers import CAVEAU
-from caveau.tests.waiting import until
-
-from ..released import unpack
-from ..three import ThreeNodeCluster
+from caveau.tests.support.peers import CAVEAU
+from caveau.tests.support.released import unpack
+from caveau.tests.support.three import ThreeNodeCluster
+from caveau.tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]  # a busy machine needs minutes for two releases
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.peers import CAVEAU
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU
+from caveau.tests.support.released import RELEASES, unpack
+from caveau.tests.support.waiting import until
 
-from ..released import RELEASES, unpack
 from .test_upgrade import UpgradeCluster, with_retries
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]

@@ -15,10 +15,10 @@ from caveau.framework.totp import Totp
 from caveau.tests.auth.directory import PEOPLE, READER, READER_PASSWORD
 from caveau.tests.clients.browser import Browser
 from caveau.tests.clients.conftest import choose_method, log_in, log_out, openid_provider
-from caveau.tests.peers import CAVEAU_CONFIG, Server, caveau_server_sealed
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU_CONFIG, Server, caveau_server_sealed
+from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("node")]
+pytestmark = pytest.mark.slow
 
 CONFIG = f"""
 ui = true

@@ -14,8 +14,8 @@ from functools import partial
 from pathlib import Path
 
 from caveau.storage.repair.raft_files import StatePosition
-from caveau.tests.peers import CAVEAU, _start_process, bao_binary
-from caveau.tests.waiting import NeverTrueError, until
+from caveau.tests.support.peers import CAVEAU, _start_process, bao_binary
+from caveau.tests.support.waiting import NeverTrueError, until
 
 TOKEN = "the revoked token"
 """The name under which the validity of a token is tracked like the value of a secret."""

@@ -6,7 +6,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 PAGE_BYTES = 4096
 FAULTS = FLIPPED_BIT, ZEROED_PAGE, TRUNCATED, MISSING, DROPPED_FLUSHES, UNREADABLE = (

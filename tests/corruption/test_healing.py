@@ -9,12 +9,12 @@ from http.client import HTTPConnection
 
 import pytest
 from caveau.tests.storage.repair.stores import flip, overwrite
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 from .deployment import TOKEN, Deployment
 from .faults import PAGE_BYTES
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("healing")]
+pytestmark = pytest.mark.slow
 
 HEALED = {"storage_replaced"}
 

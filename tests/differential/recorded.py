@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 import orjson
+from caveau.tests.support.peers import Server, bao_server
 
-from ..peers import Server, bao_server
 from .compare import HEADERS, Response, normalize
 from .intended import INTENDED, Intended
 from .replay import Observation, Side, create_test_tokens, play

@@ -11,11 +11,11 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol
 
 import orjson
-from caveau.tests.waiting import NeverTrueError, until
+from caveau.tests.support.peers import REFUSING_ADDRESS, Server
+from caveau.tests.support.waiting import NeverTrueError, until
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
-from ..peers import REFUSING_ADDRESS, Server
 from .compare import Difference, Response, differences
 from .script import Case, Request, substitute_variables
 

@@ -7,8 +7,8 @@ import json
 import pytest
 from caveau.tests.auth.kubernetes_api import Api
 from caveau.tests.differential.script import Case
-from caveau.tests.postgresql import Cluster
-from caveau.tests.rabbitmq import PASSWORD, ROOT, RabbitMq
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.rabbitmq import PASSWORD, ROOT, RabbitMq
 
 _DATABASE = "compared"
 

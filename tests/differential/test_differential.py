@@ -24,9 +24,9 @@ from caveau.tests.differential.services import (
     rabbitmq_variables,
 )
 from caveau.tests.differential.sweep import sweep
-from caveau.tests.peers import bao_server_like_vault, bao_server_sealed, caveau_server, caveau_server_sealed
-from caveau.tests.postgresql import Cluster
-from caveau.tests.rabbitmq import RabbitMq
+from caveau.tests.support.peers import bao_server_like_vault, bao_server_sealed, caveau_server, caveau_server_sealed
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.rabbitmq import RabbitMq
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.timeout(1800)]
 

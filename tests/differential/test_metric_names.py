@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.tests.peers import Server, bao_server, caveau_server, vault_server
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import Server, bao_server, caveau_server, vault_server
+from caveau.tests.support.waiting import until
 from prometheus_client.parser import text_string_to_metric_families
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]

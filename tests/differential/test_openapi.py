@@ -10,7 +10,7 @@ from typing import Any
 
 import pytest
 from caveau.tests.differential.sweep import operations
-from caveau.tests.peers import Server, bao_server, caveau_server
+from caveau.tests.support.peers import Server, bao_server, caveau_server
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 

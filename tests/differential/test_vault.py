@@ -20,7 +20,7 @@ from caveau.tests.differential.services import (
     rabbitmq_variables,
 )
 from caveau.tests.differential.sweep import sweep
-from caveau.tests.postgresql import Cluster
+from caveau.tests.support.postgresql import Cluster
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.timeout(1800)]
 

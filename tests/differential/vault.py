@@ -17,8 +17,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 import orjson
+from caveau.tests.support.peers import caveau_server, caveau_server_sealed, vault_server, vault_server_sealed
 
-from ..peers import caveau_server, caveau_server_sealed, vault_server, vault_server_sealed
 from .compare import RANDOM_FIELDS, Difference, Response
 from .recorded import DIRECTORY, TEXT_BODY_KEY, RecordedServer, to_recording_entry
 from .replay import BrokenScript, Observation, Respondent, Side, create_test_tokens, play, remove_mounts, start_side

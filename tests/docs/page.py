@@ -32,8 +32,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
-from caveau.tests.forked import Forked
-from caveau.tests.waiting import until
+from caveau.tests.support.forked import Forked
+from caveau.tests.support.waiting import until
 
 TIMEOUT_SECONDS = 300  # One step can be a function with dozens of commands.
 DEV_STARTED = "Development mode should NOT"

@@ -16,8 +16,8 @@ import pytest
 from caveau.server.identity.credentials import KINDS, Event
 from caveau.tests.docs.page import Shell, run
 from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
-from caveau.tests.peers import free_port
-from caveau.tests.tools import needs_cel, require, require_for_script
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import needs_cel, require, require_for_script
 
 ROOT = Path(caveau.__file__).parent
 PAGES = sorted((ROOT / "docs").glob("*.md"))

@@ -10,8 +10,8 @@ import caveau
 import jsonschema_rs
 import pytest
 import yaml
-from caveau.tests.kubernetes_schemas import validation_errors as problems
-from caveau.tests.kubernetes_schemas import versions
+from caveau.tests.support.kubernetes_schemas import validation_errors as problems
+from caveau.tests.support.kubernetes_schemas import versions
 
 PAGES = sorted((Path(caveau.__file__).parent / "docs").glob("*.md"))
 CUSTOM = yaml.safe_load((Path(__file__).parent / "custom_resources.yaml").read_text())

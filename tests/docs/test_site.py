@@ -17,10 +17,10 @@ import pytest
 from caveau.tests.differential.intended import INTENDED
 from caveau.tests.differential.intended_vault import VAULT
 from caveau.tests.differential.sweep import ABSENT
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 HERE = Path(__file__).parent
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("site")]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.engines.rsa_keys import is_consistent
-from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
+from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography.hazmat.primitives.asymmetric import rsa
 
 

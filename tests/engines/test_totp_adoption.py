@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 
 KEY = {
     "key": "GEZDGNBVGY3TQOJQGEZDGNBVGY3TQOJQ", "issuer": "Shop", "account_name": "ann", "period": 30, "algorithm": 0,

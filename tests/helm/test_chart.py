@@ -20,11 +20,11 @@ import yaml
 from caveau.cli.main import main
 from caveau.server.cluster.settings import Settings
 from caveau.server.process.process import DRAIN_SECONDS
-from caveau.tests.peers import REFUSING_ADDRESS, caveau_server, caveau_server_sealed, clean_environment
+from caveau.tests.support.kubernetes_schemas import validation_errors, versions
+from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server, caveau_server_sealed, clean_environment
 from caveau.version import RELEASE
 from cryptography import x509
 
-from ..kubernetes_schemas import validation_errors, versions
 from .rendered import CHART, ROOT, HelmError, Objects, config, environment, helm, lint, notes, pod, render
 
 DATA, PORT = "/var/lib/caveau", 8200

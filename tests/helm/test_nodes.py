@@ -19,8 +19,8 @@ from typing import Any
 
 import pytest
 from caveau.tests.auth.kubernetes_api import Api, kubernetes_api
-from caveau.tests.peers import clean_environment, free_port
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import clean_environment, free_port
+from caveau.tests.support.waiting import until
 
 from .rendered import Objects, pod, render
 

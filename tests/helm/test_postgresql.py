@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 
-from ..kubernetes_schemas import validation_errors, versions
 from .rendered import HelmError, config, environment, lint, pod, render
 
 POSTGRESQL = {"replicas": 3, "postgresql": {"secretName": "database", "secretKey": "url"}}

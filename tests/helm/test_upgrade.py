@@ -6,7 +6,7 @@ import os
 import subprocess
 
 import pytest
-from caveau.tests.kube_apiserver import _ADMIN_TOKEN, kube_apiserver
+from caveau.tests.support.kube_apiserver import _ADMIN_TOKEN, kube_apiserver
 
 from .rendered import CHART, config
 

@@ -10,8 +10,8 @@ import pytest
 import yaml
 from caveau.agent.load import load
 from caveau.server.cluster.settings import Settings
+from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 
-from ..kubernetes_schemas import validation_errors, versions
 from .rendered import CHART, HelmError, config, environment, lint, notes, pod, render
 
 CUSTOM_API_VERSIONS = ("monitoring.coreos.com/v1", "gateway.networking.k8s.io/v1", "route.openshift.io/v1")

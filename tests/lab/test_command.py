@@ -11,10 +11,10 @@ import sys
 
 import pytest
 from caveau.cli.main import main
-from caveau.tests import released
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.tools import require
-from caveau.tests.waiting import until
+from caveau.tests.support import released
+from caveau.tests.support.tools import require
+from caveau.tests.support.waiting import until
 
 TIMES = {"queue": 0.0001, "write": 0.0, "fsync": 0.001, "quorum": 0.004, "apply": 0.0, "total": 0.0051}
 COMMIT = TIMES | {"index": 1, "size": 300, "followers": {"b": {"round_trip": 0.005, "fsync": 0.001}}}
@@ -184,7 +184,6 @@ def test_a_range_of_election_timeouts_needs_caveaus_own_nodes(capsys, tmp_path):
     assert "cannot be used with -program" in capsys.readouterr().err
 
 
-@pytest.mark.subprocess
 def test_comparing_reports_of_many_seeds(capsys, failover, tmp_path):
     failover.write_text(FAILOVER.partition("expect")[0])
     reports = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import ctypes
 import os
 import subprocess
 import sys
@@ -13,6 +14,7 @@ from caveau.lab.links import RelayNetwork, network
 from caveau.lab.namespaces import Namespaces, unsupported_reason
 from caveau.lab.shape import Link
 
+CLONE_NEWNET = 0x40000000
 DIAL_SCRIPT = "import socket, sys; socket.create_connection((sys.argv[1], int(sys.argv[2])), 5).sendall(b'here')"
 
 
@@ -40,7 +42,6 @@ async def test_the_kernel_shapes_all_links_alike():
 
 
 @pytest.mark.parametrize("policy", ["ACCEPT", "DROP"])
-@pytest.mark.subprocess
 def test_a_firewall_on_bridges_forces_relays(tmp_path, monkeypatch, policy):
     (tmp_path / "bridged").write_text("1\n")
     for tool, output in (("iptables", f"-P FORWARD {policy}"), ("ip", ""), ("tc", "")):
@@ -51,9 +52,19 @@ def test_a_firewall_on_bridges_forces_relays(tmp_path, monkeypatch, policy):
     assert ("firewall" in unsupported_reason(Link())) is (policy == "DROP")
 
 
+@pytest.fixture
+def own_network():
+    """Give this thread its own network namespace, if permitted. A browser in another test would fail its requests if
+    the machine got another address."""
+    libc = ctypes.CDLL(None)
+    with open("/proc/thread-self/ns/net") as original:
+        has_moved = libc.unshare(CLONE_NEWNET) == 0
+        yield
+        assert not has_moved or libc.setns(original.fileno(), CLONE_NEWNET) == 0
+
+
 @pytest.mark.slow
-@pytest.mark.same_process("node")  # with the browser, whose requests fail when the machine gets another address
-async def test_nodes_reach_each_other_and_nothing_is_left():
+async def test_nodes_reach_each_other_and_nothing_is_left(own_network):
     if unsupported_reason(Link()):
         assert isinstance(network(2, Link(), ("raft",), shim=False), RelayNetwork)
         return

@@ -37,7 +37,6 @@ async def test_three_nodes_behind_links(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.subprocess
 async def test_a_failed_study_leaves_no_files(tmp_path, monkeypatch):
     monkeypatch.setattr("caveau.lab.hosts.python_command", lambda *_: ["false"])
     with pytest.raises((RuntimeError, OSError)):

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import caveau
 from caveau.plugins import Kind, PluginSpec
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 _BUILD_DIRECTORY = Path(caveau.__file__).parent / ".venv" / "plugins"
 

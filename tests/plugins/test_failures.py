@@ -24,11 +24,9 @@ from caveau.server.access.leases.leases import Leases
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
 from caveau.tests.plugins.building import rooms
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server, enable
-from caveau.tests.waiting import eventually
-
-pytestmark = pytest.mark.subprocess
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.waiting import eventually
 
 HANDSHAKE = "1|5|unix|/tmp/plugin|grpc|"
 

@@ -16,11 +16,11 @@ from caveau.plugins.engine import engine_factory
 from caveau.plugins.process import ProcessPool
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.auth.directory import GROUPS, PEOPLE, READER, READER_PASSWORD, directory
-from caveau.tests.peers import free_port
 from caveau.tests.plugins.building import install
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.server.overhttp import serving
-from caveau.tests.tools import require
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import require
 
 pytestmark = pytest.mark.long  # building the plugin takes a minute
 

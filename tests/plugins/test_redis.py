@@ -7,9 +7,9 @@ import hashlib
 
 import pytest
 import redis
-from caveau.tests.databases import redis_server
 from caveau.tests.plugins.building import install
 from caveau.tests.server.harness import Server
+from caveau.tests.support.databases import redis_server
 
 pytestmark = pytest.mark.long  # building the plugin takes a minute
 

@@ -21,7 +21,7 @@ import ldap3
 import pytest
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD, directory
 from caveau.tests.differential.compare import Response, differences
-from caveau.tests.peers import caveau_server, vault_server
+from caveau.tests.support.peers import caveau_server, vault_server
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 

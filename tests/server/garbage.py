@@ -19,7 +19,7 @@ from pathlib import Path
 from types import CoroutineType, FrameType, FunctionType, MethodType, TracebackType
 from typing import Any
 
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 COMMAND = [sys.executable, __file__]
 

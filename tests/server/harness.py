@@ -21,7 +21,7 @@ from caveau.server.namespaces.tenant import Tenant
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 for _kind in ("secret", "auth"):
     for _name in plugins.installed(_kind):  # Importing reads files, which tests must not do on the event loop.

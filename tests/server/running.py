@@ -9,8 +9,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from caveau.tests.forked import Forked
-from caveau.tests.waiting import until
+from caveau.tests.support.forked import Forked
+from caveau.tests.support.waiting import until
 
 STARTED = "==> Caveau server started!"
 

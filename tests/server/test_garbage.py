@@ -23,10 +23,10 @@ import aiohttp
 import pytest
 from caveau.tests.differential.replay import Side, create_test_tokens, play_alone
 from caveau.tests.differential.script import Case, load, parse
-from caveau.tests.peers import Server, caveau_server, free_port
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.garbage import COMMAND, collect_cycles
-from caveau.tests.three import ThreeNodeCluster
+from caveau.tests.support.peers import Server, caveau_server, free_port
+from caveau.tests.support.three import ThreeNodeCluster
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
 

@@ -12,8 +12,8 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import CAVEAU, server_at
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, server_at
+from caveau.tests.support.waiting import until
 
 SECRET_COUNT = int(os.environ.get("CAVEAU_LARGE_SECRETS", "120"))
 SECRET_SIZE_BYTES = 1_000_000  # bytes

@@ -11,8 +11,8 @@ from caveau import testing
 from caveau.framework import trials
 from caveau.framework.errors import PermissionDenied
 from caveau.framework.messages import Trial
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 HOOK, CLIENT = "sys/events/webhooks/chat", "identity/oidc/client/app"
 NOWHERE = f"http://{REFUSING_ADDRESS}"
@@ -98,7 +98,7 @@ async def test_a_trial_that_hangs_is_a_warning(monkeypatch):
 
 
 @pytest.mark.parametrize(("scope", "address", "is_tried"), [
-    ("", "https://a.example", True), ("none", NOWHERE, False), ("loopback", "ldap://[::1]", True),
+    ("", "https://a.example", True), ("none", "http://127.0.0.1", False), ("loopback", "ldap://[::1]", True),
     ("loopback", "https://a.example", False), ("loopback", "", False),
 ])  # fmt: skip
 async def test_the_environment_limits_what_is_tried(monkeypatch, scope, address, is_tried):

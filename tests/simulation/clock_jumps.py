@@ -12,8 +12,8 @@ import time
 from collections.abc import Sequence
 from typing import Any
 
-from caveau.tests.clock_faults import DAY, HOUR, Household
-from caveau.tests.waiting import NeverTrueError
+from caveau.tests.support.clock_faults import DAY, HOUR, Household
+from caveau.tests.support.waiting import NeverTrueError
 
 from .servers import Node, ThreeServers, poll
 

@@ -16,8 +16,8 @@ from caveau.server.clock.server_clock import ServerClock
 from caveau.server.config import load
 from caveau.server.process import process
 from caveau.tests.server import harness  # noqa: F401 - imports the engines, which reads files
-from caveau.tests.three import NODE_CONFIG
-from caveau.tests.waiting import eventually
+from caveau.tests.support.three import NODE_CONFIG
+from caveau.tests.support.waiting import eventually
 
 from .machine import Machine
 

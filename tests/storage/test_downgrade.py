@@ -12,9 +12,9 @@ import aiohttp
 import hvac
 import pytest
 from caveau.server.access.tokens.tokens import TokenEntry
-from caveau.tests.peers import _run_server
-from caveau.tests.released import command
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import _run_server
+from caveau.tests.support.released import command
+from caveau.tests.support.waiting import until
 
 from .formats.content import KINDS, Client
 from .formats.make import server

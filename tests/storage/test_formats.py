@@ -15,10 +15,10 @@ from caveau.server.config import StorageConfig
 from caveau.server.process.parts import make_store
 from caveau.storage.raft.interface import Server as Member
 from caveau.storage.raft.repair import force
-from caveau.tests.postgresql import Cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, restore
 from caveau.tests.server.overhttp import serving
+from caveau.tests.support.postgresql import Cluster
 
 from .formats.content import KINDS, Client
 
@@ -88,7 +88,6 @@ async def verify_server(server: Server, generated: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("kind", [sqlite, raft, member, postgresql])
-@pytest.mark.subprocess
 def test_an_old_store_is_fully_readable(
     kind: Callable[..., Options],
     stored: Path,
@@ -111,7 +110,6 @@ def test_an_old_store_is_fully_readable(
     asyncio.run(run())
 
 
-@pytest.mark.subprocess
 async def test_an_old_snapshot_is_fully_restored(
     stored: Path, generated_values: dict[str, dict[str, str]], tmp_path: Path
 ) -> None:

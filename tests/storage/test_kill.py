@@ -8,8 +8,8 @@ import random
 from pathlib import Path
 
 import pytest
-from caveau.tests.forked import forked
 from caveau.tests.storage.writing import KEYS_PER_BATCH, open_store, padding, write
+from caveau.tests.support.forked import forked
 
 ROUNDS = int(os.environ.get("CAVEAU_KILL_ROUNDS", "25"))
 WRITERS = 8

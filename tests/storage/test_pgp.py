@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.pgp import PgpKey, check_cost, parse_keys
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 from pysequoia import Tsk
 
 
@@ -63,7 +63,6 @@ def test_gnupg_decrypts(gpg_home: Path, name: str) -> None:
         assert gpg(gpg_home, "--decrypt", stdin=message) == b"share"
 
 
-@pytest.mark.subprocess
 async def test_a_key_that_takes_too_long_is_rejected() -> None:
     key = bytes(Tsk.generate("a@x.y").extract_certificate())
     user_ids = b"".join(b"\xcd\x05%05d" % number for number in range(100_000))

@@ -14,9 +14,9 @@ from caveau.framework.errors import InvalidRequest, OutcomeUnknown, StoreError, 
 from caveau.storage.postgresql import store as store_module
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.storage.store import Store
-from caveau.tests.postgresql import Cluster
 from caveau.tests.storage.doubles import PlainCipher
-from caveau.tests.waiting import eventually
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.waiting import eventually
 
 from .conformance import Conformance
 

@@ -21,7 +21,7 @@ from caveau.framework.stored_record import LATER
 from caveau.server.access.requests.control_group import Approval, Factor
 from caveau.server.access.requests.quotas import KINDS as QUOTAS
 from caveau.server.identity.mfa_records import METHOD_TYPES as METHODS
-from caveau.tests.released import unpack
+from caveau.tests.support.released import unpack
 
 ROOT = Path(caveau.__file__).parent
 FOLDERS = ("auth", "engines", "framework", "server", "storage")

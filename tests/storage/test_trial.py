@@ -38,7 +38,6 @@ async def test_a_process_that_exits_on_cancellation_logs_no_error(monkeypatch, t
     assert not errors
 
 
-@pytest.mark.subprocess
 async def test_no_pipe_stays_open_when_a_trial_is_cancelled_while_its_process_starts(monkeypatch, tmp_path) -> None:
     start, started = verification._start_subprocess, []
 
@@ -58,7 +57,6 @@ async def test_no_pipe_stays_open_when_a_trial_is_cancelled_while_its_process_st
 
 
 @pytest.mark.parametrize("sends_task", [False, True])
-@pytest.mark.subprocess
 def test_the_process_exits_silently_if_the_server_has_exited(capfd, tmp_path: Path, sends_task) -> None:
     with verification._start_subprocess() as process:
         process.stdout.close()

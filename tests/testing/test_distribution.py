@@ -12,10 +12,10 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.tests import released
-from caveau.tests.tools import require
+from caveau.tests.support import released
+from caveau.tests.support.tools import require
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("fixture distribution")]
+pytestmark = pytest.mark.slow
 
 ROOT = Path(caveau.__file__).parent
 UV = [sys.executable, "-m", "uv", "--quiet"]

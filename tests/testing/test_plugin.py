@@ -14,7 +14,7 @@ import hvac
 import psutil
 import pytest
 from caveau.testing import Server, UnusedFaultWarning
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 SECRET = {"password": "x"}
 

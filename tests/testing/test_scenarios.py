@@ -11,8 +11,8 @@ import pytest
 import requests
 from caveau.cli.main import main
 from caveau.testing import Server
-from caveau.tests import peers
-from caveau.tests.waiting import until
+from caveau.tests.support import peers
+from caveau.tests.support.waiting import until
 
 CALLBACK = "http://localhost:8250/oidc/callback"
 CONTROL_REQUESTS = [
@@ -64,7 +64,6 @@ def test_only_the_root_token_controls_the_server(caveau):
     assert send(caveau.address, "POST", "issuer/../auth/jwt").status_code == 403
 
 
-@pytest.mark.subprocess
 def test_the_environment_of_a_real_server_is_hidden(request, monkeypatch):
     for name in ("VAULT_TOKEN", "VAULT_NAMESPACE", "BAO_TOKEN"):
         monkeypatch.setenv(name, "other")

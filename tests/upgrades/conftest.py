@@ -3,7 +3,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from caveau.tests.released import RELEASES, installed
+from caveau.tests.support.released import RELEASES, installed
 
 
 @pytest.fixture(scope="session")

@@ -11,7 +11,7 @@ import orjson
 from caveau.tests.differential.compare import Response, normalize
 from caveau.tests.differential.replay import create_test_tokens, play_alone, start_side
 from caveau.tests.differential.script import Case
-from caveau.tests.peers import caveau_server, caveau_server_sealed
+from caveau.tests.support.peers import caveau_server, caveau_server_sealed
 
 _PAYLOAD = ("data", "auth", "wrap_info")
 _RANDOM_KEY = re.compile(r"(?=.*[A-Z0-9])[A-Za-z0-9]{24,}")  # such as accessors and client IDs

@@ -8,8 +8,8 @@ from dataclasses import replace
 import pytest
 import requests
 from caveau.tests.engines.pki.external_ca import ExternalCa
-from caveau.tests.peers import CAVEAU, CAVEAU_CONFIG, server_at
-from caveau.tests.released import V0_3, python
+from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
+from caveau.tests.support.released import V0_3, python
 
 from .changes.comparison import Api
 from .changes.test_certificates import Pki

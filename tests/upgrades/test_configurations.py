@@ -6,7 +6,7 @@ import json
 import subprocess
 
 import pytest
-from caveau.tests.released import RELEASES, parameter, python, release_number
+from caveau.tests.support.released import RELEASES, parameter, python, release_number
 
 from . import configurations
 from .accepted import CONFIGURATIONS, unexplained

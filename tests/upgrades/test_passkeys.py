@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import hvac
 import pytest
-from caveau.tests.peers import CAVEAU, server_at
-from caveau.tests.released import OLDEST, python
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
+from caveau.tests.support.peers import CAVEAU, server_at
+from caveau.tests.support.released import OLDEST, python
 
 pytestmark = pytest.mark.long
 

@@ -20,7 +20,7 @@ from caveau.server.mounts import plugins
 from caveau.server.process.parts import make_seal, make_store
 from caveau.server.seal.init import initialize
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 SAMPLES = Path(__file__).with_name("plugins")
 ENTRY_POINTS = """

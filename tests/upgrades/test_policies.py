@@ -8,10 +8,10 @@ import pytest
 from caveau.server.access.policy.upgrade import omitted_value
 from caveau.server.installation import VERSIONS_KEY
 from caveau.server.offline.diagnose import run
-from caveau.tests.peers import CAVEAU, CAVEAU_CONFIG, server_at
-from caveau.tests.released import python
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
+from caveau.tests.support.released import python
+from caveau.tests.support.waiting import until
 
 RULE = 'path "cubbyhole/{{identity.entity.metadata.team}}/key" { capabilities = ["read"] }'
 SLASHES = "allow_slashes_in_identity_templates"

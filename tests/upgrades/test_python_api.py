@@ -15,8 +15,8 @@ from pathlib import Path
 import pytest
 from caveau import framework
 from caveau.framework import Engine, NoParams, Request
-from caveau.tests.released import OLDEST, RELEASES, python
-from caveau.tests.released import parameter as release_parameter
+from caveau.tests.support.released import OLDEST, RELEASES, python
+from caveau.tests.support.released import parameter as release_parameter
 
 from . import describe_api
 from .accepted import PYTHON_API, unexplained

@@ -8,8 +8,8 @@ from caveau.tests.differential.compare import Response
 from caveau.tests.differential.script import load
 from caveau.tests.differential.services import api_variables, needs_slow_service, postgresql_variables
 from caveau.tests.differential.sweep import sweep
-from caveau.tests.peers import CAVEAU
-from caveau.tests.released import NEWEST, OLDEST, RELEASES, python
+from caveau.tests.support.peers import CAVEAU
+from caveau.tests.support.released import NEWEST, OLDEST, RELEASES, python
 
 from .accepted import RESPONSES, SecurityFix, unexplained
 from .responses import regressions, replay, result

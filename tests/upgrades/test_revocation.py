@@ -8,11 +8,11 @@ import time
 
 import pytest
 from caveau.storage.sqlite import SqliteStore
-from caveau.tests.peers import server_at
-from caveau.tests.released import RELEASES, parameter, python
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import add_user, log_in
 from caveau.tests.server.identity.test_session_revocations import revoke_all, without_cleanup
+from caveau.tests.support.peers import server_at
+from caveau.tests.support.released import RELEASES, parameter, python
 
 from .changes.comparison import Api
 

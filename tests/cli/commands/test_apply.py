@@ -10,8 +10,7 @@ from pathlib import Path
 
 import caveau as package
 import pytest
-
-from ...peers import Server, bao_server, caveau_server
+from caveau.tests.support.peers import Server, bao_server, caveau_server
 
 pytestmark = pytest.mark.peer
 

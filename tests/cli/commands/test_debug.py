@@ -8,8 +8,8 @@ import tarfile
 
 import pytest
 from caveau.cli.commands import debug
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
-from ...peers import REFUSING_ADDRESS
 from ..stub import StubResponse, serving
 
 SHORT = ("-duration=0s", "-interval=0s", "-metrics-interval=0s")

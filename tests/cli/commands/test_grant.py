@@ -6,7 +6,7 @@ import pytest
 from caveau.cli.client import APIError, Client, response_data
 from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
-from caveau.tests.peers import caveau_server, vault_server
+from caveau.tests.support.peers import caveau_server, vault_server
 
 pytestmark = pytest.mark.peer
 

@@ -11,8 +11,8 @@ import hvac
 import pytest
 from caveau.cli import mfa_prompt, terminal
 from caveau.framework.totp import Totp
-from caveau.tests.peers import caveau_server_sealed
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
+from caveau.tests.support.peers import caveau_server_sealed
 
 pytestmark = pytest.mark.slow
 

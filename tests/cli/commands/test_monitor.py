@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from ...peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
+
 from ..stub import StubResponse, serving
 
 LINES = b"2026-01-31T12:00:00.000Z [INFO]  core: one\n2026-01-31T12:00:01.000Z [INFO]  core: two\n"

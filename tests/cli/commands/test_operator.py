@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from caveau.cli import terminal
+from caveau.tests.support.peers import bao_server_sealed
 
-from ...peers import bao_server_sealed
 from ..conftest import CommandResult, Runner
 from ..stub import StubResponse, serving
 from ..test_peer import normalize

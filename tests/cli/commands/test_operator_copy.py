@@ -15,7 +15,7 @@ from caveau.cli.copying.servers import IdMap, ServerPair
 from caveau.cli.transport import parse_address
 from caveau.server.maintenance.apply.api import ApiError
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD
-from caveau.tests.peers import REFUSING_ADDRESS, bao_server, caveau_server
+from caveau.tests.support.peers import REFUSING_ADDRESS, bao_server, caveau_server
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256

@@ -5,9 +5,9 @@ import subprocess
 
 import hvac
 import pytest
-from caveau.tests.peers import CAVEAU, free_port, server_at
 from caveau.tests.storage.repair.stores import overwrite
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, free_port, server_at
+from caveau.tests.support.waiting import until
 
 CONFIG = """
 storage "%s" { path = "$HOME/data" }

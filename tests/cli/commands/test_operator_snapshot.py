@@ -20,8 +20,8 @@ from caveau.server.config import ServerConfig, load
 from caveau.server.core import Core
 from caveau.server.process.parts import make_seal
 from caveau.server.seal.init import initialize
+from caveau.tests.support.peers import caveau_server_sealed
 
-from ...peers import caveau_server_sealed
 from ...server.maintenance.snapshots.snapshotting import on_disk, put, save
 from ..stub import StubResponse, serving
 

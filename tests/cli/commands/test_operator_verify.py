@@ -9,8 +9,8 @@ from contextlib import closing
 
 import hvac
 import pytest
+from caveau.tests.support.peers import caveau_server_sealed
 
-from ...peers import caveau_server_sealed
 from ...server.damaging import damage
 from ...server.maintenance.snapshots.snapshotting import KINDS, on_disk, put, save
 

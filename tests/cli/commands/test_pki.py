@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable
 
 import hvac
 import pytest
+from caveau.tests.support.peers import Server, caveau_server
 from cryptography import x509
 
-from ...peers import Server, caveau_server
 from ..conftest import Runner
 
-pytestmark = [pytest.mark.peer, pytest.mark.same_process("cli-peer")]
+pytestmark = pytest.mark.peer
 
 
 @pytest.fixture(scope="module")

@@ -30,7 +30,6 @@ def fake_ssh(home: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pat
     return path
 
 
-@pytest.mark.subprocess
 def test_a_certificate(caveau: Runner, fake_ssh: Path, home: Path) -> None:
     with serving(SIGNED) as stub:
         result = caveau("ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "ann@127.0.0.1", "-v", "uptime")
@@ -43,7 +42,6 @@ def test_a_certificate(caveau: Runner, fake_ssh: Path, home: Path) -> None:
     assert logged == "certificate\n"
 
 
-@pytest.mark.subprocess
 def test_hosts_with_certificates(caveau: Runner, fake_ssh: Path) -> None:
     with serving(SIGNED, StubResponse(200, b"ssh-ed25519 AAAA\n")) as stub:
         caveau("ssh", f"-address={stub.address}", "-mode=ca", "-role=r", "-host-key-mount-point=hosts/", "127.0.0.1")
@@ -62,7 +60,6 @@ def test_signing_is_retried_with_the_default_extensions_of_the_role(caveau: Runn
     assert ["extensions" in request.body for request in stub.requests] == [True, False]
 
 
-@pytest.mark.subprocess
 def test_a_one_time_password(caveau: Runner, fake_ssh: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("shutil.which", lambda name: None)
     with serving(PASSWORD) as stub:

@@ -8,7 +8,7 @@ import pytest
 
 from ..conftest import Runner
 
-pytestmark = [pytest.mark.peer, pytest.mark.same_process("cli-peer"), pytest.mark.usefixtures("at_server")]
+pytestmark = [pytest.mark.peer, pytest.mark.usefixtures("at_server")]
 
 
 @pytest.fixture

@@ -10,13 +10,13 @@ import pytest
 from caveau.cli.client import Client
 from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
+from caveau.tests.support.peers import Server
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from ...peers import Server
 from ..conftest import Runner
 
-pytestmark = [pytest.mark.peer, pytest.mark.same_process("cli-peer")]
+pytestmark = pytest.mark.peer
 
 AES = base64.b64encode(bytes(range(32))).decode()  # random ones may contain WHO
 AES_128 = base64.b64encode(bytes(range(16))).decode()

@@ -9,7 +9,7 @@ import time
 import pytest
 from caveau.cli import mfa_prompt, terminal
 from caveau.framework.totp import Totp
-from caveau.tests.peers import caveau_server
+from caveau.tests.support.peers import caveau_server
 
 pytestmark = pytest.mark.slow
 

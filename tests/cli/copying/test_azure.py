@@ -11,7 +11,7 @@ from caveau.cli.copying.servers import ServerPair
 from caveau.cli.transport import parse_address
 from caveau.tests.auth.microsoft import CLIENT, TENANT, azure
 from caveau.tests.engines.azure.conftest import ROLES
-from caveau.tests.peers import caveau_server
+from caveau.tests.support.peers import caveau_server
 
 from .mounts import copy_one_mount
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.cli.client import response_data
-from caveau.tests.peers import caveau_server, vault_server
+from caveau.tests.support.peers import caveau_server, vault_server
 
 from .test_round_trip import make_client
 

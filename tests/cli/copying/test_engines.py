@@ -16,7 +16,7 @@ from caveau.cli.transport import parse_address
 from caveau.server.maintenance.apply.api_schema import ApiSchema
 from caveau.tests.auth.google import WEB, google
 from caveau.tests.auth.loopback import only_loopback
-from caveau.tests.peers import REFUSING_ADDRESS, caveau_server
+from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server
 
 from .mounts import copy_one_mount
 

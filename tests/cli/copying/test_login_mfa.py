@@ -14,7 +14,7 @@ from caveau.cli.client import Client, response_data
 from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
 from caveau.framework.totp import Totp
-from caveau.tests.peers import Server, bao_server, caveau_server
+from caveau.tests.support.peers import Server, bao_server, caveau_server
 
 from ..conftest import Runner
 

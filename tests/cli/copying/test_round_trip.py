@@ -14,9 +14,9 @@ import pytest
 from caveau.cli.client import APIError, Client, response_data
 from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
-from caveau.tests.peers import CAVEAU, REFUSING_ADDRESS, bao_server, server_at, vault_server
-from caveau.tests.tools import find
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, REFUSING_ADDRESS, bao_server, server_at, vault_server
+from caveau.tests.support.tools import find
+from caveau.tests.support.waiting import until
 
 from ..conftest import Runner
 

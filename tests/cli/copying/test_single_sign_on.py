@@ -6,8 +6,8 @@ import pytest
 from caveau.cli.client import Client, response_data
 from caveau.cli.client_settings import Settings
 from caveau.cli.transport import parse_address
-from caveau.tests.peers import bao_server, caveau_server
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
+from caveau.tests.support.peers import bao_server, caveau_server
 
 from .test_login_mfa import RULES, connect, raw_storage_flag, write_data  # noqa: F401
 

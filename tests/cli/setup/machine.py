@@ -10,8 +10,8 @@ import subprocess
 from pathlib import Path
 from typing import Self
 
-from caveau.tests.tools import require, require_namespaces
-from caveau.tests.waiting import until
+from caveau.tests.support.tools import require, require_namespaces
+from caveau.tests.support.waiting import until
 
 BOOT = Path(__file__).with_name("boot.sh")
 _REMOVED_AT_BOOT = ("/etc/systemd/system", "/etc/caveau", "/var/lib/caveau")

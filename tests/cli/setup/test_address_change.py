@@ -6,9 +6,9 @@ import pytest
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.cli.setup.test_setup import CAVEAU, PROCESS
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer, served_certificate
-from caveau.tests.peers import free_port
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.long
 PROVIDER = "identity/oidc/provider/default"

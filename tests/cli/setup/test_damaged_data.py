@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 from caveau.storage.entry_stream import entry_size
 from caveau.storage.snapshots.archive import archive_chunks, unpack
-from caveau.tests.peers import free_port
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.waiting import until
 
 
 def incomplete_copy(snapshot, directory):

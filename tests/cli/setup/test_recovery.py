@@ -8,8 +8,8 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import CAVEAU, free_port
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, free_port
+from caveau.tests.support.waiting import until
 
 
 class Home:

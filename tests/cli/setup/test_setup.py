@@ -17,7 +17,7 @@ from caveau.cli.setup import plan
 from caveau.cli.setup.site import Site
 from caveau.framework.totp import Totp
 from caveau.tests.cli.setup.machine import Machine
-from caveau.tests.peers import free_port
+from caveau.tests.support.peers import free_port
 
 CAVEAU = Path(sys.executable).with_name("caveau")
 LOG_IN = 'printf %s "$PASSWORD" | caveau login -no-print -method=userpass username=admin password=-'

@@ -8,12 +8,12 @@ import random
 from pathlib import Path
 
 import pytest
-from caveau.tests import shifted_time
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.cli.setup.test_setup import CAVEAU, parse_credentials
-from caveau.tests.clock_faults import DAY, HOUR, Household
-from caveau.tests.tools import require
-from caveau.tests.waiting import until
+from caveau.tests.support import shifted_time
+from caveau.tests.support.clock_faults import DAY, HOUR, Household
+from caveau.tests.support.tools import require
+from caveau.tests.support.waiting import until
 
 YEAR = 365 * DAY
 ROUNDS = 30

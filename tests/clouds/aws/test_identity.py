@@ -87,7 +87,6 @@ async def test_the_files_of_amazons_tools(variable, first, monkeypatch, tmp_path
     )
 
 
-@pytest.mark.subprocess
 async def test_the_credential_process_of_a_profile(monkeypatch, tmp_path):
     program = tmp_path / "program.py"
     output = {"Version": 1, "AccessKeyId": "ASIA1", "SecretAccessKey": "s3cret", "SessionToken": "session"}

@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 from caveau.framework import Response
-from caveau.tests.acl_servers import AclServer, FakeConsul, FakeNomad, run_fake_server, run_real_server
 from caveau.tests.server.harness import Server
+from caveau.tests.support.acl_servers import AclServer, FakeConsul, FakeNomad, run_fake_server, run_real_server
 
 
 class AclHarness:

@@ -6,9 +6,9 @@ import asyncio
 
 import pytest
 from caveau.framework import Lease, Request
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.engines.acl_tokens.conftest import AclHarness
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
 
 SECOND = 10**9
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.acl_servers import FakeConsul, FakeNomad, run_fake_server
-from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
+from caveau.tests.support.acl_servers import FakeConsul, FakeNomad, run_fake_server
+from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
 
 pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 

@@ -9,9 +9,9 @@ from uuid import uuid4
 
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
-from caveau.tests.acl_servers import ApiError
 from caveau.tests.engines.acl_tokens.conftest import start_harness
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.acl_servers import ApiError
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 @pytest.fixture

@@ -7,9 +7,9 @@ import time
 
 import pytest
 from caveau.framework.clock import rfc3339
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY, Engine
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
 
 HOUR = 3600 * 10**9
 

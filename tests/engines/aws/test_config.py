@@ -9,7 +9,7 @@ import pytest
 from caveau.engines.aws.config import DEFAULT_USERNAME_TEMPLATE
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 
 async def test_the_configuration_is_shown_without_its_secret(engine):

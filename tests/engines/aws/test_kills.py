@@ -7,8 +7,8 @@ import urllib.request
 
 import pytest
 from caveau.tests.auth.amazon import Aws
-from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
-from caveau.tests.waiting import until
+from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
+from caveau.tests.support.waiting import until
 
 from .conftest import MANAGED
 

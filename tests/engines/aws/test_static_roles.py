@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 
 @pytest.fixture

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.clock import rfc3339
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.auth.microsoft import CLIENT, TENANT
 from caveau.tests.engines.azure.conftest import SCOPE, build_harness
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
 
 HOUR = 3600 * 10**9
 ZERO = "0001-01-01T00:00:00Z"

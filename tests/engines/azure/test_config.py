@@ -8,7 +8,7 @@ from caveau.framework.clock import parse_rfc3339
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.microsoft import CLIENT, TENANT
 from caveau.tests.auth.microsoft_graph import error
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 
 async def test_the_configuration_is_shown_without_the_secret(mount):

@@ -5,9 +5,9 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.auth.microsoft_graph import error
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
+from caveau.tests.support.problems import appears, clears
 
 MONTH = 30 * 86400
 

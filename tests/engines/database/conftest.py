@@ -10,8 +10,8 @@ from typing import Any
 import asyncpg
 import pytest
 from caveau.engines.database.servers import open_server
-from caveau.tests.postgresql import Cluster
 from caveau.tests.server.harness import Server
+from caveau.tests.support.postgresql import Cluster
 
 PLUGIN = "postgresql-database-plugin"
 CREATE = "CREATE ROLE \"{{name}}\" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"

@@ -7,10 +7,10 @@ from datetime import UTC, datetime
 
 import pytest
 from caveau.framework import Lease
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.engines.database.conftest import CREATE, PLUGIN, Databases
-from caveau.tests.postgresql import Cluster
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
+from caveau.tests.support.postgresql import Cluster
 
 HOUR = 3600
 NANOSECONDS = 10**9

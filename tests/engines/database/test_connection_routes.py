@@ -10,9 +10,9 @@ import pytest
 from caveau.engines.database.connection import Connection
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.conftest import PLUGIN
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 async def test_a_password_from_a_file_that_ends_in_a_newline(databases):

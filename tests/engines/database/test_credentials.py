@@ -11,7 +11,7 @@ from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.engines.database.conformance import wait_for_retry
 from caveau.tests.engines.database.conftest import CREATE
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 @pytest.fixture

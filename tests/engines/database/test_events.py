@@ -9,10 +9,10 @@ from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.server.events import subscription
 from caveau.tests.engines.database.conftest import CREATE, PLUGIN
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 # The policy from HashiCorp's documentation of the Vault Secrets Operator, for static and dynamic credentials.
 OPERATOR_POLICY = """

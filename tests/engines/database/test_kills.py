@@ -12,8 +12,8 @@ import subprocess
 import threading
 
 import pytest
-from caveau.tests.killing import Caveau
-from caveau.tests.waiting import until
+from caveau.tests.support.killing import Caveau
+from caveau.tests.support.waiting import until
 
 CREATE = "CREATE ROLE \"{{name}}\" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"
 STEPS = ("before", "done", "answered")

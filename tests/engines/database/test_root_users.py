@@ -10,7 +10,7 @@ from caveau.engines.database.servers import DatabaseFailed
 from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.engines.database.conftest import CREATE
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 TERMINATE_SESSIONS = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{}'"
 

@@ -9,8 +9,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import caveau_server, clean_environment
-from caveau.tests.tools import require_for_script
+from caveau.tests.support.peers import caveau_server, clean_environment
+from caveau.tests.support.tools import require_for_script
 
 BINARY = Path(sys.executable).parent / "caveau"
 CONNECT = """

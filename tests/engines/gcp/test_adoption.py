@@ -8,9 +8,9 @@ import hashlib
 import pytest
 from caveau.framework.messages import Lease, Request
 from caveau.storage.prefix import PrefixView
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.auth.google import WEB
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
 
 from .conftest import BINDINGS, PROJECT, SERVICES, TOPIC
 

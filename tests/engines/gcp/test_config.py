@@ -7,7 +7,7 @@ import json
 import pytest
 from caveau.framework.errors import NotFound
 from caveau.tests.auth.google import SERVER, WEB
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 from .conftest import SERVICES
 

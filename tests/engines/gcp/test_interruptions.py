@@ -10,7 +10,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.google import WEB
 from caveau.tests.auth.google_iam import google_error
-from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
+from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
 
 from .conftest import BINDINGS, PROJECT, SERVICES, wait_for_recovery
 

@@ -7,7 +7,7 @@ import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 from .conftest import BINDINGS, PROJECT, TOPIC, wait_for_recovery
 

@@ -9,7 +9,7 @@ import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.auth.google import WEB
 from caveau.tests.auth.google_iam import google_error
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 from .conftest import wait_for_recovery
 from .test_rolesets import KEYS, TOKENS, read_roleset

@@ -6,8 +6,8 @@ import time
 
 import pytest
 from caveau.framework import Lease
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
 
 from .test_credentials import claims, created_objects
 

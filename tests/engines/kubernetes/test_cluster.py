@@ -9,7 +9,7 @@ import jwt
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 from .test_credentials import BOUND, GENERATED, create, revoke
 

@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.framework.host import pod
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 CONFIG_PATH = "kubernetes/config"
 

@@ -7,8 +7,8 @@ import asyncio
 import jwt
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 RULES = """
 rules:

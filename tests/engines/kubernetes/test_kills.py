@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
+from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
 
 from .test_credentials import GENERATED
 

@@ -15,8 +15,8 @@ from pathlib import Path
 
 import pytest
 from caveau.tests.auth.directory import certificates
-from caveau.tests.peers import wait_for_ports
-from caveau.tests.tools import find
+from caveau.tests.support.peers import wait_for_ports
+from caveau.tests.support.tools import find
 
 REALM, BASE = "house.example", "DC=house,DC=example"
 ADMINISTRATOR, PASSWORD = f"CN=Administrator,CN=Users,{BASE}", "Adm1n-passw0rd"

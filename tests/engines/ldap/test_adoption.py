@@ -6,9 +6,9 @@ import pytest
 from caveau.framework import Lease, Request
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
 from caveau.tests.engines.ldap.conftest import start_harness
+from caveau.tests.support.adopting import adopt_mount
 
 HOUR = 3600
 SECOND = 10**9

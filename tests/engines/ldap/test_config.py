@@ -10,7 +10,7 @@ from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import NoResponse
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 async def test_read_and_delete_config(accounts):

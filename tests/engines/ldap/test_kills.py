@@ -10,7 +10,7 @@ from threading import Timer
 
 import pytest
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD
-from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
+from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
 
 SUBTREE_DN = f"ou=killed,{BASE}"
 CREATION = (

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.engines.pki.external_ca import ExternalCa, pem
 from caveau.tests.engines.pki.vault_storage import ISSUER, VaultCa, certificate_entry, revocation_entry, serial
+from caveau.tests.support.adopting import adopt_mount
 from cryptography import x509
 
 ROLE = {

@@ -6,7 +6,7 @@ import pytest
 from caveau.engines.pki.cel.schema import SCHEMA
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.framework.toolkit.cel import Evaluator
-from caveau.tests.tools import needs_cel
+from caveau.tests.support.tools import needs_cel
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from .conftest import certificate
 
-pytestmark = [pytest.mark.subprocess, needs_cel]
+pytestmark = needs_cel
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 CN = "Subject: PKIX.Name{CommonName: 'a.example'}"

@@ -6,7 +6,7 @@ import re
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.tools import needs_cel
+from caveau.tests.support.tools import needs_cel
 
 CASES = [
     ({"permitted_dns_domains": "example.com"}, {"alt_names": "a.example.com,*.b.example.com,a@other.org"}, ""),
@@ -52,7 +52,6 @@ async def test_constraints_apply_to_intermediates(pki, use_csr_values):
         await pki("update", "root/sign-intermediate", {"csr": csr, "use_csr_values": use_csr_values, **names})
 
 
-@pytest.mark.subprocess
 @needs_cel
 async def test_the_constraints_apply_to_every_way_to_sign(pki):
     """They also apply to a common name without SANs, which some clients treat as a host name."""

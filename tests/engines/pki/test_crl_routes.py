@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 import pytest
 from caveau.engines.pki import revocation_store
 from caveau.framework.errors import InvalidRequest, Unavailable
-from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
+from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, rsa

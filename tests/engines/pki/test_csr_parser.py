@@ -6,7 +6,7 @@ import pytest
 from caveau.engines.pki import csr_parser
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.pki import raw_der
-from caveau.tests.rsa_keys import RSA
+from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, mldsa, padding

@@ -12,7 +12,7 @@ from caveau.engines.pki.authorities import Issuer, key_identifier, spki
 from caveau.engines.pki.keypairs import generate
 from caveau.engines.pki.names import Names, OtherName
 from caveau.engines.pki.signature_algorithms import algorithm
-from caveau.tests.rsa_keys import RSA
+from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding

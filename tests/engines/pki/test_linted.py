@@ -9,7 +9,7 @@ import time
 from functools import partial
 
 import pytest
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp

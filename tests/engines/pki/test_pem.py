@@ -9,7 +9,7 @@ import pytest
 from caveau.engines.pki import Pki
 from caveau.engines.pki.pem import encode
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.rsa_keys import RSA
+from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa

@@ -9,8 +9,8 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
-from caveau.tests.rabbitmq import PASSWORD, RabbitMq
 from caveau.tests.server.harness import Server
+from caveau.tests.support.rabbitmq import PASSWORD, RabbitMq
 
 _numbers = itertools.count()
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import asyncio
 
-from caveau.tests.adopting import adopt_mount
-from caveau.tests.rabbitmq import PASSWORD, ROOT
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
+from caveau.tests.support.rabbitmq import PASSWORD, ROOT
 
 HOUR = 3600 * 10**9
 

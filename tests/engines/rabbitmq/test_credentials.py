@@ -7,7 +7,7 @@ from urllib.parse import quote
 
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 async def test_user_has_the_permissions_of_its_role(broker):

@@ -6,7 +6,7 @@ import os
 import time
 
 import pytest
-from caveau.tests.killing import Caveau, kill_during_requests, revoke_all_leases
+from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
 
 pytestmark = pytest.mark.long  # the database and LDAP kill tests cover the shared code in every run
 

@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.engines.ssh import Ssh
-from caveau.tests import rsa_keys
+from caveau.tests.support import rsa_keys
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_ssh_public_identity
 

@@ -9,7 +9,7 @@ from caveau.engines.ssh.keys import encode_private_key, encode_public_key
 from caveau.framework import Lease, Request
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.prefix import PrefixView
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 CA = {

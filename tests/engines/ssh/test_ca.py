@@ -6,7 +6,7 @@ import pytest
 from caveau.engines.ssh import Ssh
 from caveau.engines.ssh.keys import parse_private
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.tests.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
+from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     BestAvailableEncryption,

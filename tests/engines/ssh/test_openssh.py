@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from caveau.tests.tools import find
+from caveau.tests.support.tools import find
 
 USER = getpass.getuser()
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from caveau.engines.transit.keytypes import KEY_TYPES
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.adopting import adopt_mount
+from caveau.tests.support.adopting import adopt_mount
 from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_public_key
 
 TEXT = "aGVsbG8="  # hello

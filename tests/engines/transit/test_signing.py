@@ -9,7 +9,7 @@ import pytest
 from caveau.engines.transit import macs
 from caveau.engines.transit.signing import HASHES, NO_HASH, parse_scheme
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.rsa_keys import RSA
+from caveau.tests.support.rsa_keys import RSA
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import Prehashed

@@ -8,7 +8,7 @@ import pytest
 from caveau.framework.clients.dialing import connect_blocking
 from caveau.server.audit.socket import SocketDevice
 from caveau.storage.seals.vault_client import VaultClient
-from caveau.tests.silent_peers import host_with_silent_first_address, silent_peer
+from caveau.tests.support.silent_peers import host_with_silent_first_address, silent_peer
 
 
 @pytest.fixture

@@ -11,14 +11,14 @@ import asyncpg
 import pytest
 from caveau.framework.clients.postgresql_url import Url
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.peers import free_port
-from caveau.tests.postgresql import cluster
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.silent_peers import KINDS, host_with_silent_first_address, silent_peer
-from caveau.tests.tools import require
-from caveau.tests.waiting import eventually
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.postgresql import cluster
+from caveau.tests.support.silent_peers import KINDS, host_with_silent_first_address, silent_peer
+from caveau.tests.support.tools import require
+from caveau.tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.slow, pytest.mark.same_process("psql")]
+pytestmark = pytest.mark.slow
 
 SESSION = (
     "SELECT concat_ws(' ', current_user, current_database(), CASE WHEN ssl THEN 'tls' ELSE 'plain' END,"

@@ -16,8 +16,8 @@ from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import ServerFiles
 from caveau.framework.tls.trust import client_context
 from caveau.storage.postgresql.store import PostgresqlStore
-from caveau.tests.postgresql import Cluster
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.support.postgresql import Cluster
 
 PARAMETERS = {
     "application_name": "mine",

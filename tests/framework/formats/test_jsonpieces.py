@@ -7,7 +7,7 @@ import time
 import pytest
 from caveau.framework.formats import jsonpieces, jsontext
 from caveau.framework.formats.jsonlimits import LimitExceeded, Limits, Reader
-from caveau.tests.steps import no_garbage_collection
+from caveau.tests.support.steps import no_garbage_collection
 from hypothesis import example, given
 from hypothesis import strategies as st
 

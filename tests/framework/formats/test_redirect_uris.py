@@ -9,7 +9,7 @@ import subprocess
 import pytest
 from caveau.auth.jwt.oidc import _is_allowed_redirect
 from caveau.framework.formats.redirect_uris import is_allowed_redirect
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 REGISTERED = ("http://[::1]/cb", "http://localhost:8250/cb?x=1", "https://127.0.0.1", "https://straße.example/cb")
 FRAGMENTS = [*"\\/@:#?[].%\t\n\r\0 09\u0663\u017f\uff0f", "other.example", "[::1]", "localhost", ":4000", "%2e", "//"]

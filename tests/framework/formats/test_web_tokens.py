@@ -10,7 +10,7 @@ from base64 import b64encode, urlsafe_b64encode
 
 import pytest
 from caveau.framework.formats.web_tokens import WebToken
-from caveau.tests.rsa_keys import OTHER_RSA, RSA
+from caveau.tests.support.rsa_keys import OTHER_RSA, RSA
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 

@@ -18,7 +18,7 @@ from caveau.lab.programs.program import SERVICES, RequestFailed
 from caveau.lab.programs.servers import Servers
 from caveau.lab.shape import Link
 from caveau.lab.simulation.loop import simulate
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 
 class FakeProcess:
@@ -131,7 +131,6 @@ def test_a_server_that_does_not_recover_is_restarted(capsys, monkeypatch, tmp_pa
     assert capsys.readouterr().err == "n3 did not recover automatically; restarting it\n"
 
 
-@pytest.mark.subprocess
 def test_a_server_that_cannot_start(monkeypatch, tmp_path):
     monkeypatch.setattr(FakeProgram, "command", lambda self, node: ["sh", "-c", "echo no such flag >&2"])
     monkeypatch.setattr(FakeProgram, "form_cluster", lambda self: asyncio.Event().wait())

@@ -17,10 +17,10 @@ from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import ActiveDevice, Entry
 from caveau.server.config import AuditConfig
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.audit.conftest import MemoryDevice
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 def add_device(server: Server, path: str) -> MemoryDevice:

@@ -15,8 +15,8 @@ from caveau.server.audit.http import HttpDevice
 from caveau.server.audit.options import Options
 from caveau.server.audit.socket import SocketDevice
 from caveau.server.audit.syslog import SyslogDevice
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.audit.test_batch import bulk_response
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 def make_device(cls, **options):

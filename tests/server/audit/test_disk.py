@@ -6,7 +6,7 @@ import threading
 
 from caveau.server.audit import disk
 from caveau.server.audit.disk import DiskMonitor
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 
 def test_a_hung_disk_is_reported_until_it_recovers(tmp_path, monkeypatch):

@@ -21,7 +21,7 @@ from typing import Any
 import pytest
 from caveau.server.telemetry.logs.logs import rotated_files
 from caveau.tests.server.running import ServerProcess, port_of
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

@@ -9,7 +9,7 @@ from caveau.framework.errors import InvalidRequest
 from caveau.server.telemetry.logs.log_levels import TRACE
 from caveau.tests.server.identity.oidc.conftest import provider  # noqa: F401 - a fixture
 from caveau.tests.server.overhttp import serving
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .conftest import AuditedServer
 

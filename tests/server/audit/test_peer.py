@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 from caveau.server.audit.anomalies.access import parse
-from caveau.tests.peers import Server, bao_server, caveau_server
+from caveau.tests.support.peers import Server, bao_server, caveau_server
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 

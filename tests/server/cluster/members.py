@@ -22,7 +22,7 @@ from caveau.server.seal.init import initialize
 from caveau.server.seal.unseal import Hooks, SealCore
 from caveau.storage.barrier import Barrier
 from caveau.storage.seals.shamir import ShamirSeal
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 
 class Member:

@@ -8,7 +8,7 @@ import json
 from pathlib import Path
 
 from caveau.tests.server.running import ServerProcess, port_of
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 
 class Servers:

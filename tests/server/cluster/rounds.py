@@ -34,9 +34,9 @@ import aiohttp
 from caveau.lab.links import network
 from caveau.lab.namespaces import Namespaces
 from caveau.lab.shape import Link
-from caveau.tests import postgresql as postgresql_server
 from caveau.tests.server.cluster.linearizable import Kind, Operation, is_linearizable
 from caveau.tests.server.cluster.servers import PostgresqlCluster, ServerCluster
+from caveau.tests.support import postgresql as postgresql_server
 
 NODES = range(3)
 KEYS_PER_ROUND = 24  # Each round uses new keys.

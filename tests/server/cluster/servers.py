@@ -10,8 +10,8 @@ from typing import Any
 import aiohttp
 from caveau.lab.child_process import ChildProcess
 from caveau.lab.links import Network
-from caveau.tests.postgresql import Cluster
-from caveau.tests.postgresql_relay import Relay
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.postgresql_relay import Relay
 
 _RETRY_TIMEOUT_SECONDS = 120.0
 _SHORT_TIMEOUT = aiohttp.ClientTimeout(total=2.0)

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from caveau.tests.adopting import adopt
 from caveau.tests.server.offline.adoption.old_tokens import accessor, batch, signed, token
+from caveau.tests.support.adopting import adopt
 
 ID = "hvs." + "a" * 24
 

@@ -16,9 +16,9 @@ from caveau.server.cluster.settings import JoinTarget
 from caveau.server.seal.init import initialize
 from caveau.server.seal.root_key import WrongShares
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Server
-from caveau.tests.problems import appears, clears
 from caveau.tests.simulation.plugin import also_real
-from caveau.tests.waiting import eventually
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.waiting import eventually
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from .members import Member, cluster, members

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 from caveau.lab.links import network
 from caveau.lab.shape import Link
-from caveau.tests.postgresql import Cluster, cluster
-from caveau.tests.postgresql_relay import Relay
 from caveau.tests.server.cluster.rounds import NODES, Round, Rounds, format_summary
 from caveau.tests.server.cluster.servers import PostgresqlCluster
-from caveau.tests.waiting import until
+from caveau.tests.support.postgresql import Cluster, cluster
+from caveau.tests.support.postgresql_relay import Relay
+from caveau.tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.long]
 

@@ -14,10 +14,9 @@ from pathlib import Path
 
 import pytest
 from caveau.storage.raft.log.segment import Record, RecordKind, SegmentReader, encode_record
-from caveau.tests.waiting import until
-
-from ...peers import CAVEAU, free_port
-from ...three import Node, ThreeNodeCluster, three_node_cluster
+from caveau.tests.support.peers import CAVEAU, free_port
+from caveau.tests.support.three import Node, ThreeNodeCluster, three_node_cluster
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

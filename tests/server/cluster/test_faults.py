@@ -8,7 +8,7 @@ import signal
 import aiohttp
 import pytest
 from caveau.tests.server.cluster.rounds import NODES, three_servers
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 SECRET = "lab/secret"
 _PATIENT = aiohttp.ClientTimeout(total=60)

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 from caveau.tests.simulation.servers import poll, three_servers
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 pytestmark = pytest.mark.simulated
 
@@ -135,7 +135,6 @@ async def test_a_damaged_leader_does_not_replace_an_entry_that_its_peers_have(re
     assert (await poll(role))["orphan"] is True
 
 
-@pytest.mark.subprocess
 async def test_a_node_whose_log_is_damaged_while_it_runs_recovers_at_its_restart(cluster):
     await wait_until_healthy(cluster)
     node = cluster.nodes[leader := await cluster.leader()]

@@ -13,7 +13,7 @@ from caveau.framework.problems import Problems
 from caveau.server.cluster import joining
 from caveau.server.cluster.joining import JoinClient, Joiner
 from caveau.server.cluster.settings import JoinTarget
-from caveau.tests.problems import appears, clears
+from caveau.tests.support.problems import appears, clears
 
 from .members import members
 

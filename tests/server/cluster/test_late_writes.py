@@ -7,7 +7,7 @@ import asyncio
 import pytest
 from caveau.server.http.client_presence import ClientPresence
 from caveau.tests.server.cluster.fake import cluster
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 pytestmark = pytest.mark.simulated
 

@@ -22,7 +22,7 @@ from caveau.storage.barrier import KEYRING, Barrier, WrongRootKey
 from caveau.storage.raft.interface import Configuration
 from caveau.tests.server.cluster.fake import Engine, cluster
 from caveau.tests.server.interleaving import run_after
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .test_standby import read_value, write_secret
 

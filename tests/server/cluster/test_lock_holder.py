@@ -9,7 +9,7 @@ from caveau.framework.errors import StoreUnreachable
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 
 async def test_cached_tokens_are_not_accepted_without_the_lock(postgresql):

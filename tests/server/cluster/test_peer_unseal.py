@@ -7,8 +7,8 @@ import json
 
 import pytest
 from caveau.server.config import SealConfig
-from caveau.tests.problems import appears, clears
-from caveau.tests.waiting import eventually
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.waiting import eventually
 
 from .members import Member, cluster
 

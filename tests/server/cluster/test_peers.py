@@ -12,7 +12,7 @@ from caveau.framework.errors import StoreError
 from caveau.server.cluster.store import ClusterStore
 from caveau.storage.raft.interface import Server
 from caveau.storage.sqlite import SqliteStore
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .members import cluster
 

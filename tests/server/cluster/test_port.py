@@ -15,7 +15,7 @@ from caveau.framework.stored_record import to_stored
 from caveau.server.cluster import port
 from caveau.server.cluster.port import HELLO, CallbackProtocol, ClusterPort, NodeInfo
 from caveau.tests.storage.raft.certificates import CertificateAuthority
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 DESCRIPTION = NodeInfo("a", "host", "", "", "")
 

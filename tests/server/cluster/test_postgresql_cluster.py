@@ -14,11 +14,11 @@ from functools import partial
 from urllib.parse import urlsplit
 
 import pytest
-from caveau.tests import released
-from caveau.tests.databases import pgbouncer
 from caveau.tests.server.cluster.postgresql_servers import Servers, api_address
 from caveau.tests.server.running import port_of
-from caveau.tests.waiting import until
+from caveau.tests.support import released
+from caveau.tests.support.databases import pgbouncer
+from caveau.tests.support.waiting import until
 from websockets.sync.client import connect
 
 pytestmark = pytest.mark.slow

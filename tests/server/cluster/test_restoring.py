@@ -6,7 +6,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .members import cluster
 

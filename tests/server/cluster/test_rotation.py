@@ -11,7 +11,7 @@ from caveau.framework.errors import InvalidRequest
 from caveau.server.cluster.certificates import CA_KEY, ClusterCa, TlsContexts
 from caveau.server.cluster.port import HELLO
 from caveau.storage.raft.interface import NotLeader
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .members import Member, cluster, members
 

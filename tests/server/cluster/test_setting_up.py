@@ -17,7 +17,7 @@ from caveau.server.cluster.rotation import CaRotation, ClusterCa
 from caveau.server.maintenance.snapshots.schedule import CONFIG_PREFIX
 from caveau.storage.barrier import KEYRING
 from caveau.tests.server.cluster.fake import Node, cluster
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 pytestmark = pytest.mark.simulated
 

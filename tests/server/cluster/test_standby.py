@@ -13,11 +13,11 @@ from caveau.server.access.tokens.token_trees import FRONTIER_PREFIX
 from caveau.server.cluster import leadership
 from caveau.server.http.replication_state import Index
 from caveau.storage.raft.interface import NotLeader
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.cluster.fake import Engine, cluster
 from caveau.tests.server.overhttp import serving
 from caveau.tests.simulation.plugin import also_real
-from caveau.tests.waiting import eventually
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.waiting import eventually
 
 pytestmark = pytest.mark.simulated
 

@@ -11,7 +11,7 @@ from caveau.framework.formats import jsontext
 from caveau.tests.server.harness import Server
 from caveau.tests.server.interleaving import run_after
 from caveau.tests.server.overhttp import serving
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 
 @pytest.fixture

@@ -13,7 +13,7 @@ from caveau.server.http.response import HttpResponse, StreamingResponse
 from caveau.tests.server import overhttp
 from caveau.tests.server.harness import Server
 from caveau.tests.server.sockets import GET, both_loops, dial, exchange, hello, plain, send_get, serving
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 
 class CommitGate:

@@ -26,7 +26,7 @@ from caveau.server.http.listeners import Listener
 from caveau.server.http.response import HttpResponse
 from caveau.server.process import reload
 from caveau.tests.server.sockets import GET, bind, both_loops, dial, exchange, hello, plain, send_get, serving
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID

@@ -90,7 +90,6 @@ async def test_a_namespace_sees_only_its_own_deletions(server):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.subprocess
 async def test_a_deletion_resumes_after_a_seal_and_after_a_restore(kind: str, tmp_path: Path, may_go_on):
     async with on_disk(kind, tmp_path / "data") as server:
         prefix = await fill(server)

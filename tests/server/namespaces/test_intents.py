@@ -26,9 +26,9 @@ from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, Permi
 from caveau.server.access.requests import uncancelled
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server, enable
+from caveau.tests.support.problems import appears, clears
 from hypothesis import given, settings
 from hypothesis import strategies as st
 

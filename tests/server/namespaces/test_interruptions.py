@@ -23,7 +23,7 @@ from caveau.server.namespaces.tenant import Tenant
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server
 from caveau.tests.server.interleaving import run_after
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 
 @pytest.fixture

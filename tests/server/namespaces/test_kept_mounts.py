@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import UnsupportedPath
 from caveau.server.mounts import plugins
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
 
 PERMISSIONS = {"configure": "", "write": "", "read": ".*"}
 

@@ -14,7 +14,7 @@ from caveau.server.config import ConfigError, StorageConfig
 from caveau.server.process import migration
 from caveau.server.process.migration import MARKER_KEY, Plan
 from caveau.server.process.parts import make_store
-from caveau.tests.postgresql import Cluster
+from caveau.tests.support.postgresql import Cluster
 
 ENTRIES: dict[str, bytes | None] = {
     key: random.Random(key).randbytes(random.Random(key).choice([0, 50, 9000]))

@@ -11,9 +11,9 @@ from caveau.server.config import RegistrationConfig, load
 from caveau.server.process import registration
 from caveau.server.process.registration import Registration
 from caveau.tests.auth.kubernetes_api import Api, kubernetes_api
-from caveau.tests.peers import REFUSING_ADDRESS
-from caveau.tests.problems import appears, clears
-from caveau.tests.waiting import eventually
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.waiting import eventually
 
 from ..harness import Server
 

@@ -20,8 +20,8 @@ from caveau.server.seal.rotation import configure_rotation, key_status, rotate, 
 from caveau.storage import shamir
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
+from caveau.tests.support.peers import BAO_CONFIG, Server, bao_server_sealed, wait_until_auto_unseal_stops
 
-from ...peers import BAO_CONFIG, Server, bao_server_sealed, wait_until_auto_unseal_stops
 from .conftest import FakeAutoSeal, Node, PgpUser, damaged
 
 pytestmark = pytest.mark.peer

@@ -99,7 +99,6 @@ async def test_failure_keeps_what_was_there_before(node: Node) -> None:
     assert await init_status(node.core) == {"initialized": False}
 
 
-@pytest.mark.subprocess
 async def test_bad_root_token_key_is_noticed_before_anything_is_made(node: Node) -> None:
     """OpenBao fails only after it has initialized, so the shares are lost."""
     with pytest.raises(InvalidRequest, match="PGP key"):

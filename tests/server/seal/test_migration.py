@@ -10,8 +10,8 @@ from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.seals.static import StaticSeal
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.seal.conftest import Node
+from caveau.tests.support.problems import appears, clears
 
 
 def static_seal(name: str = "a", **previous: str) -> StaticSeal:

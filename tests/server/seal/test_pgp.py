@@ -13,7 +13,6 @@ from caveau.storage import pgp
 from .conftest import Node, PgpUser
 
 
-@pytest.mark.subprocess
 async def test_init(node: Node, alice: PgpUser, bob: PgpUser) -> None:
     response = await initialize(
         node.core,
@@ -31,7 +30,6 @@ async def test_init(node: Node, alice: PgpUser, bob: PgpUser) -> None:
     assert alice.read(base64.b64decode(response["root_token"])) == node.tokens[0]
 
 
-@pytest.mark.subprocess
 async def test_rekey_with_backup(node: Node, alice: PgpUser, bob: PgpUser) -> None:
     keys = await node.open()
     status = await node.rekey.init(
@@ -60,7 +58,6 @@ async def test_rekey_with_backup(node: Node, alice: PgpUser, bob: PgpUser) -> No
         await node.rekey.backup()
 
 
-@pytest.mark.subprocess
 async def test_backup_is_there_before_verification(node: Node, alice: PgpUser) -> None:
     keys = await node.open()
     status = await node.rekey.init(
@@ -73,7 +70,6 @@ async def test_backup_is_there_before_verification(node: Node, alice: PgpUser) -
     assert (await node.rekey.verify(share, response["verification_nonce"]))["complete"]
 
 
-@pytest.mark.subprocess
 async def test_generate_root(node: Node, alice: PgpUser) -> None:
     keys = await node.open()
     attempt = await node.root.init(pgp_key=alice.public)

@@ -22,10 +22,10 @@ from typing import Any
 
 import aiohttp
 import hvac
-from caveau.tests.peers import CAVEAU, Server, _run_server, free_port
-from caveau.tests.postgresql import cluster
-from caveau.tests.three import three_node_cluster
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, Server, _run_server, free_port
+from caveau.tests.support.postgresql import cluster
+from caveau.tests.support.three import three_node_cluster
+from caveau.tests.support.waiting import until
 
 from .content import KINDS, Client
 

@@ -9,8 +9,8 @@ import pytest
 from caveau.storage.postgresql import coordinator, election, follower
 from caveau.storage.postgresql.shared_store import SharedStore
 from caveau.storage.raft.interface import Listener
-from caveau.tests.postgresql_relay import Relay
-from caveau.tests.waiting import eventually
+from caveau.tests.support.postgresql_relay import Relay
+from caveau.tests.support.waiting import eventually
 
 
 @pytest.fixture(autouse=True)

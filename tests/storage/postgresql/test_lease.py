@@ -10,7 +10,7 @@ from caveau.storage.postgresql import coordinator, follower
 from caveau.storage.postgresql.cluster_rows import DatabaseState, Lease
 from caveau.storage.postgresql.database import READ_LEASE_SECONDS, TAKEOVER_WAIT_SECONDS
 from caveau.storage.raft.interface import Listener
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 LEASE_SECONDS = 600.0  # as in conftest.py
 

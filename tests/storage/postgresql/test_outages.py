@@ -11,8 +11,8 @@ from caveau.framework.errors import StoreUnreachable
 from caveau.storage.postgresql import coordinator, follower, read_pool, sessions
 from caveau.storage.postgresql import store as store_module
 from caveau.storage.postgresql.store import PostgresqlStore
-from caveau.tests.databases import pgbouncer
-from caveau.tests.waiting import eventually
+from caveau.tests.support.databases import pgbouncer
+from caveau.tests.support.waiting import eventually
 
 OURS = "FROM pg_stat_activity WHERE application_name = 'caveau' AND datname = current_database()"
 LOCKED = "another session holds a lock"

@@ -12,10 +12,10 @@ from caveau.framework.errors import StoreError
 from caveau.storage.postgresql import pooler as pooler_module
 from caveau.storage.postgresql.sessions import Sessions
 from caveau.storage.postgresql.store import PostgresqlStore
-from caveau.tests.databases import pgbouncer
-from caveau.tests.postgresql import cluster
 from caveau.tests.server.cluster.test_database_failover import ReplicatedDatabase, configure
-from caveau.tests.waiting import eventually
+from caveau.tests.support.databases import pgbouncer
+from caveau.tests.support.postgresql import cluster
+from caveau.tests.support.waiting import eventually
 
 SESSION_STATE = """SELECT pg_backend_pid(),
     ARRAY(SELECT name FROM pg_settings WHERE source = 'session' ORDER BY name),

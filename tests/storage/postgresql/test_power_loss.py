@@ -9,8 +9,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 import pytest
-from caveau.tests.postgresql import Cluster
-from caveau.tests.tools import require_namespaces
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.tools import require_namespaces
 
 NEAR, FAR = "192.0.2.1", "192.0.2.2"  # RFC 5737
 _SERVER = """

@@ -13,7 +13,7 @@ from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.storage.raft.interface import NotLeader
 from caveau.tests.storage.conformance import Conformance
 from caveau.tests.storage.postgresql.conftest import Changes, until_query
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 
 class TestConformance(Conformance):

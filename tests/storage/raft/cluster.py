@@ -12,8 +12,8 @@ from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import Configuration, Server
 from caveau.storage.raft.log.disk import Directory, Disk
 from caveau.storage.raft.transport.tls import TlsTransport
-from caveau.tests.peers import free_port
-from caveau.tests.waiting import eventually
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.waiting import eventually
 
 from .certificates import CertificateAuthority
 

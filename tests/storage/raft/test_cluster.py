@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Server
 from caveau.storage.raft.store import RaftStore
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.simulation.plugin import also_real
 from caveau.tests.simulation.simulation import stalled_disk
-from caveau.tests.waiting import eventually
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster
 

@@ -8,7 +8,7 @@ from contextlib import closing
 
 import pytest
 from caveau.framework.errors import CorruptEntry
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster
 

@@ -26,7 +26,7 @@ from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.raft.store import RaftStore
 from caveau.storage.table import Table
 from caveau.tests.simulation.simulation import stalled_disk
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from ..full_disk import file_size_limit
 from .cluster import RecordingListener, cluster

@@ -9,7 +9,7 @@ import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.raft import driver
 from caveau.storage.raft.interface import MembershipRefused, Server
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster
 

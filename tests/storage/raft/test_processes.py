@@ -12,7 +12,7 @@ import threading
 from pathlib import Path
 
 import pytest
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .cluster import Cluster
 

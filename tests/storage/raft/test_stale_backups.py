@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster
 

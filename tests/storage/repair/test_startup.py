@@ -14,7 +14,7 @@ from caveau.storage.repair.healing import prepare_single_node
 from caveau.storage.repair.location import Location, RepairNeeded
 from caveau.storage.sqlite import SqliteStore
 from caveau.storage.sqlite_wal import has_wal, read_only
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 from .stores import ALONE, batches, contents, flip, overwrite, write_raft, write_sqlite
 

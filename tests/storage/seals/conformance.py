@@ -18,10 +18,10 @@ from caveau.storage.seals import Seal, WrongSealKey
 from caveau.storage.seals.keeper import KmsSeal
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.vault_data import decrypt_with_seals
-from caveau.tests.adopting import protobuf
 from caveau.tests.clients.test_auto_unseal import wait_until_active
-from caveau.tests.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from caveau.tests.server.seal.conftest import Node
+from caveau.tests.support.adopting import protobuf
+from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from .fake_kms import KmsFixture

@@ -9,7 +9,7 @@ import pytest
 from botocore.session import Session
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals.awskms import AwsKmsSeal
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 from .conformance import ROOT_KEY, Conformance
 from .fake_kms import KmsFixture, http_response, serve_fixed_response

@@ -14,8 +14,8 @@ import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals.azurekeyvault import AzureKeyVaultSeal
 from caveau.storage.seals.rest import KeyServiceError
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 from .conformance import ROOT_KEY, Conformance
 from .fake_kms import ErrorResponse, KmsFixture, VersionedKey, deny, http_response, serve_fixed_response, serve_json

@@ -15,8 +15,8 @@ from caveau.framework.errors import InvalidRequest
 from caveau.storage.seals.gcpckms import GcpCkmsSeal
 from caveau.storage.seals.gcpckms_client import CloudKms
 from caveau.storage.seals.rest import KeyServiceError, Transport
-from caveau.tests.peers import REFUSING_ADDRESS
-from caveau.tests.rsa_keys import OTHER_RSA, RSA
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.rsa_keys import OTHER_RSA, RSA
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 

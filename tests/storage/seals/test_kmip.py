@@ -16,8 +16,8 @@ import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.storage.seals.kmip import KmipSeal
 from caveau.storage.seals.kmip_request import Connection
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.support.peers import REFUSING_ADDRESS
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from kmip.core.enums import CryptographicAlgorithm, CryptographicUsageMask, Operation, State
 from kmip.core.exceptions import ConnectionClosed

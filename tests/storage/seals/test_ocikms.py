@@ -14,8 +14,8 @@ from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals.oci_signature import OciRequestSigner
 from caveau.storage.seals.ocikms import OciKmsSeal
 from caveau.storage.seals.rest import KeyServiceError
-from caveau.tests.peers import REFUSING_ADDRESS
-from caveau.tests.rsa_keys import OTHER_RSA, RSA
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.rsa_keys import OTHER_RSA, RSA
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15

@@ -13,7 +13,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals import WrongSealKey, pkcs11_gcm, pkcs11_token
 from caveau.storage.seals.pkcs11 import Pkcs11Seal
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 
 from . import cloudhsm as cloudhsm_module
 from .conformance import ROOT_KEY, Conformance, create_seal

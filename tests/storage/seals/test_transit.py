@@ -10,7 +10,7 @@ import hvac
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.seals import transit, vault_client
-from caveau.tests.peers import REFUSING_ADDRESS, caveau_server
+from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server
 
 from .conformance import ROOT_KEY, Conformance, create_seal
 from .fake_kms import KmsFixture, http_response, serve_fixed_response

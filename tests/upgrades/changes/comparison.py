@@ -10,8 +10,8 @@ from typing import Any, NamedTuple
 
 import pytest
 import requests
-from caveau.tests.peers import Server
-from caveau.tests.released import parameter
+from caveau.tests.support.peers import Server
+from caveau.tests.support.released import parameter
 
 CURRENT = "current"
 

@@ -4,8 +4,8 @@ import socket
 from collections.abc import Iterator
 
 import pytest
-from caveau.tests.peers import caveau_server
-from caveau.tests.released import python
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.released import python
 
 from .comparison import CURRENT, Api, Release
 

@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from caveau.tests.peers import clean_environment, free_port, server_at
 from caveau.tests.server.running import STARTED, ServerProcess
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import clean_environment, free_port, server_at
+from caveau.tests.support.waiting import until
 
 from .comparison import Api, Release
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.peers import caveau_server
-from caveau.tests.released import V0_2, V0_3, python
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.released import V0_2, V0_3, python
 
 from .comparison import CURRENT, Api, Release, compared_with
 from .installation import Installation

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from caveau.tests.released import V0_3
+from caveau.tests.support.released import V0_3
 
 from .comparison import compared_with
 

@@ -7,7 +7,7 @@ import requests
 from caveau.tests.engines.pki.conftest import certificate
 from caveau.tests.engines.pki.external_ca import ExternalCa, pem
 from caveau.tests.engines.pki.relying_party import listed_serials, ocsp_path, ocsp_says_revoked
-from caveau.tests.released import V0_2, V0_3
+from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import Api, compared_with
 

@@ -6,10 +6,10 @@ import subprocess
 import sys
 
 import pytest
-from caveau.tests.peers import CAVEAU, caveau_server, clean_environment
-from caveau.tests.released import V0_3
-from caveau.tests.shifted_time import ShiftedTime
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
+from caveau.tests.support.released import V0_3
+from caveau.tests.support.shifted_time import ShiftedTime
+from caveau.tests.support.waiting import until
 
 from .comparison import Api, compared_with
 

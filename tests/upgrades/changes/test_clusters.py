@@ -7,9 +7,9 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from caveau.tests.peers import REFUSING_ADDRESS
-from caveau.tests.released import V0_2
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.released import V0_2
+from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 from .installation import Installation, on_postgresql

@@ -9,8 +9,8 @@ import os
 import subprocess
 
 import pytest
-from caveau.tests.peers import clean_environment
-from caveau.tests.released import V0_2, V0_3
+from caveau.tests.support.peers import clean_environment
+from caveau.tests.support.released import V0_2, V0_3
 from pysequoia import Tsk
 
 from .comparison import compared_with

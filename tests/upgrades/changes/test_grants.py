@@ -5,7 +5,7 @@ import os
 import subprocess
 
 import pytest
-from caveau.tests.released import V0_2, V0_3
+from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import compared_with
 

@@ -9,9 +9,9 @@ import yaml
 from caveau.tests.auth.kubernetes_api import REVIEWER, kubernetes_api
 from caveau.tests.auth.test_kubernetes_renewal import GET_ACCOUNTS, WEB
 from caveau.tests.helm.rendered import ROOT, environment
-from caveau.tests.peers import REFUSING_ADDRESS, caveau_server_sealed, clean_environment
-from caveau.tests.released import V0_2
-from caveau.tests.tools import require
+from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server_sealed, clean_environment
+from caveau.tests.support.released import V0_2
+from caveau.tests.support.tools import require
 
 from .comparison import compared_with
 

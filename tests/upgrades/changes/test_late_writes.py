@@ -11,9 +11,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import requests
-from caveau.tests.peers import clean_environment, free_port
-from caveau.tests.released import V0_3
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import clean_environment, free_port
+from caveau.tests.support.released import V0_3
+from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Release, compared_with
 from .installation import Installation, on_postgresql

@@ -6,9 +6,9 @@ from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
-from caveau.tests.released import V0_3
 from caveau.tests.server.offline.adoption.test_stores_peer import RAFT, SEAL, run_openbao
-from caveau.tests.tools import require_success
+from caveau.tests.support.released import V0_3
+from caveau.tests.support.tools import require_success
 
 from .comparison import compared_with
 from .test_repair import Node, mount

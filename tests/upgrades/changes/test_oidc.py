@@ -7,7 +7,7 @@ import json
 
 import jwt
 import requests
-from caveau.tests.released import V0_2
+from caveau.tests.support.released import V0_2
 
 from .application import CALLBACK, PROVIDER, Application, claims_of, log_in_with_role
 from .comparison import compared_with

@@ -3,11 +3,11 @@
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from caveau.tests.databases import pgbouncer
-from caveau.tests.postgresql import cluster
-from caveau.tests.released import V0_3
 from caveau.tests.server.cluster.test_database_failover import configure
-from caveau.tests.waiting import until
+from caveau.tests.support.databases import pgbouncer
+from caveau.tests.support.postgresql import cluster
+from caveau.tests.support.released import V0_3
+from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 from .installation import on_postgresql

@@ -3,12 +3,12 @@
 import pytest
 from caveau.tests.framework.clients import test_postgresql_parameters
 from caveau.tests.framework.clients.test_postgresql_parameters import URL, VERIFIED
-from caveau.tests.released import V0_2
+from caveau.tests.support.released import V0_2
 
 from .comparison import compared_with
 from .installation import on_postgresql
 
-pytestmark = [pytest.mark.long, pytest.mark.same_process("psql")]
+pytestmark = pytest.mark.long
 
 # A database with TLS, whose CA the system trusts.
 places, _environment = test_postgresql_parameters.places, test_postgresql_parameters._environment

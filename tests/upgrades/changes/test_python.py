@@ -6,8 +6,8 @@ import subprocess
 
 import pytest
 from caveau.engines.database.servers import DatabaseServer
-from caveau.tests.peers import clean_environment
-from caveau.tests.released import V0_2, V0_3
+from caveau.tests.support.peers import clean_environment
+from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import compared_with
 

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 from caveau.storage.sqlite_wal import PAGE_BYTES, read_wal, wal_path
 from caveau.tests.cli.setup.test_recovery import Home
-from caveau.tests.released import V0_2, V0_3
 from caveau.tests.storage.repair.stores import flip
+from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import compared_with
 from .installation import Installation

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import bcrypt
-from caveau.tests.released import V0_3
+from caveau.tests.support.released import V0_3
 
 from .comparison import compared_with
 

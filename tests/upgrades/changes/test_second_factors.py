@@ -8,9 +8,9 @@ import time
 import cbor2
 import pytest
 from caveau.framework.totp import Totp
-from caveau.tests.peers import caveau_server
-from caveau.tests.released import V0_2, V0_3
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator, encode
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import Api, compared_with
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 import ssl
 
 import pytest
-from caveau.tests.peers import CAVEAU_CONFIG, REFUSING_ADDRESS, caveau_server_sealed, free_port
-from caveau.tests.released import V0_3
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU_CONFIG, REFUSING_ADDRESS, caveau_server_sealed, free_port
+from caveau.tests.support.released import V0_3
+from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 

@@ -4,8 +4,8 @@ import contextlib
 import json
 
 import pytest
-from caveau.tests.released import V0_3
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
+from caveau.tests.support.released import V0_3
 
 from .comparison import compared_with
 from .test_second_factors import (

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.peers import caveau_server
-from caveau.tests.released import V0_2
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.released import V0_2
 
 from .application import Application, log_in_with_role
 from .comparison import Api, compared_with

@@ -5,9 +5,9 @@ from __future__ import annotations
 import subprocess
 
 import pytest
-from caveau.tests.peers import clean_environment
-from caveau.tests.released import V0_3
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import clean_environment
+from caveau.tests.support.released import V0_3
+from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 

@@ -18,7 +18,7 @@ from caveau.engines.database.servers.cassandra import Cassandra
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database import cassandra
 from caveau.tests.engines.database.conformance import ConformanceWithStatements
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 HOST, _, PORT = REFUSING_ADDRESS.partition(":")
 SETTINGS = {"hosts": HOST, "port": PORT, "username": "root", "password": "hunter2", "tls": False}

@@ -12,7 +12,7 @@ from caveau.engines.database.servers import Credential, DatabaseFailed, Refused
 from caveau.engines.database.servers.elasticsearch import Elasticsearch
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.conformance import SPECIAL_STRINGS, Conformance
-from caveau.tests.peers import REFUSING_ADDRESS
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 PRIVILEGES = {"indices": [{"names": ["*"], "privileges": ["read"]}]}
 CREATE = orjson.dumps({"elasticsearch_role_definition": PRIVILEGES}).decode()

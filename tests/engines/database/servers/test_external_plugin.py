@@ -16,14 +16,14 @@ from caveau.engines.database.credential_types import CREDENTIAL_TYPES, to_databa
 from caveau.engines.database.servers import DatabaseFailed, PluginRolledBack
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.certificates import credential_config
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import eventually
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.waiting import eventually
 
 # The plugin takes half a second to start, so the tests share it.
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.subprocess]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 _numbers = count()
 

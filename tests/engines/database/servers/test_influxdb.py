@@ -12,10 +12,10 @@ import pytest
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.influxdb import InfluxDb
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.databases import influxdb
 from caveau.tests.engines.database.conformance import SPECIAL_STRINGS, ConformanceWithStatements
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
+from caveau.tests.support.databases import influxdb
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
 @pytest.fixture(scope="module")

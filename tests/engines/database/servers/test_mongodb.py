@@ -19,10 +19,10 @@ from caveau.engines.database.servers import Credential, DatabaseFailed, Refused,
 from caveau.engines.database.servers.mongodb import MongoDb
 from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import ServerFiles
-from caveau.tests.databases import mongodb as mongodb_server
 from caveau.tests.engines.database.conformance import Conformance
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
+from caveau.tests.support.databases import mongodb as mongodb_server
+from caveau.tests.support.peers import REFUSING_ADDRESS
 from pymongo.errors import InvalidOperation, NotPrimaryError, OperationFailure
 
 SETTINGS = {

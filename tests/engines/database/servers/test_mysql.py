@@ -19,8 +19,8 @@ from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import ServerFiles
 from caveau.tests.engines.database.certificates import client_context, credential_config
 from caveau.tests.engines.database.conformance import HOUR, ConformanceWithStatements
-from caveau.tests.mariadb import mariadb
 from caveau.tests.server.harness import Server
+from caveau.tests.support.mariadb import mariadb
 
 DOCS = (Path(caveau.__file__).parent / "docs" / "database-plugins.md").read_text()
 CREATE = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT ON mysql.* TO '{{name}}'@'%'"

@@ -8,9 +8,9 @@ import time
 import pytest
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.postgresql import PostgreSql
-from caveau.tests.databases import pgbouncer
 from caveau.tests.engines.database.conformance import HOUR, Conformance
 from caveau.tests.engines.database.conftest import CREATE
+from caveau.tests.support.databases import pgbouncer
 
 
 @pytest.fixture(scope="module")

@@ -15,10 +15,10 @@ from caveau.engines.database.account import DatabaseAccount
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.redis import Redis
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.databases import redis_server
 from caveau.tests.engines.database.conformance import Conformance
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
+from caveau.tests.support.databases import redis_server
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 RULES = '["~shop:*", "+@read"]'
 

@@ -17,10 +17,10 @@ from caveau.engines.database.servers.sqlserver import SqlServer
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database import sqlserver
 from caveau.tests.engines.database.conformance import ConformanceWithStatements
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
-from caveau.tests.tools import require
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.tools import require
 
 DOCS = (Path(caveau.__file__).parent / "docs" / "database-plugins.md").read_text()
 CREATE = re.search(r'roles/mssql [^"]*"(.*?)"', DOCS, re.DOTALL)[1]

@@ -9,9 +9,9 @@ import orjson
 import pytest
 from caveau.framework.errors import CaveauError
 from caveau.framework.messages import Response
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.engines.pki.acme.client import AcmeResponse, Client, b64
 from caveau.tests.engines.pki.vault_storage import ISSUER, NEVER, VaultCa, certificate_entry, serial
+from caveau.tests.support.adopting import adopt_mount
 from cryptography.hazmat.primitives.serialization import Encoding
 
 BASE = "https://vault.test/v1/pki"

@@ -17,9 +17,9 @@ from caveau.server.access.leases import revocations
 from caveau.server.access.leases.lease import MAX_REVOKE_ATTEMPTS, retry_delay
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import enable
 from caveau.tests.server.leasing import CodesEngine, alive, issue_lease, lookup, mount, serve
+from caveau.tests.support.problems import appears, clears
 
 
 @pytest.fixture

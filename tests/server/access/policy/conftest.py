@@ -3,8 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-
-from ....peers import Server, bao_server
+from caveau.tests.support.peers import Server, bao_server
 
 
 @pytest.fixture(scope="session")

@@ -14,8 +14,7 @@ from typing import Any
 
 import pytest
 from caveau.server.access.policy import ACL, parse_policy
-
-from ....peers import Server
+from caveau.tests.support.peers import Server
 
 pytestmark = [pytest.mark.peer, pytest.mark.timeout(1800)]
 

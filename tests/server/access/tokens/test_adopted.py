@@ -7,7 +7,7 @@ import os
 
 import pytest
 from caveau.server.access.tokens import adopted
-from caveau.tests.adopting import protobuf
+from caveau.tests.support.adopting import protobuf
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 KEY = bytes(range(32))

@@ -11,7 +11,7 @@ from caveau.server.access.tokens import token_trees
 from caveau.server.access.tokens.entry import ROOT_PATH
 from caveau.server.access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from caveau.server.mounts.layout import ROOT
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .bare import TEAM, BareTokens
 

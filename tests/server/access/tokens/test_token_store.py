@@ -14,8 +14,8 @@ from caveau.server.access.tokens import adopted, anchors
 from caveau.server.access.tokens.entry import ROOT_PATH, lease_id, token_key_of_lease
 from caveau.server.access.tokens.generations import FIRST
 from caveau.server.mounts.layout import ROOT
-from caveau.tests.adopting import BATCH_KEY, protobuf
 from caveau.tests.server.offline.adoption import old_tokens
+from caveau.tests.support.adopting import BATCH_KEY, protobuf
 from Crypto.Cipher import AES
 
 from .bare import SALT, TEAM, BareTokens

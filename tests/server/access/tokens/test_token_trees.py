@@ -8,8 +8,8 @@ import pytest
 from caveau.framework.errors import Sealed, StoreError
 from caveau.server.access.tokens import token_trees
 from caveau.server.access.tokens.tokens import TokenEntry, lease_id
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
+from caveau.tests.support.problems import appears, clears
 
 MAKER = 'path "auth/token/create" { capabilities = ["update"] }'
 ENDING = "namespaces/root/sys/token/ending/"

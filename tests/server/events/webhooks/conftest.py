@@ -13,7 +13,7 @@ import pytest
 from aiohttp import web
 from caveau.server.events.webhooks import delivery
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 HOOK = "sys/events/webhooks/chat"
 

@@ -12,7 +12,7 @@ from caveau.tests.server.audit.conftest import AuditedServer
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write, write_and_fail_delivery
 from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, restore, save
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 POLICY = """
@@ -152,7 +152,6 @@ async def _has_rejected(receiver, count):
     return receiver.refused == count
 
 
-@pytest.mark.subprocess
 async def test_a_restored_snapshot_has_the_receiver_of_its_events(receiver, tmp_path):
     async with on_disk("sqlite", tmp_path) as server:
         token = await queue_events(server, receiver, "before")

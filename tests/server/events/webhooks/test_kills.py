@@ -7,8 +7,8 @@ import json
 import queue
 import threading
 
-from caveau.tests.killing import Caveau
-from caveau.tests.waiting import until
+from caveau.tests.support.killing import Caveau
+from caveau.tests.support.waiting import until
 
 
 def test_no_event_is_lost_when_the_server_is_killed(tmp_path):

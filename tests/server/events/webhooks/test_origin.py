@@ -17,7 +17,7 @@ from caveau.storage.prefix import PrefixView
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.interleaving import run_after
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 USER, ENTITY = "auth/userpass/users/ann", "identity/entity/id/"
 STORED = "core/webhooks/config/root/chat"

@@ -6,10 +6,10 @@ import pytest
 from caveau.framework.clock import parse_rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.events.webhooks.webhook import Webhook
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.events.webhooks.conftest import HOOK, write, write_and_fail_delivery
-from caveau.tests.waiting import eventually
+from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.waiting import eventually
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 POLICY = """

@@ -14,7 +14,7 @@ from caveau.server.identity.oidc.records import Code
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.oidc.conftest import CHALLENGE, VERIFIER, unverified_claims
-from caveau.tests.tools import needs_cel
+from caveau.tests.support.tools import needs_cel
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
@@ -349,7 +349,6 @@ async def log_in_with(server, prepare):
 
 
 @pytest.mark.parametrize(("method", "prepare"), LOGINS)
-@pytest.mark.subprocess
 async def test_a_refresh_token_does_not_outlive_its_user_or_role(app, method, prepare):
     await app.server.call("update", "sys/auth/method", {"type": method})
     path, session = await log_in_with(app.server, prepare)

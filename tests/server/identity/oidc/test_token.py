@@ -7,9 +7,9 @@ import asyncio
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.identity.oidc.signing import half_hash
-from caveau.tests.adopting import adopt
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, CHALLENGE, VERIFIER, unverified_claims
 from caveau.tests.server.offline.adoption.old_tokens import batch
+from caveau.tests.support.adopting import adopt
 
 SCOPE = '{"mail": {{identity.entity.metadata.mail}}, "in": {{identity.entity.groups.names}}}'
 

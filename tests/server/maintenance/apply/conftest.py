@@ -4,8 +4,8 @@ import datetime
 from pathlib import Path
 
 import pytest
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
+from caveau.tests.support.peers import REFUSING_ADDRESS
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec

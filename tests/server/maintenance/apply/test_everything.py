@@ -11,9 +11,9 @@ import yaml
 from caveau.server.maintenance.apply.exporter import Exporter, write_files
 from caveau.server.maintenance.apply.internal_api import InternalApi
 from caveau.server.maintenance.apply.references import escape_references
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.server.harness import Server
 from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk
+from caveau.tests.support.peers import REFUSING_ADDRESS
 
 from .applying import ApplyHarness
 

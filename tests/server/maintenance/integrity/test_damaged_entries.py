@@ -15,7 +15,7 @@ from caveau.storage.inmem import InmemStore
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 ALLOW = 'path "kv/*" { capabilities = ["read"] }'
 DENY = 'path "kv/wifi" { capabilities = ["deny"] }'

@@ -63,7 +63,6 @@ async def restore_incomplete(server: Server, snapshot):
 
 
 @pytest.mark.parametrize(("position", "bit"), [(-1, 1), (-1, 0x80), (-4, 2), (-6, 2), (-6, 8)])
-@pytest.mark.subprocess
 async def test_a_policy_with_a_damaged_key_still_denies_also_after_a_restore(tmp_path, position, bit):
     async with restarted_after(flip_in_key(position, bit), tmp_path) as (server, token):
         with pytest.raises(StorageDamaged, match="caveau operator"):
@@ -75,7 +74,6 @@ async def test_a_policy_with_a_damaged_key_still_denies_also_after_a_restore(tmp
         ] == ["deny"]
 
 
-@pytest.mark.subprocess
 async def test_repair_gives_an_entry_its_key_back(tmp_path):
     async with restarted_after(flip_in_key(-1, 1), tmp_path) as (server, _):
         assert await verify(server) == ["policy denx"]
@@ -140,7 +138,6 @@ def test_all_rows_outside_a_damaged_page_are_read(tmp_path):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.subprocess
 async def test_an_incomplete_snapshot_is_marked_and_needs_a_flag(kind, tmp_path):
     async with on_disk(kind, tmp_path) as server:
         for name in ("wifi", "printer"):
@@ -159,7 +156,6 @@ async def test_an_incomplete_snapshot_is_marked_and_needs_a_flag(kind, tmp_path)
             await value(server, "wifi")
 
 
-@pytest.mark.subprocess
 async def test_a_damaged_snapshot_of_an_earlier_release_is_rejected(tmp_path, monkeypatch):
     async with on_disk("sqlite", tmp_path) as server:
         await put(server, "wifi", "1")
@@ -182,7 +178,6 @@ async def put_when_writable(server, name, text):
 
 
 @pytest.mark.parametrize("kind", KINDS)
-@pytest.mark.subprocess
 async def test_a_snapshot_can_be_downloaded_when_the_disk_is_full(kind, tmp_path):
     async with on_disk(kind, tmp_path) as server:
         await put(server, "wifi", "acknowledged")

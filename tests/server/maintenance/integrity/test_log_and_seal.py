@@ -87,7 +87,6 @@ def test_a_write_that_is_not_durable_yet_is_not_checked(wal, tmp_path):
     assert find_damaged_segments(tmp_path, wal, lambda: False) == {}
 
 
-@pytest.mark.subprocess
 async def test_a_running_node_reports_its_damaged_log_and_keeps_serving(tmp_path):
     async with on_disk("raft", tmp_path) as server:
         await put(server, "wifi", "1")
@@ -174,7 +173,6 @@ async def test_a_shamir_seal_ignores_a_leftover_recovery_key(server):
     assert await verify(server) == []
 
 
-@pytest.mark.subprocess
 async def test_a_restore_that_corrects_the_seal_configuration_is_not_damage(tmp_path):
     async with on_disk("sqlite", tmp_path / "caveau.sqlite3") as server:
         snapshot, intact = await save(server), await server.store.get(SEAL_CONFIG)

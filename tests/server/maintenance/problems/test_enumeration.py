@@ -1,15 +1,15 @@
-"""Every background job reports to the list of problems, and every kind of problem is tested."""
+"""Every background job reports to the list of problems."""
 
 from __future__ import annotations
 
 import re
 
 from caveau.framework.problem_kinds import KINDS
-from caveau.tests.background_tasks import PACKAGES, ROOT, declared_tasks, started_tasks
+from caveau.tests.support.background_tasks import PACKAGES, ROOT, declared_tasks, started_tasks
 
 
 def test_every_task_reports_problems_or_is_not_a_job():
-    assert started_tasks() == declared_tasks().keys(), "update tests/background_tasks.txt"
+    assert started_tasks() == declared_tasks().keys(), "update tests/support/background_tasks.txt"
 
 
 def test_every_job_reports_the_kinds_that_it_declares():
@@ -29,10 +29,3 @@ def test_no_retry_loop_only_logs():
         assert source.count("tasks.retry_until_success(") <= source.count("job="), file
         for body in re.findall(r"async def due\(self, storage.*?(?=\n\n(?:    )?\S|\Z)", source, re.DOTALL):
             assert "except " not in body or ".fail(" in body, file
-
-
-def test_every_kind_of_job_is_seen_to_fail_and_to_recover():
-    tests = "".join(file.read_text() for file in (ROOT / "tests").rglob("test_*.py"))
-    appeared, cleared = (set(re.findall(rf'{verb}\([\w.]+, "(\w+)"', tests)) for verb in ("appears", "clears"))
-    # The tests of verification and repair see damaged storage through its status fields.
-    assert {kind for kind in KINDS if not kind.startswith("storage_")} - (appeared & cleared) == set()

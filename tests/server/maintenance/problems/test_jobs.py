@@ -13,12 +13,12 @@ from caveau.server.config.model import AnomalyDetectionConfig
 from caveau.server.seal import rotation
 from caveau.server.sys import usage
 from caveau.storage.sqlite import SqliteStore
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.events.webhooks.conftest import HOOK, write
 from caveau.tests.server.events.webhooks.conftest import receiver as receiver
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.doubles import FailingStore
-from caveau.tests.waiting import eventually
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.waiting import eventually
 
 SCHEDULE = "sys/storage/raft/snapshot-auto/config/daily"
 

@@ -12,7 +12,7 @@ import hvac
 import pytest
 from caveau.tests.server.cluster.postgresql_servers import Servers
 from caveau.tests.server.running import ServerProcess, port_of
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
 

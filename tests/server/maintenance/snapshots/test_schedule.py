@@ -14,15 +14,13 @@ from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, 
 from caveau.framework.storage import LEADER_ADDRESS
 from caveau.server.maintenance.snapshots.s3 import bucket_from_options as made
 from caveau.server.sys.snapshot_auto import ScheduleParams
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
-from caveau.tests.waiting import eventually
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.waiting import eventually
 
 from .bucket import KEY_ID, REGION, SECRET, Bucket, serving_bucket
 from .snapshotting import KINDS, leftover_files, on_disk, put, restore, value
-
-pytestmark = pytest.mark.subprocess
 
 PATH = "sys/storage/raft/snapshot-auto"
 

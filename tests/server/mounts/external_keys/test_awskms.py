@@ -10,8 +10,8 @@ from types import SimpleNamespace
 import pytest
 from botocore.session import Session
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.peers import REFUSING_ADDRESS
 from caveau.tests.storage.seals.conftest import _no_cloud  # noqa: F401
+from caveau.tests.support.peers import REFUSING_ADDRESS
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding

@@ -9,12 +9,12 @@ from pathlib import Path
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.rsa_keys import RSA
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.storage.seals import test_azurekeyvault as azure
 from caveau.tests.storage.seals import test_gcpckms as google
 from caveau.tests.storage.seals.conftest import _no_cloud  # noqa: F401
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
+from caveau.tests.support.rsa_keys import RSA
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.asymmetric.utils import Prehashed, decode_dss_signature

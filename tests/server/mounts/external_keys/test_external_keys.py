@@ -11,7 +11,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals import cloudhsm
-from caveau.tests.tools import require
+from caveau.tests.support.tools import require
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding

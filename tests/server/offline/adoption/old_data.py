@@ -15,7 +15,7 @@ from typing import Any
 from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage import shamir
 from caveau.storage.vault_data import OldBarrier
-from caveau.tests.adopting import InMemoryCopy, protobuf, varint
+from caveau.tests.support.adopting import InMemoryCopy, protobuf, varint
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 Value = bytes | Mapping[str, Any] | list[Any]

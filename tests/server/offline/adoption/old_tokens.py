@@ -9,7 +9,7 @@ import os
 from typing import Any
 
 from caveau.framework.clock import rfc3339
-from caveau.tests.adopting import BATCH_KEY, protobuf
+from caveau.tests.support.adopting import BATCH_KEY, protobuf
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 NOW = 1_750_000_000  # The current time on the destination server.

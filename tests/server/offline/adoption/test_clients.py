@@ -1,8 +1,8 @@
 from __future__ import annotations
 
 from caveau.framework.clock import parse_rfc3339
-from caveau.tests.adopting import adopt, protobuf
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt, protobuf
 
 from .conftest import restart
 

@@ -16,9 +16,9 @@ from caveau.server.offline.adoption.old_namespace import OldNamespace
 from caveau.server.offline.adoption.old_server import OldServer
 from caveau.server.offline.adoption.report import Report
 from caveau.server.offline.adoption.tokens import migrate_tokens
-from caveau.tests.adopting import PlainBarrier, adopt, old_server
 from caveau.tests.server.harness import Server
 from caveau.tests.server.offline.adoption.old_tokens import SECOND, name, signed, token
+from caveau.tests.support.adopting import PlainBarrier, adopt, old_server
 
 ID, CUSTOM_ID = "hvs." + "a" * 24, "chosen-by-a-user"
 MOUNT = {"table": "mounts", "path": "cubbyhole/", "type": "cubbyhole", "uuid": "cubby-uuid", "accessor": "cubbyhole_1"}

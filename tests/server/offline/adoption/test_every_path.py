@@ -20,9 +20,9 @@ from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage.vault_data import OldBarrier
 from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
 from caveau.storage.vault_data.sources import read_old_entries
-from caveau.tests.adopting import InMemoryCopy
-from caveau.tests.peers import bao_server_sealed, free_port, wait_for_kv_v2
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import InMemoryCopy
+from caveau.tests.support.peers import bao_server_sealed, free_port, wait_for_kv_v2
 
 from .conftest import restart
 from .test_peer import CONFIG, Bao, SourceSnapshot

@@ -2,8 +2,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from caveau.tests.adopting import adopt, protobuf
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt, protobuf
 
 from .conftest import restart
 from .old_data import mount

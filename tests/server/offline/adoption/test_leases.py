@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.adopting import adopt
 from caveau.tests.server.leasing import alive, lookup
 from caveau.tests.server.offline.adoption.old_tokens import batch, lease, token
+from caveau.tests.support.adopting import adopt
 
 ID = "s." + "a" * 24
 LEASE = "db/creds/web/" + "l" * 24

@@ -7,9 +7,9 @@ from caveau.framework.errors import Unavailable
 from caveau.server.offline.adoption.migration import migrate_server
 from caveau.server.offline.adoption.report import Report
 from caveau.storage.vault_data import WrongKeys
-from caveau.tests.adopting import adopt
 from caveau.tests.server.harness import Server
 from caveau.tests.server.offline.adoption.old_data import OldData, mount
+from caveau.tests.support.adopting import adopt
 
 from .conftest import restart
 

@@ -6,8 +6,8 @@ from typing import Any
 import jwt
 import pytest
 from caveau.framework.clock import rfc3339
-from caveau.tests.adopting import adopt
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from jwt.algorithms import ECAlgorithm, RSAAlgorithm
 

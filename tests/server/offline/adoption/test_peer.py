@@ -20,12 +20,12 @@ from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage.vault_data import OldBarrier
 from caveau.storage.vault_data.barrier import combine_unseal_key, unwrap_root_key
 from caveau.storage.vault_data.sources import read_old_entries
-from caveau.tests.adopting import InMemoryCopy
-from caveau.tests.peers import Server as Peer
-from caveau.tests.peers import bao_server_sealed, free_port
-from caveau.tests.postgresql import Cluster
 from caveau.tests.server.harness import Server
-from caveau.tests.waiting import until
+from caveau.tests.support.adopting import InMemoryCopy
+from caveau.tests.support.peers import Server as Peer
+from caveau.tests.support.peers import bao_server_sealed, free_port
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.waiting import until
 
 from .conftest import restart
 

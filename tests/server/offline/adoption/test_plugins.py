@@ -7,9 +7,9 @@ from base64 import b64encode
 
 import pytest
 from caveau.framework.errors import Unavailable
-from caveau.tests.adopting import adopt
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt
 
 from .conftest import restart
 from .old_data import mount

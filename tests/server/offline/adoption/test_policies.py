@@ -3,8 +3,8 @@ from __future__ import annotations
 import pytest
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.tests.adopting import adopt
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt
 
 from .conftest import restart
 

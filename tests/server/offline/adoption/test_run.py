@@ -18,8 +18,8 @@ from caveau.server.process import migration
 from caveau.server.process.parts import make_seal, make_store
 from caveau.server.seal.shares import ShareConfig
 from caveau.storage.vault_data import FileSource, Unreadable, WrongKeys
-from caveau.tests.postgresql import Cluster
 from caveau.tests.server.offline.adoption.old_data import OldData, mount
+from caveau.tests.support.postgresql import Cluster
 
 OLD = {
     "core/mounts/u1": mount("strange/", "no-such-engine", "u1"),

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import NotFound
-from caveau.tests.adopting import adopt
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt
 
 from .conftest import restart
 

@@ -19,9 +19,9 @@ from caveau.server.offline.adoption.report import Report
 from caveau.server.offline.adoption.run import adopt
 from caveau.server.process.parts import make_auto_seals, make_seal, make_store
 from caveau.storage.vault_data import Unreadable, old_store_from_config
-from caveau.tests.peers import bao_binary, server_at
-from caveau.tests.postgresql import Cluster
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import bao_binary, server_at
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.waiting import until
 
 from .test_run import config, sqlite
 

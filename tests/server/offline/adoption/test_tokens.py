@@ -8,10 +8,10 @@ import pytest
 from caveau.framework import Auth, Engine, Request
 from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied
 from caveau.server.mounts.mounts import MountEntry
-from caveau.tests.adopting import adopt
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, restore, save
 from caveau.tests.server.offline.adoption.old_tokens import CREATED, NOW, SECOND, accessor, batch, name, signed, token
+from caveau.tests.support.adopting import adopt
 
 ID, VAULT_ID, CUSTOM_ID = "s." + "a" * 24, "hvs." + "b" * 24, "chosen-by-a-user"
 
@@ -263,7 +263,6 @@ async def test_everything_is_still_there_after_a_restart(server):
     assert lookup.data["creation_time"] == CREATED < NOW
 
 
-@pytest.mark.subprocess
 async def test_everything_is_still_there_after_a_restore(tmp_path):
     async with on_disk("sqlite", tmp_path) as server:
         await adopt(server, token(VAULT_ID))

@@ -5,8 +5,8 @@ more permissive.
 from __future__ import annotations
 
 import pytest
-from caveau.tests.adopting import adopt_mount
 from caveau.tests.server.harness import Server
+from caveau.tests.support.adopting import adopt_mount
 
 NEWER = {"allowed_moons": ["io"]}
 ROLES = {

@@ -61,7 +61,6 @@ def test_the_model_has_both_valid_and_revoked_access(model):
     ("part", "has_snapshot", "has_alarm"),
     [("/revoked/", False, False), ("/revoked-by/", False, False), ("/metadata/3", True, True), ("mount", False, True)],
 )
-@pytest.mark.subprocess
 def test_the_rest_of_an_object_replaces_its_lost_entry(model, images, tmp_path, part, has_snapshot, has_alarm):
     if part == "mount":
         part = "/core/mounts/" + model.history.key("/metadata/3").split("/")[3]
@@ -72,7 +71,6 @@ def test_the_rest_of_an_object_replaces_its_lost_entry(model, images, tmp_path, 
 
 
 @pytest.mark.parametrize("other", ["/core/mounts-changed", "/metadata/3"])
-@pytest.mark.subprocess
 def test_a_lost_mount_is_restored_despite_other_damage(model, images, tmp_path, other):
     mount = "/core/mounts/" + model.history.key("/metadata/3").split("/")[3]
     damage = garbled(model, map(model.history.key, (mount, other)), random.Random(0))
@@ -88,7 +86,6 @@ def test_a_secret_that_has_lost_both_its_mount_and_its_metadata_is_not_hidden(mo
     check(model, repair_stopped(model, location, has_snapshot), lost)
 
 
-@pytest.mark.subprocess
 def test_the_raft_log_replaces_a_recent_write_without_loss(model, images, tmp_path):
     damage = garbled(model, [model.history.key("/policy/deny")], random.Random(0))
     result = repair_both_ways(model, images["raft"], tmp_path, damage, has_snapshot=True)
@@ -108,7 +105,6 @@ async def test_verification_names_an_entry_that_an_object_lacks(model):
 
 
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.long) for seed in range(4, 1000))])
-@pytest.mark.subprocess
 def test_random_damage(model, images, tmp_path, monkeypatch, seed):
     rng, fault, entries = random.Random(seed), FAULTS[seed % len(FAULTS)], model.history.entries
     image, has_snapshot = images[rng.choice(sorted(images))], rng.random() < 0.6

@@ -30,10 +30,10 @@ from caveau.storage.repair.healing import prepare_single_node
 from caveau.storage.repair.location import Location, RepairNeeded
 from caveau.storage.repair.sqlite_files import prepare_sqlite
 from caveau.storage.sqlite_wal import wal_path
-from caveau.tests.peers import CAVEAU
 from caveau.tests.server.maintenance.integrity.test_damaged_entries import verify
 from caveau.tests.storage.repair.stores import contents, overwrite, write_raft, write_sqlite
-from caveau.tests.tools import require_success
+from caveau.tests.support.peers import CAVEAU
+from caveau.tests.support.tools import require_success
 
 from .test_run import both_kinds, zero_page_of
 

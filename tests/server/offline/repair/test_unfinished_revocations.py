@@ -10,7 +10,7 @@ from caveau.server.mounts.layout import ROOT
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair, verify
 from caveau.tests.storage.repair.stores import overwrite
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 from .test_run import zero_page_of
 

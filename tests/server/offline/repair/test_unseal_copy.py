@@ -96,7 +96,6 @@ def test_a_flipped_bit_is_repaired_at_startup(history, files, kind):
     assert restart(location) == intact
 
 
-@pytest.mark.subprocess
 def test_the_copy_follows_each_change_of_the_keys(tmp_path, kind):
     async def run():
         async with opened(kind, tmp_path / "data") as store:

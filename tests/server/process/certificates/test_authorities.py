@@ -12,11 +12,11 @@ from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.config import ConfigError
 from caveau.server.config.init_requests import InitRequest
 from caveau.server.process.certificates.authorities import renew_root_if_due, report_expiry
-from caveau.tests.problems import appears, clears
 from caveau.tests.server.harness import Server
 from caveau.tests.server.process.certificates.test_renewer import DAY, generate_root, with_renewer
 from caveau.tests.server.process.certificates.test_renewer import server as server
-from caveau.tests.tools import require
+from caveau.tests.support.problems import appears, clears
+from caveau.tests.support.tools import require
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 

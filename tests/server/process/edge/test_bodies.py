@@ -12,7 +12,7 @@ import pytest
 from caveau.server.http import body_budget
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, serving
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 MB = 1_000_000
 PROXY = (ip_network("127.0.0.1/32"),)

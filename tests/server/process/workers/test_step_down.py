@@ -7,8 +7,8 @@ import http.client
 import json
 
 import pytest
-from caveau.tests.three import ThreeNodeCluster
-from caveau.tests.waiting import until
+from caveau.tests.support.three import ThreeNodeCluster
+from caveau.tests.support.waiting import until
 
 CLIENTS = 9  # Enough for every process to get some.
 

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 from caveau.tests.server.audit.test_devices import Collector
 from caveau.tests.server.running import ServerProcess
-from caveau.tests.waiting import until
+from caveau.tests.support.waiting import until
 
 WORKERS = 2
 CLIENTS = 9  # Enough for every process to get some.

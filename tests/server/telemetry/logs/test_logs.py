@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 from caveau.server.telemetry.logs import log_levels, logs
-from caveau.tests.logs import logging_restored
+from caveau.tests.support.logs import logging_restored
 
 LOG = logging.getLogger("caveau.server.core")
 

@@ -15,9 +15,9 @@ from caveau.storage.raft.interface import Server
 from caveau.storage.raft.transport.codec import MAX_MESSAGE_BYTES, encode
 from caveau.storage.raft.transport.messages import Message, TimeoutNow
 from caveau.storage.raft.transport.tls import ALPN, TlsTransport, node_id_of
-from caveau.tests.peers import free_port
-from caveau.tests.silent_peers import host_with_silent_first_address
-from caveau.tests.waiting import eventually
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.silent_peers import host_with_silent_first_address
+from caveau.tests.support.waiting import eventually
 
 from ..certificates import CertificateAuthority
 

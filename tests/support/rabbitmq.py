@@ -15,8 +15,8 @@ from typing import Any
 from urllib.error import HTTPError
 from urllib.parse import quote
 
-from caveau.tests.peers import clean_environment, free_port, wait_for_ports, wait_for_start
-from caveau.tests.tools import find
+from caveau.tests.support.peers import clean_environment, free_port, wait_for_ports, wait_for_start
+from caveau.tests.support.tools import find
 
 ROOT, PASSWORD = "admin", "first"
 # An idle Erlang scheduler yields the CPU in a loop. On a busy machine, each yield delays the start by a time slice.

@@ -11,8 +11,8 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from caveau.tests.databases import run_process
-from caveau.tests.tools import require
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.tools import require
 
 
 @contextlib.contextmanager

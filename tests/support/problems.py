@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from caveau.tests.waiting import eventually
+from caveau.tests.support.waiting import eventually
 
 
 def _matching(node, kind: str, text: str):

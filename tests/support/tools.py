@@ -1,7 +1,7 @@
 """Finds the programs and libraries that tests need, and skips a test if one is missing, too old or unusable.
 
-No other test module looks for a tool, and the linter enforces that. ``tools.txt`` declares the tools, and
-``test_tools.py`` checks that the tests use no others. A run ends with a summary of what to install.
+No other test module looks for a tool, and the linter enforces that. ``tools.txt`` declares the tools. A run
+ends with a summary of what to install.
 """
 
 from __future__ import annotations
@@ -56,13 +56,9 @@ _NAMED_IN_REASON = re.compile(r"\S+(?= is not installed)")
 HAS_CEL = find_spec("cel_expr_python") is not None
 needs_cel = pytest.mark.skipif(not HAS_CEL, reason="needs the extra cel")
 
-requested: list[str] = []
-"""Every name that this process has required, in order."""
-
 
 def require(*names: str) -> None:
     """Skip the test unless these programs and shared libraries are usable."""
-    requested.extend(names)
     if problems := [f"{name} {problem}" for name in names if (problem := _problem(name))]:
         pytest.skip(", ".join(problems))
 
@@ -91,16 +87,6 @@ def require_namespaces() -> None:
         pytest.skip("needs root, to create namespaces")
     require("ip", "nsenter", "setpriv", "mount")
     require_success("unshare", "--mount", "--net", "--pid", "--fork", "--mount-proc", "ip", "link", "set", "lo", "up")
-
-
-def installed_files(name: str) -> set[Path]:
-    """Return every file through which a tool could be found. The directories have no symbolic links in their paths."""
-    if ".so" in name:
-        files = [*Path("/usr/lib").glob(name), *Path("/usr/lib").glob(f"*/{name}")]
-    else:
-        files = [Path(directory, name) for directory in SEARCH_PATH.split(os.pathsep)]
-        files += [Path(file) for file in _BEHIND_DEBIAN_WRAPPER.values() if Path(file).name == name]
-    return {file.parent.resolve() / name for file in files if file.is_file()}
 
 
 def _locate(name: str, directories: str = SEARCH_PATH) -> str:
@@ -169,28 +155,27 @@ def summary(reasons: Iterable[str]) -> Iterator[str]:
         yield f"    {_COMMANDS[source]} {' '.join(sorted(names_of_source))}"
 
 
-class MissingTools:
-    """A plugin that requires each declared tool that a test starts by name, and prints the summary above the totals."""
+def pytest_configure(config: pytest.Config) -> None:
+    """Require each declared tool that a test starts by name."""
+    start = subprocess.Popen._execute_child
 
-    def pytest_configure(self, config: pytest.Config) -> None:
-        start = subprocess.Popen._execute_child
+    def start_or_skip(process, argv, executable, preexec_fn, close_fds, pass_fds, cwd, env, *others) -> None:
+        name = argv[0] if isinstance(argv, list | tuple) else argv
+        # A test may replace or hide a tool on purpose, with a PATH of its own.
+        if name in TOOLS and (_locate(name, os.pathsep.join(os.get_exec_path(env))) == _locate(name)):
+            require(name)
+        start(process, argv, executable, preexec_fn, close_fds, pass_fds, cwd, env, *others)
 
-        def start_or_skip(process, argv, executable, preexec_fn, close_fds, pass_fds, cwd, env, *others) -> None:
-            name = argv[0] if isinstance(argv, list | tuple) else argv
-            # A test may replace or hide a tool on purpose, with a PATH of its own.
-            if name in TOOLS and (_locate(name, os.pathsep.join(os.get_exec_path(env))) == _locate(name)):
-                require(name)
-            start(process, argv, executable, preexec_fn, close_fds, pass_fds, cwd, env, *others)
+    patches = pytest.MonkeyPatch()
+    config.add_cleanup(patches.undo)
+    patches.setenv("PATH", SEARCH_PATH)  # so that scripts and servers can start every tool that was found
+    patches.setattr(subprocess.Popen, "_execute_child", start_or_skip)
 
-        patches = pytest.MonkeyPatch()
-        config.add_cleanup(patches.undo)
-        patches.setenv("PATH", SEARCH_PATH)  # so that scripts and servers can start every tool that was found
-        patches.setattr(subprocess.Popen, "_execute_child", start_or_skip)
 
-    @pytest.hookimpl(wrapper=True, tryfirst=True)
-    def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> Iterator[None]:
-        yield
-        if skipped := terminalreporter.getreports("skipped"):
-            terminalreporter.section("skipped tests, by what they need")
-            for line in summary(report.longrepr[2].removeprefix("Skipped: ") for report in skipped):
-                terminalreporter.write_line(line)
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # directly above the totals
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> Iterator[None]:
+    yield
+    if skipped := terminalreporter.getreports("skipped"):
+        terminalreporter.section("skipped tests, by what they need")
+        for line in summary(report.longrepr[2].removeprefix("Skipped: ") for report in skipped):
+            terminalreporter.write_line(line)

@@ -12,9 +12,9 @@ from pathlib import Path
 from typing import Any
 
 import pymysql
-from caveau.tests.peers import free_port, wait_for_start
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.tools import find, require
+from caveau.tests.support.peers import free_port, wait_for_start
+from caveau.tests.support.tools import find, require
 
 _PASSWORD = "secret-of-the-database"
 

@@ -20,9 +20,9 @@ from typing import Any
 from urllib.error import HTTPError, URLError
 from urllib.parse import parse_qs, urlsplit
 
-from caveau.tests.peers import free_port
-from caveau.tests.tools import find
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import find
+from caveau.tests.support.waiting import until
 
 MANAGEMENT = {"ID": "00000000-0000-0000-0000-000000000001", "Name": "global-management"}
 
@@ -317,7 +317,7 @@ def run_fake_server(kind: type[FakeAclServer], port: int = 0) -> Iterator[Any]:
         listener.shutdown()
 
 
-if __name__ == "__main__":  # for docs/consul.md: python -m caveau.tests.acl_servers Consul 127.0.0.1:8500
+if __name__ == "__main__":  # for docs/consul.md: python -m caveau.tests.support.acl_servers Consul 127.0.0.1:8500
     _kind = {"Consul": FakeConsul, "Nomad": FakeNomad}[sys.argv[1]]
     with run_fake_server(_kind, int(sys.argv[2].rpartition(":")[2])):
         threading.Event().wait()

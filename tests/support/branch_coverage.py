@@ -1,6 +1,6 @@
 """Checks that deterministic tests cover every branch of the kernel, which server/kernel.toml declares.
 
-As a pytest plugin (``-p caveau.tests.branch_coverage``), this module measures. As a program, it reports the result.
+As a pytest plugin (``-p caveau.tests.support.branch_coverage``), this module measures. As a program, it reports.
 
 Only some tests count. Tracing all of them would slow CI down, and a branch that only a race in a cluster test or a
 random example reaches would be covered in some runs and not in others. For the same reason, the result must not depend
@@ -80,7 +80,6 @@ def pytest_runtest_protocol(item: pytest.Item, nextitem: object) -> Iterator[Non
         with _coverage.collect():
             return (yield)
     finally:
-        # A worker exits without calling a hook. After the last test of a group, ``nextitem`` is the session.
         if _coverage is not None and getattr(nextitem, "path", None) != item.path:
             _coverage.save()
 

@@ -23,8 +23,8 @@ from typing import Any
 from urllib.error import HTTPError
 
 import aiohttp
-from caveau.tests.peers import CAVEAU, CAVEAU_CONFIG, server_at
-from caveau.tests.waiting import until
+from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
+from caveau.tests.support.waiting import until
 
 _MAX_CONNECTIONS = 32
 

@@ -19,13 +19,13 @@ from typing import Any
 from urllib.error import HTTPError
 
 import caveau
-from caveau.tests.databases import run_process
 from caveau.tests.docs.test_manifests import manifests
-from caveau.tests.peers import START_TIMEOUT_SECONDS, free_port
-from caveau.tests.rsa_keys import RSA
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.tools import require
-from caveau.tests.waiting import until
+from caveau.tests.support.databases import run_process
+from caveau.tests.support.peers import START_TIMEOUT_SECONDS, free_port
+from caveau.tests.support.rsa_keys import RSA
+from caveau.tests.support.tools import require
+from caveau.tests.support.waiting import until
 from cryptography.hazmat.primitives import serialization
 
 _ADMIN_TOKEN = "token-of-the-administrator"

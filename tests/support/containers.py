@@ -22,10 +22,10 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from caveau.tests.tools import require_namespaces
-from caveau.tests.waiting import until
+from caveau.tests.support.tools import require_namespaces
+from caveau.tests.support.waiting import until
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 _DOCKER_CAPABILITIES = (
     ",+chown,+dac_override,+fowner,+fsetid,+kill,+setgid,+setuid,+setpcap,+net_bind_service,+net_raw,+sys_chroot"
     ",+mknod,+audit_write,+setfcap"

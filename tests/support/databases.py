@@ -15,10 +15,10 @@ from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import pymongo
-from caveau.tests.peers import clean_environment, free_port, wait_for_ports
-from caveau.tests.postgresql import Cluster
 from caveau.tests.server.conftest import CertificateAuthority
-from caveau.tests.tools import find
+from caveau.tests.support.peers import clean_environment, free_port, wait_for_ports
+from caveau.tests.support.postgresql import Cluster
+from caveau.tests.support.tools import find
 
 _PASSWORD = "secret-of-the-database"
 

@@ -13,9 +13,8 @@ from pathlib import Path
 from typing import Any
 
 import hvac
-from caveau.tests.waiting import until
-
-from .peers import CAVEAU, Server, _run_server, bao_binary, clean_environment, free_port
+from caveau.tests.support.peers import CAVEAU, Server, _run_server, bao_binary, clean_environment, free_port
+from caveau.tests.support.waiting import until
 
 NODE_CONFIG = """
 storage "raft" {{

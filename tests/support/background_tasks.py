@@ -5,7 +5,7 @@ from __future__ import annotations
 import ast
 from pathlib import Path
 
-ROOT = Path(__file__).parents[1]
+ROOT = Path(__file__).parents[2]
 PACKAGES = "auth", "clouds", "engines", "framework", "plugins", "server", "storage"
 _STARTERS = "create_task", "ensure_future", "spawn", "start_task", "Thread"
 

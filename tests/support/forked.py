@@ -11,7 +11,7 @@ import signal
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from multiprocessing import forkserver, get_context, resource_tracker
+from multiprocessing import get_context
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from subprocess import TimeoutExpired
@@ -20,7 +20,7 @@ from unittest.mock import patch
 
 _FORK_CONTEXT = get_context("forkserver")
 _FORK_CONTEXT.set_forkserver_preload([
-    __name__, "caveau.tests.quick_passwords", "uvloop", "idna", "encodings.idna", "encodings.utf_8_sig",
+    __name__, "caveau.tests.support.quick_passwords", "uvloop", "idna", "encodings.idna", "encodings.utf_8_sig",
     "caveau.cli.help", "caveau.cli.main", "caveau.cli.server", "caveau.cli.token_store", "caveau.cli.tree",
     "caveau.engines.cubbyhole", "caveau.engines.kv",
     "caveau.server.cluster.cluster", "caveau.server.cluster.leadership", "caveau.server.cluster.request_forwarder",
@@ -33,13 +33,6 @@ _FORK_CONTEXT.set_forkserver_preload([
     "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",
     "caveau.storage.raft.transport.tls",
 ])  # fmt: skip
-
-
-def start_fork_server() -> None:
-    """Start the fork server, to be shared by this process and the processes forked from it."""
-    server = forkserver._forkserver
-    server.ensure_running()
-    server.ensure_running = resource_tracker.ensure_running  # Only the parent can check that the server runs.
 
 
 def forked(function: Callable[..., object], *arguments: object) -> BaseProcess:

@@ -20,9 +20,9 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from caveau.tests.forked import Forked
-from caveau.tests.tools import find
-from caveau.tests.waiting import until
+from caveau.tests.support.forked import Forked
+from caveau.tests.support.tools import find
+from caveau.tests.support.waiting import until
 
 START_TIMEOUT_SECONDS = 240  # Only a hanging server takes this long. An exit is noticed immediately.
 
@@ -60,8 +60,8 @@ def _even_ports() -> Iterator[int]:
 
     The ranges are disjoint because a server may start listening long after it was assigned its port.
     """
-    number = int(os.environ.get("TEST_PROCESS", "0"))
-    processes = int(os.environ.get("TEST_PROCESSES", "1"))
+    number = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+    processes = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
     ports = range(11_000 + 2 * number, 23_000, 2 * processes)  # The lab uses the ports above these.
     yield from itertools.cycle(random.sample(ports, len(ports)))  # A port recurs only after all others.
 

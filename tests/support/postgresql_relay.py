@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
-from caveau.tests.postgresql import Cluster
+from caveau.tests.support.postgresql import Cluster
 
 
 class Relay:

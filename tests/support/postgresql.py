@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from itertools import count
 from pathlib import Path
 
-from caveau.tests.peers import free_port
-from caveau.tests.tools import find, require
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import find, require
 
 _PASSWORD = "secret-of-the-database"
 _numbers = count()

@@ -25,7 +25,7 @@ RELEASES = {
 """The commits of all releases, oldest first. Add each new release here."""
 OLDEST, *_, NEWEST = RELEASES
 V0_2, V0_3 = "39766766", "39768ac1"
-_CACHE = Path(__file__).parents[1] / ".pytest_cache" / "releases"
+_CACHE = Path(__file__).parents[2] / ".pytest_cache" / "releases"
 
 
 def parameter(release: str):
@@ -54,7 +54,7 @@ def unpack(folder: Path, release: str = OLDEST) -> list[str]:
     """Unpack a release into ``folder``, and return the command that runs it. Skips the test if the history lacks it."""
     commit = RELEASES[release]
     result = subprocess.run(
-        ["git", "archive", "--prefix=caveau/", commit], cwd=Path(__file__).parents[1], capture_output=True, check=False
+        ["git", "archive", "--prefix=caveau/", commit], cwd=Path(__file__).parents[2], capture_output=True, check=False
     )
     if result.returncode:
         pytest.skip(f"this clone lacks the released version: {result.stderr.decode().strip()}")
