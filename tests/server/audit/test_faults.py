@@ -201,9 +201,12 @@ def test_the_disk_is_full(loaded, tmp_path):
     with small_disk(disk, 400, loaded.run.process.pid) as full:
         file = disk / "audit.log"
         enable(loaded, "file", file_path=str(file))
-        load = loaded.load(lambda load: len(load.failed) > 100)  # Continue until even a short entry no longer fits.
+        load = loaded.load(lambda load: len(load.failed) > 100)
         check_all_logged(load, file)
         assert f"d/ ({full})" in load.failed[-1]
+        # Concurrent requests are logged in one write. The space that was too small for them may hold a single entry,
+        # and the health check reports the latest write.
+        until(lambda: loaded.once("GET", "secret/data/0-0").failed)
         health = loaded.once("GET", "sys/health")
         assert health.succeeded[0]["audit_failing"] == {"d/": full}
         os.truncate(file, 0)
