@@ -259,6 +259,17 @@ async def test_two_cas_revoke_the_same_serial_number_independently(ca):
     assert serials(await crl(ca)) == {serial}
 
 
+@pytest.mark.parametrize("key_id", [b"a", b"b"])
+async def test_a_revocation_updates_both_crls_of_a_renewed_ca(pki, key_id):
+    external, paths = ExternalCa(), []
+    for bundle in map(external.bundle, (b"a", b"b")):
+        (issuer,) = (await pki.post("issuers/import/bundle", pem_bundle=bundle))["imported_issuers"]
+        paths.append(f"issuer/{issuer}/crl/der")
+    assert [serials(await crl(pki, path)) for path in paths] == [set(), set()]  # both CRLs are now stored
+    await pki.post("revoke", certificate=pem(external.sign(7, key_id)))
+    assert [serials(await crl(pki, path)) for path in paths] == [{7}, {7}]
+
+
 async def test_the_crl_numbers_of_a_renewed_ca_continue(pki):
     external = ExternalCa()
     await pki.post("issuers/import/bundle", pem_bundle=external.bundle(b"a"))

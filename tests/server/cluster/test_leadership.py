@@ -94,6 +94,19 @@ async def test_a_leader_that_learns_of_its_successor_forwards_the_request(two, m
     assert [await member.core.role.is_current() for member in two.nodes] == [False, True]
 
 
+async def test_a_deposed_leader_returns_a_forwarded_request_to_its_sender(monkeypatch):
+    """If the outcome is unknown, the sender waits only for the end of the term for which it has sent the write. A write
+    that was passed on to a later term could be committed after the client has received the error.
+    """
+    async with cluster(3) as three:
+        deposed, successor, sender = three.nodes
+        monkeypatch.setattr(Engine, "has_lease", False)
+        run_after(monkeypatch, deposed.engine, "fetch_read_index", deposed.engine.transfer_leadership)
+        assert (await write_secret(sender, "1")).json["data"]["version"] == 1
+        assert await read_value(successor) == "1"
+        assert (deposed.link.connections, sender.link.connections) == (0, 2)
+
+
 async def test_a_step_down_waits_for_a_reload(two):
     role, committed = two.nodes[0].core.role, asyncio.Event()
     work = asyncio.gather(role.reload(committed.wait), role.step_down())

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from caveau.engines.ssh import Ssh
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, ServiceFailed
 from caveau.server.identity import offboarding, sessions
 from caveau.tests.server.harness import Server
@@ -58,6 +59,23 @@ async def test_everything_is_revoked_when_the_response_arrives(server):
     for path in ("auth/userpass/users/ann", f"identity/entity/id/{ann}"):
         with pytest.raises(NotFound):
             await server.call("read", path)
+
+
+async def test_a_lease_in_a_child_namespace_is_not_reported_as_revoked_while_it_works(server, monkeypatch):
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "team/sys/mounts/ssh", {"type": "ssh"})
+    role = {"key_type": "otp", "default_user": "ann", "cidr_list": "10.0.0.0/8"}
+    await server.call("update", "team/ssh/roles/nas", role)
+    ann = await add_user(server, "ann", ANN)
+    otp = await server.call("update", "team/ssh/creds/nas", {"ip": "10.0.0.7"}, await log_in(server, "ann"))
+
+    async def fail(engine, request, lease):
+        raise ServiceFailed("the host is down", temporary=True)
+
+    monkeypatch.setattr(Ssh, "revoke", fail)
+    report = (await offboard(server, ann)).data
+    assert (report["revoked_leases"], [item["name"] for item in report["not_revoked"]]) == (0, [f"team/{otp.lease_id}"])
+    assert "the host is down" in report["not_revoked"][0]["reason"]
 
 
 @pytest.mark.parametrize("rules", ["", MINIMAL + allow("auth/userpass/*")])
