@@ -11,7 +11,7 @@ import tomllib
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from caveau.tests.kernel.declaration import COVERED, DECLARATION, KERNEL, OPTIONAL_TARGETS, ROOT, TRUSTED, files
+from caveau.tests.kernel.declaration import COVERED, DECLARATION, KERNEL, ROOT, TRUSTED, files
 
 SERVER = ROOT / "server"
 PAGE = ROOT / "docs" / "design.md"
@@ -64,8 +64,7 @@ def reading_list() -> str:
     """Return the kernel's size and parts. The figures are rounded, so that few commits change them."""
     size = (
         f"The kernel has about {round(_lines(KERNEL), -3):,} lines. CI requires full branch coverage for about "
-        f"{_share(KERNEL & COVERED)} of them, and about {_share(KERNEL - OPTIONAL_TARGETS.keys())} are in modules that "
-        "are fully mutation-tested before a release."
+        f"{_share(KERNEL & COVERED)} of them."
     )
     trusted = (
         f"Another {round(_lines(TRUSTED), -3):,} lines are trusted infrastructure, such as storage backends, the "

@@ -24,7 +24,7 @@ PAGES = sorted((ROOT / "docs").glob("*.md"))
 DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
 BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
-READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "tests/mutation", "ui")]
+READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "ui")]
 TEXTS = [*READMES, ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PAGES]
 
 

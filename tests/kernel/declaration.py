@@ -38,13 +38,11 @@ class Target(NamedTuple):
 
     modules: list[str]
     tests: list[str]
-    functions: dict[str, list[str]]  # by the stem of a module; all functions of the other modules are mutated
-    shares_database: bool  # if so, its mutants run one at a time, on the session's PostgreSQL server
 
 
 def _target(table: dict[str, Any]) -> Target:
     tests = files(table["tests"], ROOT / "tests", "test_*.py")
-    return Target(files(table["modules"]), tests, table.get("functions", {}), table.get("shares_database", False))
+    return Target(files(table["modules"]), tests)
 
 
 PARTS = [_target(part) for part in DECLARATION["part"]]
@@ -57,15 +55,3 @@ TRUSTED = set(files(DECLARATION["boundary"]["trusted"])) - KERNEL
 _ALSO_COVERED = _target(DECLARATION["coverage"])
 COVERED = KERNEL.difference(files(DECLARATION["coverage"]["pending"])).union(_ALSO_COVERED.modules)
 MEASURED_TESTS = {test for target in (*PARTS, _ALSO_COVERED) for test in target.tests}
-
-RELEASE_TARGETS = {name: _target(table) for name, table in DECLARATION["mutation"].items()}
-_FULLY_MUTATED = {
-    module
-    for target in RELEASE_TARGETS.values()
-    for module in target.modules
-    if Path(module).stem not in target.functions
-}
-OPTIONAL_TARGETS = {
-    module: part._replace(modules=[module]) for part in PARTS for module in part.modules if module not in _FULLY_MUTATED
-}
-"""The kernel modules that the release check mutates only partly or not at all, each with the tests of its part."""

@@ -1,137 +1,114 @@
-"""Mutate the code on which security depends, and fail if a mutant survives the tests without a recorded reason."""
+"""Check that the tests notice mistakes in the lines that have changed since COMMIT, including uncommitted changes.
+
+A mutant is one small change to a function in server/, storage/, auth/ or engines/, such as a removed call or a
+condition that is always false. It is killed if a test fails or hangs, and survives otherwise. Add a test for each
+survivor that would harm a user. Survivors do not affect the exit status, because some change nothing that matters.
+
+The tests are the files that mirror a changed module, the test files that have changed, and the mirrored directories,
+without the tests marked slow, long, peer or machine. They first run in this order without a mutant, for at most half
+of the time. The mutants are then tried in random order until the time is up, each with the tests that execute it.
+Code that a test runs in another process is not mutated.
+
+A mutant can disable the check of a path or an address, so prefer a disposable machine without network access.
+"""
 
 from __future__ import annotations
 
 import argparse
-import hashlib
-import json
 import multiprocessing
 import os
+import random
+import re
+import signal
+import subprocess
 import sys
+import tempfile
 import time
-from collections import Counter
+from collections import Counter, defaultdict
+from contextlib import suppress
 from pathlib import Path
 
 import pytest
-from caveau.tests.kernel.declaration import OPTIONAL_TARGETS, RELEASE_TARGETS, Target
-from caveau.tests.mutation import survivors
-from caveau.tests.mutation.mutants import Mutant, generate
-from caveau.tests.mutation.runner import Runner
+from caveau.tests.mutation.mutants import generate
+from caveau.tests.mutation.runner import Outcome, Runner, mirrored_tests
 
-_TARGETS = RELEASE_TARGETS | OPTIONAL_TARGETS
-_RESULTS = Path("build/mutation")
-_COLUMNS = ("mutants", "killed", "survived", *survivors.CATEGORIES, "unexplained")
+_SOURCES = ("server/*.py", "storage/*.py", "auth/*.py", "engines/*.py")
+_TESTS = ":(glob)tests/**/test_*.py"
 
 
-def _results_file(name: str) -> Path:
-    return _RESULTS / f"{name.replace('/', '.')}.jsonl"
+def _git(*arguments: str) -> list[str]:
+    result = subprocess.run(["git", *arguments], stdout=subprocess.PIPE, text=True)
+    if result.returncode:
+        sys.exit(result.returncode)
+    return result.stdout.split("\n")[:-1]
 
 
-def _identity(mutant: Mutant) -> str:
-    """Return a hash that identifies a mutant and changes when its function's source does."""
-    return hashlib.sha256(f"{mutant.path} {mutant.key} {mutant.source}".encode()).hexdigest()[:20]
+def _changed_lines(commit: str, *patterns: str) -> dict[str, set[int]]:
+    """Return the numbers of the added and modified lines of each file. A file that was only moved has none."""
+    changed = defaultdict(set)
+    for line in _git("diff", "--no-ext-diff", "--no-color", "--dst-prefix=b/", "-M", "-U0", commit, "--", *patterns):
+        if line.startswith("+++ b/"):
+            path = line.removeprefix("+++ b/")
+        elif (hunk := re.match(r"@@ \S+ \+(\d+),?(\d*)", line)) and (count := int(hunk[2] or 1)):
+            changed[path].update(range(int(hunk[1]), int(hunk[1]) + count))
+    for path in _git("ls-files", "--others", "--exclude-standard", "--", *patterns):
+        changed[path].update(range(1, Path(path).read_text().count("\n") + 2))
+    return changed
 
 
-def _mutants(target: Target, path: str, resume: bool) -> list[Mutant]:
-    """Return the mutants of a module. Generating them takes seconds, so a resumed run uses a cache."""
-    source = Path(path).read_text()
-    cache = _RESULTS / f"{hashlib.sha256((path + source).encode()).hexdigest()}.json"
-    if not (resume and cache.exists()):
-        cache.write_text(json.dumps([vars(mutant) for mutant in generate(path, source)]))
-    mutants = [Mutant(**fields) for fields in json.loads(cache.read_text())]
-    selected = target.functions.get(Path(path).stem)
-    return [mutant for mutant in mutants if selected is None or mutant.function in selected]
+def _select_tests(commit: str, modules: list[str]) -> list[Path]:
+    """Return the test files, starting with those that are most likely to execute the changed lines."""
+    mirrors = [file for module in modules for file in mirrored_tests(module)]
+    neighbours = [file for mirror in mirrors for file in sorted(mirror.parent.glob("test_*.py"))]
+    return [*dict.fromkeys([*mirrors, *map(Path, _changed_lines(commit, _TESTS)), *neighbours])]
 
 
-def _test(name: str, mutants: list[Mutant], options: argparse.Namespace) -> None:
-    """Run the tests against the mutants, and append the outcomes to a file. Exits with pytest's status."""
-    with _results_file(name).open("a", buffering=1) as results:
-
-        def report(mutant: Mutant, killer: str | None) -> None:
-            print(json.dumps([_identity(mutant), killer, mutant.key]), file=results)
-
-        tests = options.tests or _TARGETS[name].tests
-        arguments = [
-            "-q",
-            "--tb=short",
-            "--capture=sys",
-            "-pno:cacheprovider",
-            "-pno:schemathesis",
-            "-m",
-            "not slow and not long and not peer",
-        ]
-        shares = _TARGETS[name].shares_database
-        runner = Runner(mutants, 1 if shares else options.jobs, report, keeps_session=shares)
-        sys.exit(pytest.main([*arguments, *tests], plugins=[runner]))
-
-
-def _killed(name: str) -> set[str]:
-    """Return the identities of the target's mutants whose latest result is a kill."""
-    lines = _results_file(name).read_text().splitlines()
-    killers = {identity: killer for identity, killer, _ in map(json.loads, lines)}
-    return {identity for identity, killer in killers.items() if killer}
-
-
-def _mutate(name: str, options: argparse.Namespace, table: dict[str, Counter[str]]) -> bool:
-    """Test one target, add its modules to ``table``, and return whether it passed."""
-    recorded = survivors.read(name)
-    mutants = [mutant for path in _TARGETS[name].modules for mutant in _mutants(_TARGETS[name], path, options.resume)]
-    _results_file(name).open("a" if options.resume else "w").close()
-    killed = _killed(name)
-    pending = [
-        mutant
-        for mutant in mutants
-        if _identity(mutant) not in killed and not (options.resume and mutant.key in recorded)
-    ]
-    print(f"{name}: testing {len(pending)} of {len(mutants)} mutants", flush=True)
-    if pending:
-        # pytest can run only once in a process.
-        process = multiprocessing.get_context("fork").Process(target=_test, args=(name, pending, options))
-        process.start()
-        process.join()
-        if process.exitcode:
-            print(f"{name}: there is no valid result, because of the errors above")
-            return False
-    killed, passed = _killed(name), True
-    for mutant in mutants:
-        outcome = ["killed"] if _identity(mutant) in killed else ["survived", recorded.pop(mutant.key, "unexplained")]
-        table.setdefault(mutant.path, Counter()).update(["mutants", *outcome])
-        if "unexplained" in outcome:
-            print(f"survived, line {mutant.lines[0]}:    {mutant.key}")
-            passed = False
-    for key in recorded:
-        print(f"stale record, because the mutant is killed or no longer exists:    {key}")
-    return passed and not recorded
+def _run_pytest(runner: Runner, tests: list[Path], directory: str) -> None:
+    sys.stdout.reconfigure(line_buffering=True)  # the process may be killed
+    os.setsid()  # so that all descendants can be killed when the time is up
+    options = ["-qq", "--tb=short", "--capture=sys", "-pno:cacheprovider", "-pno:schemathesis"]
+    temporary_files = [f"--basetemp={directory}/t", "-otmp_path_retention_policy=failed"]
+    sys.exit(pytest.main([*options, *temporary_files, *map(str, tests)], plugins=[runner]))
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser("scripts/mutate", description=__doc__)
-    parser.add_argument(
-        "targets",
-        nargs="*",
-        metavar="TARGET",
-        help=f"{', '.join(RELEASE_TARGETS)} (default: all), or a path from --pending",
-    )
-    parser.add_argument("--pending", action="store_true", help="list the kernel modules that these do not fully mutate")
-    parser.add_argument("--resume", action="store_true", help="test only new mutants and unexplained survivors")
-    parser.add_argument("--tests", nargs="+", metavar="PATH", help="run these tests instead of the target's")
+    parser = argparse.ArgumentParser("scripts/mutate", None, __doc__, formatter_class=argparse.RawTextHelpFormatter)
+    parser.add_argument("commit", metavar="COMMIT", help="mutate the lines that have changed since this commit")
+    parser.add_argument("--minutes", type=float, default=20, help="the time limit of the whole run (default: 20)")
+    parser.add_argument("--seed", type=int, default=0, help="decides the order, and thus the sample (default: 0)")
+    parser.add_argument("--tests", nargs="+", type=Path, metavar="PATH", help="use these test files or directories")
     parser.add_argument("-j", "--jobs", type=int, default=os.cpu_count(), help="how many mutants run concurrently")
     options = parser.parse_args()
-    if options.pending:
-        print(*OPTIONAL_TARGETS, sep="\n")
+    deadline = time.monotonic() + 60 * options.minutes
+
+    changed = _changed_lines(options.commit, *_SOURCES)
+    mutants = [mutant for path, lines in sorted(changed.items()) for mutant in generate(path, lines)]
+    random.Random(options.seed).shuffle(mutants)
+    modules = [*dict.fromkeys(mutant.path for mutant in mutants)]
+    print(f"{len(mutants)} mutants in {len(modules)} modules", flush=True)
+    if not mutants:
         return 0
-    if unknown := set(options.targets) - _TARGETS.keys():
-        parser.error(f"unknown target: {', '.join(unknown)}")
-    _RESULTS.mkdir(parents=True, exist_ok=True)
-    started = time.monotonic()
-    table: dict[str, Counter[str]] = {}
-    passed = [_mutate(name, options, table) for name in options.targets or RELEASE_TARGETS]
-    print(f"\n{'module':36}", *(f"{column:>11}" for column in _COLUMNS))
-    for module, counts in {**table, "total": sum(table.values(), Counter())}.items():
-        print(f"{module:36}", *(f"{counts[column]:11}" for column in _COLUMNS))
-    print(f"{time.monotonic() - started:.0f} s, {sum(os.times()[:4]):.0f} s of CPU time")
-    print(f"{len(OPTIONAL_TARGETS)} kernel modules are not yet fully in the release check: see --pending")
-    return 0 if all(passed) else 1
+
+    runner = Runner(mutants, options.jobs, measure_until=deadline - 30 * options.minutes)
+    tests = options.tests or _select_tests(options.commit, modules)
+    with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as directory:
+        process = multiprocessing.get_context("fork").Process(target=_run_pytest, args=(runner, tests, directory))
+        process.start()
+        with suppress(KeyboardInterrupt):
+            process.join(deadline - time.monotonic())
+        has_failed = bool(process.exitcode)
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
+        process.kill()  # in case it has no process group yet
+
+    counts = Counter(runner.outcomes)
+    tried = counts[Outcome.KILLED] + counts[Outcome.SURVIVED]
+    print(
+        f"Tried {tried} of {len(mutants)} mutants with seed {options.seed}: {counts[Outcome.KILLED]} killed, "
+        f"{counts[Outcome.SURVIVED]} survived. Of the rest, {counts[Outcome.NOT_EXECUTED]} are not executed by any "
+        f"selected test, and {counts[Outcome.NOT_REACHED]} were not reached."
+    )
+    return int(has_failed or counts[Outcome.NOT_REACHED] == len(mutants))
 
 
 if __name__ == "__main__":
