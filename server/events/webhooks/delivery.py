@@ -10,7 +10,7 @@ from heapq import heapify, heappop, heappush
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from ....framework.backoff import Backoff, retry_after_seconds
+from ....framework.backoff import Backoff
 from ....framework.clients.http_client import HttpClient, TransportError
 from ....framework.clock import Clock, optional_rfc3339
 from ....framework.concurrency.tasks import wait_at_most
@@ -64,7 +64,7 @@ class Delivery:
         self._sequence = 0
         self._wakeup = asyncio.Event()
         self._last_success = self._last_failure = 0.0  # times of the last success and the last failure
-        self._error = ""  # of the last attempt
+        self._error = self._retry_after = ""  # of the last attempt
         self.configure(webhook)
 
     def new_event_key(self, id_: str) -> str:
@@ -80,7 +80,6 @@ class Delivery:
         self._audited: dict[str, str] = {}  # by audited subscription type: the last error at that time
         self._queue = [(0.0, 0, key) for _, _, key in self._queue]
         heapify(self._queue)
-        self._paused_until = 0.0  # monotonic; the receiver's Retry-After applies to all events
         self._wakeup.set()
 
     def add(self, key: str) -> None:
@@ -109,7 +108,7 @@ class Delivery:
         )
 
     def describe(self) -> dict[str, Any]:
-        due = max(self._queue[0][0], self._paused_until) if self._queue and self.webhook.enabled else 0.0
+        due = self._queue[0][0] if self._queue and self.webhook.enabled else 0.0
         return {
             "pending": self.pending,
             "lost": self.lost,
@@ -125,7 +124,7 @@ class Delivery:
             self._wakeup.clear()
             pause = _POLL_INTERVAL_SECONDS
             while self.webhook.enabled and self._queue:
-                wait = max(self._queue[0][0], self._paused_until) - self._clock.monotonic()
+                wait = self._queue[0][0] - self._clock.monotonic()
                 if wait > 0:
                     pause = min(pause, wait)
                     break
@@ -142,7 +141,7 @@ class Delivery:
         now, webhook = self._clock.time(), self.webhook
         accepted, _, id_ = key.removeprefix(self._folder).split(".")
         remaining = int(accepted) / 1000 + _MAX_EVENT_AGE_SECONDS - self._clock.earliest()
-        began = self._clock.monotonic()
+        began, self._retry_after = self._clock.monotonic(), ""
         try:
             error = await self._send(id_, key) if remaining > 0 else "delivery has been failing for a day"
             if not error:
@@ -161,7 +160,7 @@ class Delivery:
             if not self._error and self.webhook.enabled:
                 _log.warning("delivery to webhook %s failed and will be retried: %s", self.name, error)
             self._last_failure, self._error = now, error
-            pause = _BACKOFF.delay(attempts + 1)
+            pause = _BACKOFF.capped_delay(attempts + 1, self._retry_after)
             due = began + min(pause, remaining) if self.webhook is webhook else 0.0
             heappush(self._queue, (due, attempts + 1, key))
         else:
@@ -187,9 +186,7 @@ class Delivery:
             )
         except TransportError as error:
             return f"no response: {error}"
-        if response.status >= 400 and (pause := retry_after_seconds(response.headers.get("Retry-After", ""))):
-            # After a pause of a day, all pending events would be dropped without another attempt.
-            self._paused_until = self._clock.monotonic() + min(pause, _BACKOFF.longest)
+        self._retry_after = response.headers.get("Retry-After", "")
         if response.status == _GONE:
             _log.warning("webhook %s was disabled, because its receiver returned 410 Gone", self.name)
             await self._disable()

@@ -7,7 +7,7 @@ from caveau.framework.clock import parse_rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.events.webhooks.webhook import Webhook
 from caveau.tests.server.cluster.fake import cluster
-from caveau.tests.server.events.webhooks.conftest import HOOK, write, write_and_fail_delivery
+from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write, write_and_fail_delivery
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.waiting import eventually
 
@@ -198,13 +198,14 @@ async def test_only_the_active_node_posts(receiver):
 
 
 @pytest.mark.parametrize(("retry_after", "pause"), [("3600", 3600), ("86400", 8 * 3600)])
-async def test_retry_after_pauses_all_events(server, receiver, retry_after, pause):
+async def test_retry_after_delays_only_its_own_event(server, receiver, retry_after, pause):
     await server.call("update", HOOK, {"url": receiver.url, "event_types": "kv*"})
     receiver.retry_after = retry_after
     await write_and_fail_delivery(server, receiver, "a")
-    await write(server, "b")
-    assert parse_rfc3339((await server.call("read", HOOK)).data["next_attempt"]) > server.clock.time() + 3500
-    assert receiver.refused == 1
     receiver.down = False
+    await write(server, "b")
+    assert await receiver.paths(1) == ["kv-v2/data/b"]
+    await wait_for_pending(server, 1)
+    assert parse_rfc3339((await server.call("read", HOOK)).data["next_attempt"]) > server.clock.time() + 3500
     server.clock.advance(pause + 1)
-    assert sorted(await receiver.paths(2)) == ["kv-v2/data/a", "kv-v2/data/b"]
+    assert await receiver.paths(1) == ["kv-v2/data/a"]
