@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import cache
 
 import pytest
 
@@ -31,23 +30,15 @@ def caveau_server(pytestconfig: pytest.Config) -> Iterator[Server]:
         yield server
 
 
-@cache
-def _is_shared(session: pytest.Session) -> bool:
-    """Return whether any test uses ``caveau_server`` without ``caveau``, and so expects it to keep its changes."""
-    fixtures = (getattr(item, "fixturenames", ()) for item in session.items)
-    return any("caveau_server" in names and "caveau" not in names for names in fixtures)
-
-
 @pytest.fixture
-def caveau(caveau_server: Server, request: pytest.FixtureRequest) -> Iterator[Server]:
+def caveau(caveau_server: Server) -> Iterator[Server]:
     """Provide a real, unsealed server, reset for each test. It has ``address``, ``token``, ``client``, ``seed`` and
     ``failing``."""
     # This is the process of ``caveau_server``, so that projects can prepare or replace that fixture.
-    if is_shared := _is_shared(request.session):
-        caveau_server.write("sys/dev/save", {})
-        caveau_server.reset()
+    caveau_server.write("sys/dev/save", {})
+    caveau_server.reset()
     yield caveau_server
-    caveau_server.write("sys/dev/restore" if is_shared else "sys/dev/reset", {})
+    caveau_server.write("sys/dev/restore", {})
 
 
 @pytest.fixture(autouse=True)

@@ -39,9 +39,22 @@ import pytest
 @pytest.fixture(scope="module")
 def shop(caveau_server):
     caveau_server.write("sys/mounts/shop", {"type": "kv"})
+    caveau_server.mark()
 
 def test_prepared(shop, caveau):
     caveau.seed({"shop/db": {"a": "b"}})
+"""
+UNMARKED_FIXTURE = """
+import pytest
+
+@pytest.fixture(scope="module")
+def shop(caveau_server):
+    caveau_server.write("sys/mounts/shop", {"type": "kv"})
+    yield
+    caveau_server.write("sys/mounts/shop/tune", {"description": "finished"})
+
+def test_isolated(shop, caveau):
+    assert "shop/" not in caveau.client.sys.list_mounted_secrets_engines()
 """
 UNUSED_FAULT = """
 def test_cache(caveau):
@@ -104,6 +117,11 @@ def test_caveau_does_not_erase_the_data_of_caveau_server(release, run_pytest):
 @compared_with(V0_2)
 def test_a_module_fixture_prepares_data_for_caveau(release, run_pytest):
     assert "1 passed" in run_pytest(PREPARING_FIXTURE)
+
+
+@compared_with(V0_3)
+def test_caveau_is_isolated_whichever_tests_are_selected(run_pytest):
+    assert "1 passed in" in run_pytest(UNMARKED_FIXTURE)
 
 
 @compared_with(V0_2)
