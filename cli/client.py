@@ -145,6 +145,8 @@ class Client:
                     dry_run.format_curl(settings.address, settings.tls, method, url, request_headers, content)
                 )
             raise DryRunOutput(dry_run.format_policy(method, normalize_path(path).lstrip("/"), query or {}))
+        if settings.wants_advice and method != "GET":  # not in the curl command, which may end up in a script
+            request_headers["X-Caveau-Advice"] = "true"
         return url, request_headers, content
 
     def _default_headers(self) -> dict[str, str | Sequence[str]]:

@@ -30,6 +30,7 @@ class Settings(NamedTuple):
     retries: int = 0
     dry_run_format: str = ""  # "curl" or "policy": print the request instead of sending it
     connections: ConnectionPool | None = None  # connection pool for reuse across requests
+    wants_advice: bool = False  # whether writes ask for warnings about settings that are unlikely to work
 
     @property
     def proxy_headers(self) -> Headers:
@@ -72,6 +73,7 @@ class Settings(NamedTuple):
             follow_redirects=not flags.get_bool("disable-redirects"),
             timeout=_env_seconds("CLIENT_TIMEOUT", DEFAULT_TIMEOUT_SECONDS),
             retries=_env_int("MAX_RETRIES"),
+            wants_advice=True,
             dry_run_format="curl"
             if flags.get_bool("output-curl-string")
             else "policy"

@@ -84,9 +84,15 @@ class Client(Protocol):
         """Name of the token's private storage; empty for a batch token, which has none."""
 
 
+class Advice(str):
+    """A warning that only a client that has asked for advice receives, because it would turn Vault's 204 into 200."""
+
+    __slots__ = ()
+
+
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """A cheap and harmless test of saved settings.
+    """A cheap test of saved settings, which has no effect on the other system beyond a login.
 
     ``subject`` names the test, such as "connecting to url". ``attempt`` raises CaveauError with the reason for a
     failure, which must contain no secret. ``addresses`` are the URLs that it contacts, with "" for a cloud's default.
@@ -154,7 +160,7 @@ class Request:
         """
 
     def try_setting(self, trial: Trial) -> None:
-        """Run ``trial`` after this write has been committed, and add a warning to the response if it fails."""
+        """If the client has asked for advice, run ``trial`` after the commit, and add a warning if it fails."""
 
     def subrequests(self) -> Caller:
         """Return a ``Caller`` for subrequests to other paths of the mount, on behalf of the same client.

@@ -24,6 +24,7 @@ from typing import Annotated, Any, ClassVar, Self, dataclass_transform
 
 from .deprecated import old_keywords, old_members
 from .errors import InvalidRequest
+from .messages import Advice
 from .records import dataclass
 from .wire import (
     ANY_CASE,
@@ -248,7 +249,7 @@ class Params:
                     )
                     provided.add(field_spec.name)
                     if field_spec.field.warning and (warning := field_spec.field.warning(values[field_spec.name])):
-                        warnings.append(f"{key} {warning}")
+                        warnings.append(Advice(f"{key} {warning}"))
                 elif field_spec.wire is LIMITS and raw and field_spec.key in body and not body[field_spec.key]:
                     raise InvalidRequest(
                         f"{key} is an older name of {field_spec.key}, which was sent with an empty value: send only "

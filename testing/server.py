@@ -83,7 +83,7 @@ class Server:
             ]
             self._process = subprocess.Popen(  # noqa: S603  # ours
                 command_line,
-                env={"CAVEAU_TRY_SETTINGS": "none", **os.environ},  # tests save made-up hosts, and expect 204
+                env={"CAVEAU_TRY_SETTINGS": "none", **os.environ},  # tests save made-up hosts
                 stdin=subprocess.PIPE,
                 stdout=self._log,
                 stderr=self._log,

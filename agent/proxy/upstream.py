@@ -63,7 +63,7 @@ _CACHE_IGNORED_HEADERS = _DROPPED_REQUEST_HEADERS | {
     "accept", "accept-charset", "accept-language", "cache-control", "content-type", "date", "pragma", "user-agent",
     "x-vault-forward", "x-vault-inconsistent", "x-vault-index", "x-vault-no-request-forwarding", "x-vault-request",
     "b3", "baggage", "traceparent", "tracestate", "x-b3-flags", "x-b3-parentspanid", "x-b3-sampled", "x-b3-spanid",
-    "x-b3-traceid", "x-correlation-id", "x-request-id",
+    "x-b3-traceid", "x-caveau-advice", "x-correlation-id", "x-request-id",
 }  # fmt: skip
 """Headers that do not affect the token or lease in a response. Any other header may identify the client, such as
 X-Vault-MFA or one that is forwarded to a plugin.

@@ -243,5 +243,6 @@ class ConfigRoutes(StoredConfig[Config]):
             config = replace(config, next_bindpass="", previous_bindpass="")
         self.store_config(req.storage, old, config.scheduled(old, self.clock.time()))
         if p.given & CONNECTION_FIELDS:
-            req.try_setting(directory_trial(config, config.binddn, config.bindpass if "bindpass" in p.given else ""))
+            is_new = "bindpass" in p.given and (config.binddn, config.bindpass) != (old.binddn, old.bindpass)
+            req.try_setting(directory_trial(config, config.binddn, config.bindpass if is_new else ""))
         return Response(warnings=warnings) if warnings else None

@@ -67,7 +67,7 @@ def write(run: Invocation) -> int:
     return _write(run, "PUT")
 
 
-_RESPONSE_PARTS = "data", "auth", "wrap_info", "warnings"
+_RESPONSE_PARTS = "data", "auth", "wrap_info"
 
 
 def patch(run: Invocation) -> int:
@@ -85,13 +85,14 @@ def _write(run: Invocation, method: str) -> int:
         if secret is not None and mfa_prompt.is_required(secret):
             secret = mfa_prompt.validate(run, secret) or secret
     field = run.flags.get_string("field")
-    if secret is None and field:
-        return 0  # print nothing, because a script would treat any output as the value
-    if secret is None or (run.is_table and not field and not any(secret.get(part) for part in _RESPONSE_PARTS)):
-        return run.print_success(f"Data written to: {path}")
     if field and sys.stderr.isatty():  # a script may capture both streams as the value
         run.print_warnings(secret)
-    return run.print_secret(secret, field)
+    if secret is not None and (any(secret.get(part) for part in _RESPONSE_PARTS) or not (field or run.is_table)):
+        return run.print_secret(secret, field)
+    if field:
+        return 0  # print nothing, because a script would treat any output as the value
+    run.print_warnings(secret)
+    return run.print_success(f"Data written to: {path}")
 
 
 def delete(run: Invocation) -> int:

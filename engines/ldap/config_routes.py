@@ -197,7 +197,8 @@ class ConfigRoutes(AccountEngine):
             self.root.store_and_schedule(req.storage, KEY, stored, config.with_next_rotation(old, self.clock.time()))
         req.notify("ldap/config-write")
         if p.given & CONNECTION_FIELDS:
-            req.try_setting(directory_trial(config, config.bind_name, config.bindpass if "bindpass" in p.given else ""))
+            is_new = "bindpass" in p.given and (config.bind_name, config.bindpass) != (old.bind_name, old.bindpass)
+            req.try_setting(directory_trial(config, config.bind_name, config.bindpass if is_new else ""))
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")

@@ -1,25 +1,28 @@
-"""Tests whether an HTTP service can be reached, without credentials and without an effect."""
+"""Tests whether an HTTP service can be reached. It sends no request, because some receivers act on any method."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+from urllib.parse import urlsplit
 
 from ..errors import Unavailable
-from ..messages import NOTHING
-from .http_client import HttpClient, TransportError
+from ..tls.trust import client_context
+from .http_client import describe_error
 
 
-async def probe(url: str, hints: Mapping[str, str] = NOTHING, trusted: str = "") -> None:
-    """Send an OPTIONS request. Raises Unavailable if there is no response, or if its status is a key of ``hints``.
+async def probe(url: str, trusted: str = "") -> None:
+    """Connect to the host of ``url``, and verify its certificate if it uses TLS. Raises Unavailable.
 
-    Other errors mean nothing, because few services implement that method. ``trusted`` is as for ``HttpClient``.
+    A host that is reached through a proxy is not tested. ``trusted`` is as for ``HttpClient``.
     """
-    http = HttpClient(trusted)
+    from urllib.request import getproxies, proxy_bypass  # slow to import
+
+    parts = urlsplit(url)
+    if parts.scheme in getproxies() and not proxy_bypass(parts.hostname or ""):
+        return
     try:
-        status = (await http.request("OPTIONS", url, max_body_bytes=0, retries=None)).status
-    except TransportError as error:
-        raise Unavailable(str(error)) from None
-    finally:
-        await http.close()
-    if hint := hints.get(str(status)):
-        raise Unavailable(f"an OPTIONS request returned status {status}: {hint}")
+        tls = await asyncio.to_thread(client_context, trusted) if parts.scheme == "https" else None
+        _, writer = await asyncio.open_connection(parts.hostname, parts.port or (443 if tls else 80), ssl=tls)
+    except (OSError, ValueError) as error:
+        raise Unavailable(describe_error(error)) from None
+    writer.transport.abort()

@@ -40,9 +40,9 @@ _PAUSE_SECONDS = 1.0  # if a timer is this late, the process was paused
 class Connection(ClientPresence):
     """One HTTP/1.1 connection.
 
-    ``has_no_limit`` exempts the current request from ``max_request_duration``, because it streams data. ``forwarded``
-    counts the consecutive requests that another process has handled. ``closes_next`` makes the next response the last,
-    with ``Connection: close``. ``on_idle`` is called with the connection after each response.
+    ``has_no_limit`` exempts the current request from ``max_request_duration``, such as while it streams data.
+    ``forwarded`` counts the consecutive requests that another process has handled. ``closes_next`` makes the next
+    response the last, with ``Connection: close``. ``on_idle`` is called with the connection after each response.
     """
 
     __slots__ = (

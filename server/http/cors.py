@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
+from ...framework.trials import ADVICE_HEADER
 
 CORS_KEY = "core/cors"
 METHODS = ("DELETE", "GET", "OPTIONS", "POST", "PUT", "PATCH", "LIST", "SCAN")
@@ -39,6 +40,6 @@ class Cors(StoredRecord):
         """
         return {
             "Access-Control-Allow-Methods": ",".join(METHODS),
-            "Access-Control-Allow-Headers": ",".join((*HEADERS, *self.allowed_headers)),
+            "Access-Control-Allow-Headers": ",".join((*HEADERS, *self.allowed_headers, ADVICE_HEADER)),
             "Access-Control-Max-Age": _MAX_AGE,
         }

@@ -35,8 +35,10 @@ from ...framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from ...framework.messages import Advice
 from ...framework.metrics import Timing
 from ...framework.toolkit.limits import min_limit
+from ...framework.trials import wants_advice
 from ...storage.store import Transaction
 from ...storage.transaction import begin_revocation
 from ..access.policy import Decision
@@ -323,6 +325,8 @@ class Pipeline:
             await filter_keys(req, decision.filter_path, response)
         if warnings and (result is not None or req.op != "delete"):
             response.warnings = [*warnings, *response.warnings]
+        if response.warnings and not wants_advice(call.request.headers):
+            response.warnings = [warning for warning in response.warnings if not isinstance(warning, Advice)]
         if (call.request.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
             return await self._wrap(req, call, response)
         return response

@@ -65,6 +65,10 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
         for hook in hooks:
             await _call_hook(hook)
         for trial in request.outcome.trials:
+            # A trial has its own timeout, but on a busy server that can fire late. The listener must not cancel the
+            # request then: it is committed, and its response may hold a secret that is shown only once.
+            if client is not None:
+                client.has_no_limit = True
             if warnings := await run_trial(trial, inf if client is None else client.remaining_seconds):
                 result.warnings = [*result.warnings, *warnings]
         return result

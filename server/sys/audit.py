@@ -8,6 +8,7 @@ from typing import Annotated
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest
+from ...framework.messages import Advice
 from ...framework.wire import ANY_CASE, PAIRS, PATH_NAME, name_wire, strip_pasted
 from ...storage.store import Store
 from ..access.requests.privileged import root_view
@@ -80,9 +81,9 @@ class AuditRoutes(RouteGroup):
         broker = self.audit
         warnings = []
         if entry.file not in ("", "stdout") and not entry.file.startswith("/"):
-            warnings.append("file_path is relative to the server's working directory, and ~ is not expanded.")
+            warnings.append(Advice("file_path is relative to the server's working directory, and ~ is not expanded."))
         if options.get("socket_type") == "udp":
-            warnings.append("Delivery over UDP cannot be confirmed: check that the test entry has arrived.")
+            warnings.append(Advice("Delivery over UDP cannot be confirmed: check that the test entry has arrived."))
         if entry.file and any(other.entry.file == entry.file for other in broker.devices.values()):
             warnings.append(
                 "Another audit device writes to the same file, so the two provide no redundancy, and "

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.clock import optional_rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ...framework.messages import Trial
+from ...framework.messages import Advice, Trial
 from ...framework.wire import LINE, PASTED, SECONDS
 from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest
@@ -120,7 +120,7 @@ class SnapshotAutoRoutes(RouteGroup):
                 "other's snapshots: change the file_prefix of one of them."
             )
         if values["storage_type"] == "local" and p.aws_s3_bucket:
-            warnings.append("aws_s3_bucket is ignored, because storage_type is local.")
+            warnings.append(Advice("aws_s3_bucket is ignored, because storage_type is local."))
         req.try_setting(Trial("the first snapshot", partial(schedules.wait_for_snapshot, p.name, status), ()))
         return Response(warnings=warnings) if warnings else None
 

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 from ...framework import Field, Params, Response, delete, list_, read, update
 from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest, PermissionDenied, existing
-from ...framework.messages import Trial
+from ...framework.messages import Advice, Trial
 from ...framework.params import PageParams
 from ..access.requests.area import Area
 from ..access.requests.handler_checks import uses_sudo
@@ -30,12 +30,6 @@ _EVENT_PREFIXES: Final = (
     "kv-v1/", "kv-v2/", "database/", "ldap/", "aws/", "azure/", "gcp/", "kubernetes/", "rabbitmq/", "consul/", "nomad/",
     "lease/", "applied/", "storage/", "anomaly/",
 )  # fmt: skip
-_STATUS_HINTS: Final = {
-    **dict.fromkeys(("301", "302", "303", "307", "308"), "redirects are not followed, so use the final URL"),
-    **dict.fromkeys(("401", "403"), "check that the receiver accepts POST requests without a login"),
-    **dict.fromkeys(("404", "410"), "check the path, unless the receiver responds only to POST"),
-    **dict.fromkeys(("502", "503", "504"), "the receiver is unavailable"),
-}
 
 
 class WebhookName(Params):
@@ -124,9 +118,9 @@ class WebhookRoutes(RouteGroup):
         if problem := await self.owners.problem(req.namespace, webhook):
             warnings.append(problem)
         if webhook.enabled and "url" in p.given:
-            req.try_setting(Trial("the test of url", partial(probe, webhook.url, _STATUS_HINTS), (webhook.url,)))
+            req.try_setting(Trial("connecting to url", partial(probe, webhook.url), (webhook.url,)))
         warnings += [
-            f"event_types: {pattern[:64]!r} matches no built-in event type, such as kv-v2/data-write or lease/*"
+            Advice(f"event_types: {pattern[:64]!r} matches no built-in event type, such as kv-v2/data-write or lease/*")
             for pattern in webhook.event_types
             if "event_types" in p.given and not _has_builtin_prefix(pattern)
         ]

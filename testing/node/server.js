@@ -25,7 +25,7 @@ export class Server {
 
   async #start(file, flags) {
     const defaultFlags = ["-dev-control", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token", `-dev-cluster-json=${file}`];
-    const env = { CAVEAU_TRY_SETTINGS: "none", ...process.env }; // tests save made-up hosts, and expect 204
+    const env = { CAVEAU_TRY_SETTINGS: "none", ...process.env }; // tests save made-up hosts
     const child = (this.#process = spawn("caveau", ["server", "-dev", ...defaultFlags, ...flags], { env }));
     let startError = "";
     child.on("error", (error) => {

@@ -143,8 +143,6 @@ class Client:
         """Return the URL for the webhook ``name``, on an HTTP server that this client runs."""
 
         async def receive(request):
-            if request.method != "POST":  # the test of a saved URL
-                return web.Response(status=405)
             event = orjson.loads(await request.read())["data"]["event"]
             self._posted.append((request.path[1:], event["metadata"]["data_path"]))
             return web.Response(status=204)

@@ -52,11 +52,20 @@ async def assert_rejected(server, username, password, problem=BIND_FAILED):
         await login(server, username, password)
 
 
-async def test_a_wrong_bind_password_is_named_when_it_is_saved(server, monkeypatch):
+@pytest.mark.parametrize("path", [MOUNT + "config", "ldap/config"])
+async def test_a_wrong_bind_password_is_tried_only_once(server, ldap, monkeypatch, path):
+    """Each failed bind counts towards the directory's lockout, and a script saves the same password in every run."""
+
+    async def save(password):
+        fields = {"url": ldap.url, "binddn": READER, "bindpass": password}
+        return (await server.call("update", path, fields, headers={"X-Caveau-Advice": "true"})).warnings
+
     monkeypatch.setattr("caveau.framework.trials._TIMEOUT_SECONDS", 60)  # The machine may be busy.
-    (warning,) = (await configure(server, bindpass="wrong")).warnings
+    await server.call("update", "sys/mounts/ldap", {"type": "ldap"})
+    (warning,) = await save("wrong")
     assert "does not accept binddn and bindpass" in warning
-    assert not (await configure(server, bindpass=f"{READER_PASSWORD}\n")).warnings
+    assert not await save("wrong")
+    assert not await save(f"{READER_PASSWORD}\n" if path.startswith(MOUNT) else READER_PASSWORD)
 
 
 async def test_a_user_logs_in_with_the_policies_of_groups(server):

@@ -163,13 +163,6 @@ INTENDED = (
         ours="404",
     ),
     Intended(
-        "Caveau tries a connection when it is configured, and returns a warning if that fails.",
-        request=r"POST auth/k8s-\$n/config.*",
-        aspect="status|body",
-        ours=r"200|.*The settings were saved, but .*",
-        theirs="204|",
-    ),
-    Intended(
         "Caveau stores an invalid `kubernetes_ca_cert` and returns a warning. OpenBao stores the value without a "
         "warning, and Vault rejects it.",
         request=r"(POST|GET) auth/k8s-\$n/config.*",

@@ -30,13 +30,6 @@ TEXT_BODY_KEY = "as text"
 
 RECORDED_INTENDED = (
     Intended(
-        "Caveau tries to reach the directory when it is configured, and returns a warning if that fails.",
-        request=r'POST ldap-\$n/config .*"racf".*',
-        aspect="status|body",
-        ours=r"200|.*The settings were saved, but .*",
-        theirs="204|",
-    ),
-    Intended(
         "Vault has these settings; OpenBao 2.6.2 does not",
         request="GET (auth/)?ldap-.*/config",
         aspect=r"keys data\.(rotation_\w+|disable_automated_rotation|password_policy|schema"

@@ -1,21 +1,27 @@
-"""A setting works when it is saved, or the response says why not."""
+"""A client that asks for advice learns why a setting is unlikely to work. Other clients get Vault's response."""
 
 import asyncio
 import re
-import socket
+import ssl
 from pathlib import Path
 
 import pytest
+import requests
 from aiohttp import test_utils, web
 from caveau import testing
 from caveau.framework import trials
 from caveau.framework.errors import PermissionDenied
 from caveau.framework.messages import Trial
+from caveau.tests.server.cluster.fake import cluster
+from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
+from caveau.tests.server.overhttp import serving
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
 HOOK, CLIENT = "sys/events/webhooks/chat", "identity/oidc/client/app"
 NOWHERE = f"http://{REFUSING_ADDRESS}"
+ADVICE = {"X-Caveau-Advice": "true"}
+UNREACHABLE_DIRECTORY = {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "b"}
 EVENTS_PAGE = (Path(__file__).parents[2] / "docs" / "events.md").read_text()
 
 
@@ -28,11 +34,11 @@ async def server(monkeypatch):
 
 
 async def save(server, path_, **fields) -> str:
-    return "\n".join((await server.call("update", path_, fields)).warnings)
+    return "\n".join((await server.call("update", path_, fields, headers=ADVICE)).warnings)
 
 
 @pytest.mark.parametrize(("path", "fields", "warning"), [
-    (HOOK, {"url": NOWHERE, "event_types": "*"}, "the test of url failed"),
+    (HOOK, {"url": NOWHERE, "event_types": "*"}, "connecting to url failed"),
     (HOOK, {"url": NOWHERE, "event_types": "secret/*"}, "matches no built-in event"),
     (CLIENT, {"redirect_uris": "app.example/cb"}, "has no scheme"),
     (CLIENT, {"redirect_uris": "nas:3000/cb"}, "has no scheme"),
@@ -42,14 +48,43 @@ async def save(server, path_, **fields) -> str:
     (CLIENT, {"post_logout_redirect_uris": "https://a.example/*"}, "compared exactly"),
     (CLIENT, {"redirect_uris": "https://a.example"}, "assignments is empty"),
     (CLIENT, {"assignments": "allow_all"}, "redirect_uris is empty"),
-    ("ldap/config", {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "b"}, "cannot be reached"),
+    ("ldap/config", UNREACHABLE_DIRECTORY, "cannot be reached"),
     ("aws/config/root", {"iam_endpoint": NOWHERE, "rotation_schedule": "TZ=UTC * 3 * * SUN"}, "every minute"),
     ("aws/config/root", {"iam_endpoint": NOWHERE, "access_key": "a", "secret_key": "b", "rotation_period": "1h",
                          "max_retries": 0}, "the test of the scheduled rotation"),
 ])  # fmt: skip
-async def test_a_mistake_is_saved_with_a_warning(server, path, fields, warning):
-    assert warning in await save(server, path, **fields)
+@pytest.mark.parametrize("headers", [ADVICE, {}], ids=["asked", "not asked"])
+async def test_a_mistake_is_saved_with_a_warning_only_on_request(server, path, fields, warning, headers):
+    async with serving(server) as http:
+        response = await http.request("POST", f"/v1/{path}", fields, **headers)
+    assert (warning in response.body.decode()) is bool(headers)
+    assert response.status == (200 if headers or path == HOOK else 204)
     assert (await server.call("read", path)).data
+
+
+@pytest.mark.parametrize(("scope", "headers", "status"), [
+    ("", {}, 204), ("", {"X-Caveau-Advice": "false"}, 204), ("", {"x-caveau-advice": "true"}, 200), ("all", {}, 200),
+    ("loopback", {}, 204), ("none", ADVICE, 204),
+])  # fmt: skip
+async def test_the_header_or_the_environment_turns_trials_on(server, monkeypatch, scope, headers, status):
+    monkeypatch.setenv("CAVEAU_TRY_SETTINGS", scope)
+    async with serving(server) as http:
+        assert (await http.request("POST", "/v1/ldap/config", UNREACHABLE_DIRECTORY, **headers)).status == status
+
+
+async def test_a_standby_forwards_the_request_for_advice():
+    async with cluster() as two:
+        standby, fields = two.nodes[1], {"assignments": "allow_all"}
+        assert (await standby.ask("POST", CLIENT, fields)).status == 204
+        assert "redirect_uris is empty" in (await standby.ask("POST", CLIENT, fields, **ADVICE)).json["warnings"][0]
+
+
+async def test_a_relative_audit_file_returns_204(server, tmp_path, monkeypatch):
+    await asyncio.to_thread(monkeypatch.chdir, tmp_path)
+    async with serving(server) as http:
+        response = await http.request("POST", "/v1/sys/audit/a", {"type": "file", "options": {"file_path": "a.log"}})
+    assert response.status == 204
+    assert "is relative" in await save(server, "sys/audit/b", type="file", options={"file_path": "b.log"})
 
 
 async def test_a_client_is_warned_about_only_if_logins_would_fail(server):
@@ -59,18 +94,45 @@ async def test_a_client_is_warned_about_only_if_logins_would_fail(server):
     assert "allowed_client_ids" in await save(server, f"{CLIENT}2", key="closed", **fields)
 
 
-@pytest.mark.parametrize(("status", "is_suspect"), [(200, False), (405, False), (501, False), (301, True), (404, True)])
-async def test_a_pasted_webhook_url_is_tried_without_an_event(server, status, is_suspect):
-    requests = []
+async def test_a_pasted_webhook_url_is_tried_without_a_request(server):
+    """Some receivers run their command for a request with any method."""
+    received = asyncio.Queue()
 
-    async def respond(request):
-        requests.append((request.method, request.path))
-        return web.Response(status=status)
+    async def accept(reader, writer):
+        received.put_nowait(await reader.read(1))
+        writer.close()
 
-    async with test_utils.RawTestServer(respond) as receiver:
-        warnings = await save(server, HOOK, url=f"\ufeff {receiver.make_url('/hook')} \r\n", event_types="kv*")
-    assert ("were saved, but" in warnings) is is_suspect
-    assert requests == [("OPTIONS", "/hook")]
+    async with await asyncio.start_server(accept, "127.0.0.1", 0) as receiver:
+        url = f"\ufeff http://127.0.0.1:{receiver.sockets[0].getsockname()[1]}/hook \r\n"
+        assert "were saved, but" not in await save(server, HOOK, url=url, event_types="kv*")
+        assert await received.get() == b""
+
+
+@pytest.fixture
+def tls(tmp_path, tmp_path_factory):
+    """A server's TLS context, the certificate of its CA, and that of another CA."""
+    authority, other = CertificateAuthority(tmp_path), CertificateAuthority(tmp_path_factory.mktemp("other"))
+    files, context = authority.issue("server"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(files.cert, files.key)
+    return context, authority.pem.read_text(), other.pem.read_text()
+
+
+@pytest.mark.parametrize("is_trusted", [True, False])
+async def test_the_certificate_of_a_kubernetes_host_is_verified(server, tls, is_trusted):
+    context, own_ca, other_ca = tls
+    await save(server, "sys/auth/kubernetes", type="kubernetes")
+    async with await asyncio.start_server(lambda _, writer: writer.close(), "127.0.0.1", 0, ssl=context) as api:
+        host = f"https://127.0.0.1:{api.sockets[0].getsockname()[1]}"
+        ca = own_ca if is_trusted else other_ca
+        warnings = await save(server, "auth/kubernetes/config", kubernetes_host=host, kubernetes_ca_cert=ca)
+    assert ("connecting to kubernetes_host failed" not in warnings) is is_trusted
+
+
+@pytest.mark.parametrize(("no_proxy", "is_tried"), [("", False), ("127.0.0.1", True)])
+async def test_a_trial_does_not_bypass_a_proxy(server, monkeypatch, no_proxy, is_tried):
+    monkeypatch.setenv("http_proxy", NOWHERE)
+    monkeypatch.setenv("no_proxy", no_proxy)
+    assert ("were saved, but" in await save(server, HOOK, url=NOWHERE, event_types="kv*")) is is_tried
 
 
 async def test_documented_event_types_cause_no_warning(server):
@@ -84,6 +146,7 @@ async def test_acme_without_an_issuer_or_tls(server):
     warnings = await save(server, "pki/config/acme", enabled=True)
     assert "no default issuer" in warnings
     assert "https://" in warnings
+    assert not (await server.call("update", "pki/config/acme", {"enabled": True})).warnings
 
 
 async def test_a_line_ending_is_not_part_of_an_audit_file_name(server, tmp_path):
@@ -91,10 +154,11 @@ async def test_a_line_ending_is_not_part_of_an_audit_file_name(server, tmp_path)
     assert await asyncio.to_thread((tmp_path / "audit.log").exists)
 
 
-async def test_a_trial_that_hangs_is_a_warning(monkeypatch):
-    monkeypatch.setattr(trials, "_TIMEOUT_SECONDS", 0)
-    (warning,) = await trials.run_trial(Trial("the test", asyncio.Event().wait, ()))
-    assert "has not finished" in warning
+@pytest.mark.parametrize(("timeout", "remaining_seconds"), [(0, 60), (60, 0)])
+async def test_a_trial_that_hangs_is_a_warning(monkeypatch, timeout, remaining_seconds):
+    monkeypatch.setattr(trials, "_TIMEOUT_SECONDS", timeout)
+    (warning,) = await trials.run_trial(Trial("the test", asyncio.Event().wait, ()), remaining_seconds)
+    assert "has not finished within 0 seconds" in warning
 
 
 @pytest.mark.parametrize(("scope", "address", "is_tried"), [
@@ -128,6 +192,7 @@ async def test_a_stored_secret_is_not_tried_at_a_new_address(server):
 
     async with test_utils.RawTestServer(respond) as iam:
         await save(server, "aws/config/root", iam_endpoint=str(iam.make_url("/iam")), access_key="a", secret_key="b")
+        await server.call("update", "aws/config/root", {"rotation_period": "3h"})  # without asking for advice
         await save(server, "aws/config/root", rotation_period="1h")
         await save(server, "aws/config/root", iam_endpoint=str(iam.make_url("/typo")), rotation_period="2h")
     assert paths == ["iam"]
@@ -141,15 +206,28 @@ async def test_acme_with_a_role_that_rejects_most_clients(server, key_type):
     assert ("EC keys" in warnings) is (key_type == "rsa")
 
 
-def test_a_trial_finishes_before_the_request_times_out(tmp_path):
-    (tmp_path / "server.hcl").write_text('default_max_request_duration = "4s"')
-    with testing.Server(f"-config={tmp_path}/server.hcl") as server, socket.create_server(("127.0.0.1", 0)) as silent:
-        response = server.write(HOOK, {"url": f"http://127.0.0.1:{silent.getsockname()[1]}", "event_types": "kv*"})
-    assert response["data"]["secret"]
-    assert re.search("has not finished within [012]", response["warnings"][-1])
+async def test_a_request_does_not_time_out_during_a_trial(server):
+    """The webhook is committed by then, and its secret is shown only once."""
+    connections = asyncio.Queue()
+    receiver = await asyncio.start_server(lambda _, writer: connections.put_nowait(writer), "127.0.0.1", 0)
+    async with receiver, serving(server, max_request_duration=600) as http:
+        fields = {"url": f"https://127.0.0.1:{receiver.sockets[0].getsockname()[1]}", "event_types": "kv*"}
+        saving = asyncio.create_task(http.request("POST", f"/v1/{HOOK}", fields, **ADVICE))
+        trial = await connections.get()  # it waits for the TLS handshake
+        (connection,) = http.listener._server.connections
+        connection.check_timeouts(connection.loop.time() + 3600, http.listener.config)  # as after a long stall
+        trial.close()
+        response = await saving
+    assert response.status == 200
+    assert response.json["data"]["secret"]
+    assert "connecting to url" in response.json["warnings"][-1]
 
 
 def test_the_test_fixtures_try_no_settings(monkeypatch):
     monkeypatch.delenv("CAVEAU_TRY_SETTINGS")
     with testing.Server() as server:
-        assert "were saved" not in str(server.write(HOOK, {"url": NOWHERE, "event_types": "kv*"}))
+        url = f"{server.address}/v1/{HOOK}"
+        headers = {"X-Vault-Token": server.token, **ADVICE}
+        response = requests.post(url, json={"url": NOWHERE, "event_types": "kv*"}, headers=headers, timeout=60)
+    assert response.json()["data"]["secret"]
+    assert "were saved" not in response.text

@@ -74,11 +74,6 @@ class Change:
 # The changes that docs/upgrading.md lists for the releases after 0.2.0, by their bold titles.
 LISTED = {
     # 0.4.0: settings
-    "A setting that is unlikely to work returns 200 with a warning": Change(
-        "test_settings",
-        "test_an_unreachable_directory_is_reported",
-        "test_a_correct_setting_returns_204",
-    ),
     "`tls_auto_reload = false` takes effect": Change(
         "test_settings",
         "test_a_listener_without_auto_reload_keeps_its_certificate",

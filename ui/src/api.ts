@@ -134,6 +134,7 @@ async function send(method: string, path: string, body?: Data | Blob, options: R
   const namespace = options.namespace ?? session.namespace;
   if (token) headers["X-Vault-Token"] = token;
   if (namespace) headers["X-Vault-Namespace"] = namespace;
+  if (method !== "GET") headers["X-Caveau-Advice"] = "true";
   if (options.wrapTtl) headers["X-Vault-Wrap-TTL"] = options.wrapTtl;
   const isFile = body instanceof Blob;
   const jsonContentType = method === "PATCH" ? "application/merge-patch+json" : "application/json";

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from ....framework.errors import InvalidRequest
 from ....framework.formats.cidr import check_cidrs
-from ....framework.messages import Request, Response, Trial
+from ....framework.messages import Advice, Request, Response, Trial
 from ....framework.params import Field, NoParams, Params
 from ....framework.records import dataclass
 from ....framework.routes import read, update
@@ -119,7 +119,7 @@ class ConfigRoutes(IssuanceBase):
                 warnings.append("path in config/cluster does not start with https://, which most ACME clients require.")
             if (resolver := settings.dns_resolver) and p.given & {"enabled", "dns_resolver"}:
                 req.try_setting(Trial("the test of dns_resolver", partial(probe_resolver, resolver), (resolver,)))
-        return Response(settings.wire(), warnings=warnings)
+        return Response(settings.wire(), warnings=[*map(Advice, warnings)])
 
     async def _validate_settings(self, storage: ReadView, settings: AcmeSettings) -> None:
         """Raise InvalidRequest for settings that cannot work."""

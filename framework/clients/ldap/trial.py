@@ -16,7 +16,8 @@ CONNECTION_FIELDS = frozenset({"url", "bindpass", "starttls", "insecure_tls", "c
 def directory_trial(settings: DirectorySettings, bind_name: str, password: str) -> Trial:
     """Return a trial that connects, and binds once if there is a name and a ``password``.
 
-    Pass only a password from the request. A stored one may be in the middle of a rotation.
+    Pass only a password from the request, and only if the account or its password has changed. A stored one may be in
+    the middle of a rotation, and a script that saves the same wrong password repeatedly must not lock the account.
     """
 
     async def attempt() -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from ....framework import Request, Response, View
 from ....framework.messages import Handler, Trial
+from ....framework.trials import wants_advice
 from ....storage.transaction import on_commit
 from ...mounts.mounts import Mount
 from ...mounts.path_names import PathName
@@ -28,6 +29,7 @@ class ClientConnection(Protocol):
     """The connection on which a request arrived. See ``http/client_presence.py``."""
 
     on_abandoned: Callable[[], object] | None
+    has_no_limit: bool
 
     @property
     def disconnected(self) -> bool: ...
@@ -184,7 +186,8 @@ class CoreRequest(Request):
         on_commit(self._root, callback)
 
     def try_setting(self, trial: Trial) -> None:
-        self.logical_request.outcome.trials += (trial,)
+        if wants_advice(self.logical_request.headers):
+            self.logical_request.outcome.trials += (trial,)
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run ``work`` only once for this request, and reuse its result if the transaction is retried."""

@@ -13,6 +13,7 @@ from typing import Any
 from ....framework import NoParams, Response, View, delete, list_, read, update
 from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.formats.redirect_uris import redirect_mistake
+from ....framework.messages import Advice
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
@@ -83,7 +84,7 @@ class ClientRoutes(KeyRoutes):
         warnings = list(_client_warnings(client))
         if client.redirect_uris and not {ANY, client.client_id} & set(key.allowed_client_ids):
             warnings.append(f'Logins will fail until the client ID is in allowed_client_ids of the key "{client.key}".')
-        return Response(warnings=warnings[:_MAX_WARNINGS]) if warnings else None
+        return Response(warnings=[*map(Advice, warnings[:_MAX_WARNINGS])]) if warnings else None
 
     async def _check_chosen_id(self, req: CoreRequest, client_id: str) -> None:
         """Raise InvalidRequest or PermissionDenied unless the caller may give a new client this ID."""

@@ -23,6 +23,7 @@ from .bucket import KEY_ID, REGION, SECRET, Bucket, serving_bucket
 from .snapshotting import KINDS, leftover_files, on_disk, put, restore, value
 
 PATH = "sys/storage/raft/snapshot-auto"
+ADVICE = {"X-Caveau-Advice": "true"}  # the response then waits for the first snapshot
 
 
 @pytest.fixture
@@ -33,10 +34,7 @@ async def server(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
 
 
 async def configure(server: Server, name: str = "daily", **fields: Any) -> None:
-    """Save a schedule without waiting for its first snapshot."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setenv("CAVEAU_TRY_SETTINGS", "none")
-        await server.call("update", f"{PATH}/config/{name}", fields)
+    await server.call("update", f"{PATH}/config/{name}", fields)
 
 
 def local(directory: Path, **fields: Any) -> dict[str, Any]:
@@ -120,7 +118,7 @@ async def test_schedules_that_would_delete_each_others_snapshots_cause_a_warning
 async def test_an_unwritable_directory_causes_a_warning(server: Server, tmp_path: Path) -> None:
     """Otherwise, operators would find out that they have no backups only when they need one."""
     await asyncio.to_thread((tmp_path / "file").write_text, "")
-    response = await server.call("update", f"{PATH}/config/usb", local(tmp_path / "file" / "out"))
+    response = await server.call("update", f"{PATH}/config/usb", local(tmp_path / "file" / "out"), headers=ADVICE)
     assert response is not None
     (warning,) = response.warnings
     assert warning.startswith(f"The settings were saved, but the first snapshot failed: {tmp_path}/file/out/")
@@ -499,7 +497,7 @@ async def test_a_bucket_works_when_it_is_saved_or_the_response_says_why(
     server: Server, fields: dict[str, Any], warning: str
 ) -> None:
     async with serving_bucket() as bucket:
-        response = await server.call("update", f"{PATH}/config/daily", in_bucket(bucket, **fields))
+        response = await server.call("update", f"{PATH}/config/daily", in_bucket(bucket, **fields), headers=ADVICE)
     assert warning in "".join(response.warnings)
     assert (len(bucket.objects), len(response.warnings)) == ((0, 1) if warning else (1, 0))
 
@@ -507,5 +505,6 @@ async def test_a_bucket_works_when_it_is_saved_or_the_response_says_why(
 async def test_a_secret_key_can_end_with_a_space(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(f"{serving_bucket.__module__}.SECRET", "pass phrase ")
     async with serving_bucket() as bucket:
-        await server.call("update", f"{PATH}/config/daily", in_bucket(bucket, aws_secret_access_key="pass phrase \n"))
+        fields = in_bucket(bucket, aws_secret_access_key="pass phrase \n")
+        await server.call("update", f"{PATH}/config/daily", fields, headers=ADVICE)
     assert bucket.objects

@@ -424,7 +424,7 @@ async def test_cross_origin_requests(http):
         )
         assert preflight.status == 200
         assert method in preflight.headers["access-control-allow-methods"]
-    assert "X-Own" in preflight.headers["access-control-allow-headers"]
+    assert {"X-Own", "X-Caveau-Advice"} <= set(preflight.headers["access-control-allow-headers"].split(","))
     wrong = await http.request("OPTIONS", "/v1/kv-v1/a", token="", access_control_request_method="FOO", **origin)
     assert wrong.status == 405
     assert (await http.request("DELETE", "/v1/sys/config/cors")).status == 204

@@ -54,9 +54,12 @@ class WorkerServer:
         while self.clients:
             self.clients.pop().close()
 
-    def ask(self, client: int, method: str, path: str, body: object = None, token: str = "root") -> tuple[int, dict]:
+    def ask(
+        self, client: int, method: str, path: str, body: object = None, token: str = "root", **headers: str
+    ) -> tuple[int, dict]:
         connection = self.clients[client % CLIENTS]
-        connection.request(method, f"/v1/{path}", None if body is None else json.dumps(body), {"X-Vault-Token": token})
+        content = None if body is None else json.dumps(body)
+        connection.request(method, f"/v1/{path}", content, {"X-Vault-Token": token, **headers})
         response = connection.getresponse()
         return response.status, json.loads(response.read() or b"{}")
 
@@ -106,6 +109,12 @@ def has_exited(pid: int) -> bool:
 @pytest.fixture
 def team(start) -> Iterator[WorkerServer]:
     return start()
+
+
+def test_every_process_passes_on_a_request_for_advice(team):
+    request = "POST", "identity/oidc/client/app", {"assignments": "allow_all"}
+    assert {team.ask(client, *request, **{"X-Caveau-Advice": "true"})[0] for client in range(CLIENTS)} == {200}
+    assert team.statuses(*request) == {204}
 
 
 def test_a_write_is_visible_to_all_clients(team):
