@@ -79,7 +79,7 @@ class AuditRoutes(RouteGroup):
         }
         entry = Entry(clean_path(p.path), p.type, p.description, p.local, options)
         broker = self.audit
-        warnings = []
+        warnings: list[str] = []
         if entry.file not in ("", "stdout") and not entry.file.startswith("/"):
             warnings.append(Advice("file_path is relative to the server's working directory, and ~ is not expanded."))
         if options.get("socket_type") == "udp":

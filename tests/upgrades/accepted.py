@@ -51,6 +51,11 @@ RESPONSES = (
 CONFIGURATIONS: tuple[Accepted, ...] = ()
 PYTHON_API = (
     CorrectedResult("a route without a template silently declared nothing", r" now requires template$", ("c20ecf6a",)),
+    CorrectedResult(
+        "the fixture's isolation depended on the selected tests; only pytest passes its arguments",
+        r"testing\.plugin\.caveau no longer takes request$",
+        ("a2eddce7",),
+    ),
     ReleasesDiffer(
         "c20ecf6a inserted a field before the last ones, which are passed as keywords",
         r"\.(Auth no longer takes (group_aliases|internal)|Response no longer takes stream) at position",
