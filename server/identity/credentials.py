@@ -34,8 +34,8 @@ from .store import IdentityStore
 
 _BATCH_SIZE: Final = 200  # tokens that one transaction revokes after a repair
 _UNCOUNTED_WARNING: Final = (
-    f"The user has more than {MAX_EXAMINED_TOKENS} tokens, so not all sessions were counted. All of them are rejected "
-    "from now on, and are deleted in the background."
+    f"The user has more than {MAX_EXAMINED_TOKENS:,} tokens, so not all sessions were counted. All of them are "
+    "rejected from now on, and are deleted in the background."
 )
 
 

@@ -8,6 +8,7 @@ or revoked individually.
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import zip_longest
@@ -15,10 +16,10 @@ from typing import Final
 
 from ...framework.clock import Clock
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest
+from ...framework.errors import InvalidRequest, PermissionDenied
 from ...storage.store import Store
 from ..access.leases.leases import Leases
-from ..access.requests.privileged import root_view
+from ..access.requests.privileged import root_view, with_root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..access.tokens.anchors import is_anchor, needs_anchor, own_anchor
@@ -30,7 +31,7 @@ from ..mounts.mounts import Router
 from .records import Entity
 from .session_revocations import SessionRevocations
 
-MAX_EXAMINED_TOKENS: Final = 500
+MAX_EXAMINED_TOKENS: Final = 10_000
 """How many tokens a revocation reads to count them, so that its duration does not depend on their number."""
 _MAX_LEASE_OWNERS: Final = 1000  # tokens whose leases are listed
 _REVOKE_PATH: Final = "auth/token/revoke-accessor"
@@ -54,19 +55,19 @@ class Sessions:
         keys = await self._tokens.by_entity.keys(self._store, self._namespace.prefix, _ids(entity))
         return [token async for token in self._read_tokens(keys) if not is_anchor(token.key)]
 
-    async def _first_tokens_of(self, entity: Entity) -> tuple[list[TokenEntry], bool]:
-        """Return up to ``MAX_EXAMINED_TOKENS`` stored tokens of an entity, with its anchors, and whether that is all.
+    async def _first_tokens_of(self, entity: Entity, limit: int) -> tuple[list[TokenEntry], bool]:
+        """Return up to ``limit`` stored tokens of an entity, with its anchors, and whether that is all.
 
         This is for what a revocation reports. It reads outside the transaction, so it conflicts with nothing.
         """
         keys = list[str]()
         for entity_id in _ids(entity):
             async for key in self._tokens.by_entity.walk(self._store, self._namespace.prefix, entity_id):
-                if len(keys) > MAX_EXAMINED_TOKENS:
+                if len(keys) > limit:
                     break
                 keys.append(key)
-        tokens = [token async for token in self._read_tokens(keys[:MAX_EXAMINED_TOKENS])]
-        return tokens, len(keys) <= MAX_EXAMINED_TOKENS
+        tokens = [token async for token in self._read_tokens(keys[:limit])]
+        return tokens, len(keys) <= limit
 
     async def leases_of(self, entity: Entity, limit: int) -> tuple[list[tuple[str, str]], bool]:
         """Return the (namespace ID, lease ID) pairs of the leases of the entity's tokens and their descendants, and
@@ -76,7 +77,7 @@ class Sessions:
         is read outside the transaction.
         """
         yielder = CooperativeYield()
-        tokens, is_complete = await self._first_tokens_of(entity)
+        tokens, is_complete = await self._first_tokens_of(entity, _MAX_LEASE_OWNERS // 2)  # half are descendants
         keys = [token.key for token in tokens]
         seen, leases = set(keys), list[tuple[str, str]]()
         while keys and len(leases) <= limit and len(seen) <= _MAX_LEASE_OWNERS:
@@ -129,7 +130,7 @@ class Sessions:
         if not sessions:
             raise InvalidRequest("the entity has no session with this accessor")
         if not is_own:
-            await _authorize(req, [accessor])
+            await self._authorize(req, [accessor])
         await trees.revoke(root_view(req), sessions[0].key)
         req.after_commit.append(partial(trees.wait_until_revoked, sessions[0].key))
 
@@ -142,11 +143,11 @@ class Sessions:
         accessors.
         """
         revocations, points = self._session_revocations, self._mount_points(mounts)
-        tokens, is_complete = await self._first_tokens_of(entity)
+        tokens, is_complete = await self._first_tokens_of(entity, MAX_EXAMINED_TOKENS)
         sessions = [token for token in await self._sessions_among(entity, tokens, points) if token.key not in spared]
         if not is_own:
             # The sessions that were not examined need a rule that allows any accessor.
-            await _authorize(req, [session.accessor for session in sessions] + ([] if is_complete else ["*"]))
+            await self._authorize(req, [session.accessor for session in sessions] + ([] if is_complete else ["*"]))
         await revocations.revoke(root_view(req), entity, points, spared)
         if is_complete:  # then the response can wait until they no longer appear in listings
             req.after_commit.append(partial(revocations.delete_tokens_now, entity))
@@ -155,12 +156,12 @@ class Sessions:
     async def authorize_batch_revocation(self, req: CoreRequest, entity: Entity) -> None:
         """Raise PermissionDenied if an entity has batch tokens from logins, unless the caller may revoke any
         accessor."""
-        tokens, _ = await self._first_tokens_of(entity)
+        tokens, _ = await self._first_tokens_of(entity, MAX_EXAMINED_TOKENS)
         keys = [token.key for token in tokens]
         for entity_id in _ids(entity):  # A revocation that spared a batch token has deleted its shared anchor.
             generation = await self._tokens.generations.get(root_view(req), self._namespace.token_id, entity_id)
             keys += [key for cutoff in generation.cutoffs for key in cutoff.spared]
-        await _authorize(req, ["*"] if any(map(is_anchor, keys)) else [])
+        await self._authorize(req, ["*"] if any(map(is_anchor, keys)) else [])
 
     async def _caller_lineage(self, req: CoreRequest) -> list[TokenEntry]:
         """Return the caller's token and its ancestors. Revoking any of them would revoke the caller."""
@@ -181,6 +182,26 @@ class Sessions:
         }
         return sessions | {own_anchor(req.caller).key} if sessions and needs_anchor(req.caller) else sessions
 
+    async def _authorize(self, req: CoreRequest, accessors: Sequence[str]) -> None:
+        """Raise PermissionDenied unless the caller may revoke each accessor. Subrequests name them in the audit log.
+
+        All but the first follow the commit, so that a user with many sessions cannot delay their revocation.
+        """
+        subrequests, yielder = Subrequests(req), CooperativeYield()
+        for number, accessor in enumerate(accessors):
+            if number == 0 or not subrequests.may("update", _REVOKE_PATH, {"accessor": accessor}):
+                await _send_revocation(req, accessor)
+            await yielder.maybe_yield()
+
+        async def audit_others() -> None:
+            committed = with_root_view(req, self._store, after_commit=[])
+            for accessor in accessors[1:]:
+                with suppress(PermissionDenied):  # The caller has lost access meanwhile, which is logged too.
+                    await _send_revocation(committed, accessor)
+                await yielder.maybe_yield()
+
+        req.after_commit.append(audit_others)
+
     def _mount_points(self, mounts: Collection[str] | None) -> Mapping[str, str]:
         """Return the points of the auth mounts with these accessors, by accessor. None stands for all mounts."""
         if mounts is None:
@@ -188,12 +209,9 @@ class Sessions:
         return {mount.entry.accessor: mount.point for mount in self._router if mount.entry.accessor in mounts}
 
 
-async def _authorize(req: CoreRequest, accessors: Sequence[str]) -> None:
-    """Raise PermissionDenied unless the caller may revoke each accessor. One subrequest records this for the audit."""
-    subrequests = Subrequests(req)
-    denied = [accessor for accessor in accessors if not subrequests.may("update", _REVOKE_PATH, {"accessor": accessor})]
-    for accessor in (denied or accessors)[:1]:
-        await subrequests.send("update", _REVOKE_PATH, {"accessor": accessor}, constant_handler({}))
+async def _send_revocation(req: CoreRequest, accessor: str) -> None:
+    """Make a subrequest that is authorized and audited like the revocation of one accessor, but has no effect."""
+    await Subrequests(req).send("update", _REVOKE_PATH, {"accessor": accessor}, constant_handler({}))
 
 
 def _ids(entity: Entity) -> tuple[str, ...]:

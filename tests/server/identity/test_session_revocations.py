@@ -208,6 +208,7 @@ async def test_a_token_with_a_counted_use_is_revoked_too(server, monkeypatch):
 
 async def test_many_tokens_are_not_all_counted_and_need_the_permission_for_any_accessor(server, monkeypatch):
     monkeypatch.setattr(sessions, "MAX_EXAMINED_TOKENS", 2)
+    monkeypatch.setattr(sessions, "_MAX_LEASE_OWNERS", 4)
     tokens = [await log_in(server, "ann") for _ in range(4)]
     accessors = ", ".join([f'"{(await server.lookup(token))["accessor"]}"' for token in tokens])
     rule = f'capabilities = ["update"]\nallowed_parameters = {{ accessor = [{accessors}] }}'

@@ -260,7 +260,7 @@ async def test_a_warning_says_that_not_all_sessions_were_counted(server, monkeyp
 
 
 @pytest.mark.parametrize("kind", ["counted", "uncounted", "batch"])
-async def test_the_audit_log_has_one_subrequest_for_all_sessions(server, monkeypatch, tmp_path, kind):
+async def test_the_audit_log_has_a_subrequest_for_each_session(server, monkeypatch, tmp_path, kind):
     monkeypatch.setattr(sessions, "MAX_EXAMINED_TOKENS", 0 if kind == "uncounted" else 2)
     ann = await add_user(server, "ann", token_type="batch" if kind == "batch" else "service")
     accessors = [(await server.lookup(await log_in(server, "ann")))["accessor"] for _ in range(2)]
@@ -269,8 +269,10 @@ async def test_the_audit_log_has_one_subrequest_for_all_sessions(server, monkeyp
     await server.call("update", "sys/audit/file", {"type": "file", "options": options})
     await server.call("update", f"identity/entity/id/{ann}/sessions/revoke", {"all": True})
     entries = map(json.loads, (await asyncio.to_thread(log.read_text)).splitlines())
-    request, response = (entry for entry in entries if entry["request"]["path"] == "auth/token/revoke-accessor")
-    assert request["request"]["data"]["accessor"] in (accessors if kind == "counted" else ["*"])
+    subrequests = [entry for entry in entries if entry["request"]["path"] == "auth/token/revoke-accessor"]
+    logged = {entry["request"]["data"]["accessor"] for entry in subrequests}
+    assert logged == ({*accessors} if kind == "counted" else {"*"})
+    response = subrequests[-1]
     assert (response["response"]["data"], response["response"].get("warnings")) == ({}, None)
 
 
