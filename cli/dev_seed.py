@@ -10,7 +10,7 @@ import yaml
 
 from ..framework.formats import yamltext
 from ..server.maintenance.apply.documents import Loader
-from . import files
+from . import files, terminal
 from .errors import CommandError
 
 
@@ -22,7 +22,7 @@ def load_seed(path: str) -> Mapping[str, Mapping[str, Any]]:
             secrets: Any = json.loads(text)
         else:
             yamltext.check(text)
-            secrets = Loader(text).get_single_data()
+            secrets = Loader(text, path, terminal.warn).get_single_data()
         json.dumps(secrets)
     except (ValueError, yaml.YAMLError, RecursionError) as error:
         raise CommandError(f"{path} is neither JSON nor YAML: {error}", 1) from None

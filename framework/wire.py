@@ -43,10 +43,16 @@ def parse_duration(raw: Any) -> float:
     """
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise ValueError(f'expected a duration such as 30 or "1h", got {type_name(raw)}')
-    seconds = _parse_duration_text(raw.strip()) if isinstance(raw, str) else raw
+    seconds = _parse_duration_text(_without_zero_fraction(raw)) if isinstance(raw, str) else raw
     if not abs(seconds) <= _MAX_SECONDS:
         raise ValueError("duration is out of range: at most 292 years")
     return float(seconds)
+
+
+def _without_zero_fraction(text: str) -> str:
+    """Strip a whole number such as ``3600.00``, which ``apply`` sends as text because it could be a password."""
+    whole, _, fraction = text.strip().partition(".")
+    return whole if fraction and not fraction.strip("0") and whole.removeprefix("-").isdigit() else text.strip()
 
 
 def format_duration(seconds: int) -> str:
@@ -156,7 +162,7 @@ def _parse_int(raw: Any) -> int:
     if isinstance(raw, float) and raw.is_integer():
         raw = int(raw)
     elif isinstance(raw, str):
-        text = raw.strip()
+        text = _without_zero_fraction(raw)
         if not re.fullmatch(r"[+-]?(0[xX][0-9a-fA-F]{1,16}|[0-9]{1,20})|", text):
             raise ValueError(f"cannot parse {text[:64]!r} as int")
         raw = int(text, 16 if "x" in text.lower() else 10) if text else 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterator, Mapping
+from decimal import Decimal
 from typing import Any, NamedTuple
 
 import yaml
@@ -14,6 +15,7 @@ from ...config.values import to_plain
 from .entry import ConfigFilesError
 
 _YAML_LINE_WIDTH = 110
+_AMBIGUOUS_TAG = "!ambiguous"
 _SCIENTIFIC_NOTATION = re.compile(r"-?[1-9]([eE]-?[0-9]|(\.[0-9]+)?[eE][-+][0-9]{1,3}|\.[0-9]+[eE][0-9])")
 
 
@@ -32,21 +34,33 @@ def _is_plain_number(text: str) -> bool:
         number = json.loads(text)
     except ValueError:
         return False
-    return (repr(number) == text and -(1 << 63) <= number < 1 << 64) or bool(_SCIENTIFIC_NOTATION.fullmatch(text))
+    is_same = text in (repr(number), f"{Decimal(repr(number)):f}")  # Python writes 0.00001 as 1e-05.
+    return (is_same and -(1 << 63) <= number < 1 << 64) or bool(_SCIENTIFIC_NOTATION.fullmatch(text))
 
 
 class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[misc]  # it is missing in some builds
     """A YAML loader that resolves only JSON's scalars: numbers, true, false and null. Other scalars stay strings.
 
     YAML 1.1 would also convert the password ``0123`` to 83, ``12:30`` to 750, and ``no`` to false. For the same
-    reason, ``48151e62`` and ``2412.1980`` stay strings.
+    reason, ``48151e62`` and ``2412.1980`` stay strings, with a warning about the file ``name``.
     """
 
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  # declared so in the base class
 
+    def __init__(self, text: str, name: str = "", warn: Callable[[str], None] = lambda warning: None) -> None:
+        super().__init__(text)
+        self._name, self._warn = name, warn
+
     def resolve(self, kind: type[yaml.Node], value: str, implicit: Any) -> str:
         tag: str = super().resolve(kind, value, implicit)
-        return "tag:yaml.org,2002:str" if tag.endswith((":int", ":float")) and not _is_plain_number(value) else tag
+        return _AMBIGUOUS_TAG if tag.endswith((":int", ":float")) and not _is_plain_number(value) else tag
+
+    def construct_ambiguous(self, node: yaml.ScalarNode) -> str:
+        self._warn(  # The warning omits the value, because it may be a password.
+            f"{self._name}:{node.start_mark.line + 1}: a value that looks like a number is sent as text. For text, "
+            "quote it. For a number, write its shortest form, such as 19.9 for 19.90"
+        )
+        return str(node.value)
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
         """Construct a mapping with string keys. Duplicate keys are rejected, unless they come from a merge (``<<``)."""
@@ -62,6 +76,7 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
         return mapping
 
 
+Loader.add_constructor(_AMBIGUOUS_TAG, Loader.construct_ambiguous)
 for _kind, _form, _first in (
     ("int", "-?(0|[1-9][0-9]*)", "-0123456789"),
     ("float", r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?", "-0123456789"),
@@ -130,7 +145,7 @@ def parse(name: str, text: str, warn: Callable[[str], None] = lambda warning: No
             for key, value in json.loads(text, parse_float=parse_float).items():
                 yield DocumentItem(key, value, 1)
         else:
-            yield from _parse_yaml(text)
+            yield from _parse_yaml(name, text, warn)
     except hcl.HclError as error:
         raise ConfigFilesError(f"{name}:{error.line}: {error.message}") from None
     except yaml.MarkedYAMLError as error:
@@ -142,9 +157,9 @@ def parse(name: str, text: str, warn: Callable[[str], None] = lambda warning: No
         raise ConfigFilesError(f"{name}: {error}") from None
 
 
-def _parse_yaml(text: str) -> Iterator[DocumentItem]:
+def _parse_yaml(name: str, text: str, warn: Callable[[str], None]) -> Iterator[DocumentItem]:
     yamltext.check(text)
-    loader = Loader(text)
+    loader = Loader(text, name, warn)
     try:
         while loader.check_node():
             document = loader.get_node()

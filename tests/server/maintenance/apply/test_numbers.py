@@ -6,7 +6,15 @@ from caveau.server.maintenance.apply.documents import as_yaml, parse
 
 @pytest.mark.parametrize("text", ["48151e62", "2412.1980", "1e234567", "-0", "1.10", "9" * 24])
 def test_yaml_keeps_what_a_number_would_change(text):
-    assert next(parse("a.yaml", f"a: {text}")).value == text
+    warnings = []
+    assert next(parse("a.yaml", f"a:\n  - {text}\n  - '{text}'", warnings.append)).value == [text, text]
+    assert [warning.split()[0] for warning in warnings] == ["a.yaml:2:"]
+    assert text not in warnings[0]
+
+
+@pytest.mark.parametrize("name", ["a.yaml", "a.json"])
+def test_a_small_decimal_is_a_number(name):
+    assert next(parse(name, '{"a": 0.00001}' if "json" in name else "a: 0.00001", pytest.fail)).value == 0.00001
 
 
 @pytest.mark.parametrize("value", [0, -5, 2.0, 0.25, 1e-5, 4.8151e66, 1e20, "48151e62", "1e6"])
@@ -21,3 +29,13 @@ def test_formats_that_require_quotes_warn(name, text, count):
     warnings = []
     list(parse(name, text, warnings.append))
     assert len(warnings) == count
+
+
+async def test_a_parameter_follows_its_declared_type(home):
+    home.file("a.yaml", "sys/auth/up: {type: userpass, description: 1.00, config: {max_lease_ttl: 3600.00}}\n"
+                        "auth/up/users/ann: {password: a, token_num_uses: 5.00}")  # fmt: skip
+    await home.apply()
+    tuning = await home.read("sys/auth/up/tune")
+    assert (tuning["description"], tuning["max_lease_ttl"]) == ("1.00", 3600)
+    assert (await home.read("auth/up/users/ann"))["token_num_uses"] == 5
+    assert await home.plan() == []
