@@ -13,6 +13,7 @@ from ...framework.host.paths import exists, list_directory
 from ...framework.storage import Physical
 from ...storage.seals import Seal
 from ...storage.seals.group import SealGroup, ServerSeal
+from ...storage.seals.settings import with_stripped_variant
 from ..config import AuditConfig, ConfigError, SealConfig, ServerConfig, StorageConfig
 from ..mounts import plugins
 
@@ -66,20 +67,26 @@ def make_disabled_seals(config: ServerConfig) -> SealGroup | None:
 
 def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
     """Create the configured auto-unseal seals as one group, or return None if there are none."""
-    seals = make_auto_seals(configs)
-    return SealGroup(seals) if seals else None
+    seals, variants = {}, {}
+    for name, create in _seal_factories(configs).items():
+        seals[name], variant = with_stripped_variant(create)
+        if variant:
+            variants[name] = variant
+    return SealGroup(seals, variants) if seals else None
 
 
 def make_auto_seals(configs: Iterable[SealConfig]) -> dict[str, Seal]:
     """Create the auto-unseal seals among ``configs``, by name. Raises ConfigError on failure."""
-    seals = {}
-    for seal_config in configs:
-        if seal_config.is_auto_unseal:
-            with _as_config_error(seal_config.origin):
-                seals[seal_config.name or seal_config.type] = _load_factory("seal", seal_config.type).from_config(
-                    seal_config.options
-                )
-    return seals
+    return {name: create() for name, create in _seal_factories(configs).items()}
+
+
+def _seal_factories(configs: Iterable[SealConfig]) -> dict[str, Callable[[], Seal]]:
+    def create(config: SealConfig) -> Seal:
+        with _as_config_error(config.origin):
+            seal: Seal = _load_factory("seal", config.type).from_config(config.options)
+            return seal
+
+    return {config.name or config.type: partial(create, config) for config in configs if config.is_auto_unseal}
 
 
 def check_audits(config: ServerConfig) -> None:

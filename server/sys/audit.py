@@ -18,6 +18,7 @@ from ..audit import Broker
 from ..audit.devices import Entry
 from ..audit.record import Record
 from ..config import ServerConfig
+from ..mounts import plugins
 from ..mounts.mounts import clean_path
 from ..mounts.route_groups import RouteGroup
 
@@ -74,9 +75,9 @@ class AuditRoutes(RouteGroup):
             raise InvalidRequest(
                 "cannot enable audit device via API; use declarative, config-based audit device management instead"
             )
-        options = {
-            name: strip_pasted(text) if name in _DESTINATION_OPTIONS else text for name, text in p.options.items()
-        }
+        point = plugins.find("audit", p.type)
+        pasted = _DESTINATION_OPTIONS if point and plugins.is_builtin(point) else ()  # A plugin's options are its own.
+        options = {name: strip_pasted(text) if name in pasted else text for name, text in p.options.items()}
         entry = Entry(clean_path(p.path), p.type, p.description, p.local, options)
         broker = self.audit
         warnings: list[str] = []

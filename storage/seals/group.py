@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import logging
 from base64 import b64encode
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, TypeVar
 
 import orjson
@@ -43,10 +44,12 @@ class SealGroup:
 
     Wrapped form: for one seal, its own wrapped form. For several, the magic line, then JSON with the wrapped form of
     each seal in base64, by name.
+
+    ``variants`` create the seals that are tried if those of the same name fail: see ``with_stripped_variant``.
     """
 
-    def __init__(self, seals: Mapping[str, Seal]) -> None:
-        self._seals = dict(seals)
+    def __init__(self, seals: Mapping[str, Seal], variants: Mapping[str, Callable[[], Seal]] | None = None) -> None:
+        self._seals, self._variants = dict(seals), dict(variants or {})
 
     @property
     def type(self) -> str:
@@ -84,12 +87,12 @@ class SealGroup:
         that may have it cannot be reached."""
         parts = _split_by_seal(wrapped)
         failures: dict[str, StoreError] = {}
-        for name, seal in self._seals.items():
+        for name in self._seals:
             part = parts.get(name) if parts else wrapped
             if part is None:
                 continue
             try:
-                return await seal.unwrap(part)
+                return await self._unwrap_with(name, part)
             except StoreError as error:
                 failures[name] = error
         if not failures:
@@ -98,6 +101,20 @@ class SealGroup:
                 f"{_format_names(self._seals)}"
             )
         raise _combine_errors(failures)
+
+    async def _unwrap_with(self, name: str, wrapped: bytes) -> bytes:
+        """Unwrap with one seal, or else with its variant, which then takes its place."""
+        seal = self._seals[name]
+        try:
+            return await seal.unwrap(wrapped)
+        except Exception:  # A plugin may pass on the error of its library.
+            if name in self._variants:
+                with suppress(Exception):
+                    variant = self._variants[name]()
+                    plaintext = await variant.unwrap(wrapped)
+                    self._seals[name], self._variants[name] = variant, lambda: seal
+                    return plaintext
+            raise
 
     async def check_health(self, wrapped: bytes) -> SealHealth:
         """Check which seals could unseal the server now."""

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from contextvars import ContextVar
+from functools import cache, partial
+from typing import TypeVar
 
 from ...framework.errors import InvalidRequest, NotSet
 from ...framework.wire import strip_pasted
@@ -20,6 +23,9 @@ _VERBATIM_SETTINGS = (
     "previous_key_id",
 )
 """White space can be part of these values, and without it an existing seal would not open."""
+
+_T = TypeVar("_T")
+_clean: ContextVar[Callable[[str], str]] = ContextVar("clean", default=str)
 
 
 class Settings:
@@ -38,7 +44,10 @@ class Settings:
         from_config = self._block.pop(name, "")
         from_environment = next(filter(None, map(_getenv, variables)), "")
         value = (from_environment or from_config) if environment_first else (from_config or from_environment)
-        return value if name in _VERBATIM_SETTINGS else strip_pasted(value)
+        return value if name in _VERBATIM_SETTINGS else self._cleaned(value)
+
+    def _cleaned(self, value: str) -> str:
+        return _clean.get()(value)
 
     def required(self, name: str, *variables: str, environment_first: bool = False) -> str:
         """Return a setting like ``text``, but raise InvalidRequest if it has no value."""
@@ -51,6 +60,40 @@ class Settings:
     def finish(self) -> None:
         """Log a warning for the settings in the block that were never read."""
         warn_of_unknown(f'seal "{self._seal}"', self._block)
+
+
+class PastedSettings(Settings):
+    """The settings of a built-in seal, without the white space that pasting adds to addresses and credentials."""
+
+    def _cleaned(self, value: str) -> str:
+        return strip_pasted(value)
+
+
+def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T] | None]:
+    """Create a seal. If a plugin reads a setting with white space around it, also return a function that creates the
+    seal without that. 0.4.0 removed it, so its data can need the other variant."""
+    values: list[str] = []
+
+    def record(value: str) -> str:
+        values.append(value)
+        return value
+
+    def create_with(clean: Callable[[str], str]) -> _T:
+        token = _clean.set(clean)
+        try:
+            return create()
+        finally:
+            _clean.reset(token)
+
+    def is_padded() -> bool:
+        return any(value != strip_pasted(value) for value in values)
+
+    try:
+        return create_with(record), cache(partial(create_with, strip_pasted)) if is_padded() else None
+    except Exception:
+        if not is_padded():
+            raise
+        return create_with(strip_pasted), None
 
 
 def _getenv(name: str) -> str:

@@ -87,10 +87,6 @@ LISTED = {
     "Most failures of background jobs are logged under `problems`": Change(
         "test_settings", "test_a_failed_job_is_logged_as_a_problem", "test_a_failed_job_keeps_its_log_level"
     ),
-    # 0.4.0: Python plugins
-    "A method with an old name and the same arguments is always an override": Change(
-        "test_python", "test_a_restriction_under_an_old_name_takes_effect", "test_a_helper_may_have_an_old_name"
-    ),
     # 0.4.0: declarative configuration
     "YAML values such as `1.10` and `48151e62` are strings": Change(
         "test_command_line",
@@ -108,7 +104,7 @@ LISTED = {
         "test_a_revocation_that_may_not_revoke_batch_tokens_is_denied",
         "test_the_same_caller_still_resets_the_password_of_a_user_with_batch_tokens",
     ),
-    "A revocation counts the sessions among 500 tokens": Change(
+    "A revocation counts the sessions among 10,000 tokens": Change(
         "test_revocation", "test_many_sessions_do_not_exceed_a_rate_limit", "test_few_sessions_are_counted_exactly"
     ),
     # 0.4.0: late writes

@@ -177,3 +177,9 @@ async def test_an_engine_makes_subrequests_under_the_old_names(server):
     handler = engine.match("read", "first")[0].handler
     setattr(engine, handler, read_other)
     assert orjson.dumps((await server.call("read", "notes/first")).data) == b'{"a":"b"}'
+
+
+async def test_an_audit_plugin_gets_its_options_unchanged(server, monkeypatch):
+    monkeypatch.setattr("caveau.server.audit.options.Options.finish", lambda self: None)
+    await server.call("update", "sys/audit/tape", {"type": "tape", "options": {"address": " a "}})
+    assert (await server.call("read", "sys/audit")).data["tape/"]["options"] == {"address": " a "}

@@ -5,7 +5,9 @@ from __future__ import annotations
 import subprocess
 
 import pytest
+from caveau.auth.sdk import Context, NoParams, Request, StoredRole, StoredRoles, existing, read
 from caveau.engines.database.servers import DatabaseServer
+from caveau.storage.inmem import InmemStore
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.released import V0_2, V0_3
 
@@ -87,17 +89,28 @@ def test_renewal():
 """
 
 
+@pytest.mark.parametrize("arguments", ["storage, name", "claims"])
 @compared_with(V0_3)
-def test_a_restriction_under_an_old_name_takes_effect(release, run_pytest):
-    report = run_pytest(MIXED_NAMES.replace("ARGUMENTS", "storage, name"))
-    assert "1 passed" in report or "errors.PermissionDenied" in report
-    with release.fixed():
-        assert "1 failed" in report
+def test_a_helper_may_have_an_old_name(run_pytest, arguments):
+    assert "1 passed" in run_pytest(MIXED_NAMES.replace("ARGUMENTS", arguments))
 
 
-@compared_with(V0_3)
-def test_a_helper_may_have_an_old_name(run_pytest):
-    assert "1 passed" in run_pytest(MIXED_NAMES.replace("ARGUMENTS", "claims"))
+async def test_a_helper_with_an_old_name_may_call_the_new_one(caplog):
+    async def role(self, storage, name):
+        return existing(await self.get_role(storage, name))
+
+    plugin = type("Badges", (StoredRoles,), {"__module__": "shop", "stored": StoredRole, "role": role})
+    assert await plugin(Context()).get_role(InmemStore(), "new") is None
+    assert "Badges.role does not override get_role" in caplog.text
+
+
+def test_a_route_handler_may_have_an_old_name():
+    @read("mine")
+    async def role(self, req: Request, p: NoParams) -> None:
+        """Do nothing."""
+
+    plugin = type("Badges", (StoredRoles,), {"__module__": "shop", "stored": StoredRole, "role": role})
+    assert plugin.get_role is StoredRoles.get_role
 
 
 def test_an_old_method_name_implements_an_abstract_method():
