@@ -8,7 +8,9 @@ from functools import partial
 
 from ...server.maintenance.apply.api import ApiError
 from ...server.maintenance.apply.api_schema import ApiSchema
+from ...server.maintenance.apply.compare import has_other_settings
 from ...server.maintenance.apply.owned import BUILTIN_MOUNT_TYPES
+from ...server.mounts.mounts import with_alias_case
 from ..http_api import HttpApi
 from .grants import copy_grants
 from .identity import copy_identity, map_identity_ids
@@ -100,6 +102,11 @@ def _to_mount(path: str, mount: Data) -> Mount:
     return Mount(path, kind, mount.get("uuid", ""), (mount.get("options") or {}).get("version", "1"))
 
 
+def _to_write(mount: Data, settings: Data) -> Data:
+    """Return the settings that give a mount the same behaviour, without those that nobody has chosen."""
+    return {name: value for name, value in with_alias_case(_mount_type(mount), settings).items() if value is not None}
+
+
 async def sync_mount(servers: ServerPair, path: str, mount: Data, existing: Data | None) -> None:
     """Create or tune a mount on the new server to match the old one. ``existing`` is its current entry, if any.
 
@@ -110,22 +117,23 @@ async def sync_mount(servers: ServerPair, path: str, mount: Data, existing: Data
     tune_path = f"sys/mounts/{path}/tune"
     if existing is None:
         enable_path = f"sys/{path}" if path.startswith("auth/") else f"sys/mounts/{path}"
-        await servers.send(enable_path, mount)
-        config = dict(mount.get("config") or {})
+        config = _to_write(mount, mount.get("config") or {})
+        await servers.send(enable_path, mount | {"config": config})
         has_lockout = config.pop("user_lockout_config", None)  # Vault accepts it only when the mount is tuned
-        await servers.verify(
-            tune_path, config, await servers.read_target(tune_path), partial(servers.new.delete, enable_path)
-        )
+        actual = await servers.read_target(tune_path)
+        if "case_sensitive_alias" in (mount.get("config") or {}).keys() - config.keys() - actual.keys():
+            config["case_sensitive_alias"] = True  # to report it as dropped, because the new server ignores case
+        await servers.verify(tune_path, config, actual, partial(servers.new.delete, enable_path))
         if not has_lockout:
             return
     elif _mount_type(existing) != _mount_type(mount):
         raise NotCopied(f"the new server has a mount of type {_mount_type(existing)} there")
-    settings = await servers.read_source(tune_path)
+    settings = _to_write(mount, await servers.read_source(tune_path))
     if _mount_type(mount) == "token":
         settings.pop("token_type", None)  # the token auth method does not allow tuning it
     if not (mount.get("config") or {}).get("default_lease_ttl"):
         settings.pop("default_lease_ttl", None)  # the server's default, which can exceed the mount's maximum
-    if differs(settings, await servers.read_target(tune_path)):
+    if has_other_settings(settings, await servers.read_target(tune_path)):
         # User lockout settings are read and written under different names.
         lockout = {
             name.removeprefix("user_"): value for name, value in settings.items() if name.startswith(_LOCKOUT_PREFIX)

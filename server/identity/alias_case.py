@@ -1,12 +1,13 @@
-"""Warns about logins whose name, or one of whose groups, differs from an alias only in case."""
+"""Handles logins whose name, or one of whose groups, differs from an alias only in case."""
 
 from __future__ import annotations
 
 import logging
 
 from ...framework import Auth
+from ...framework.errors import InvalidRequest
 from ...framework.storage import ReadView
-from ..mounts.mounts import CASE_SENSITIVE_TYPES, MountEntry
+from ..mounts.mounts import CASE_SENSITIVE_TYPES, NOT_CHOSEN, MountEntry
 from .directory import Directory, T, alias_names
 from .store import IdentityStore
 
@@ -17,8 +18,9 @@ _MAX_LOGGED_LENGTH = 200
 async def check_case(identity: IdentityStore, view: ReadView, mount: MountEntry, auth: Auth) -> list[str]:
     """Log each such name of a login, and return the warnings for its response. Call this before the login is stored.
 
-    The server cannot tell a second user from a second spelling. On a mount from before 0.4.0, the login may get another
-    user's permissions. On a case-sensitive one, it may miss an alias that an operator has created for it.
+    The server cannot tell a second user from a second spelling. If it ignores case, the login may get another user's
+    permissions, and otherwise it may miss the restrictions of its alias. So this raises InvalidRequest on a new mount,
+    until an operator has chosen.
     """
     setting = mount.config.case_sensitive_alias
     if not (setting or (setting is None and mount.type in CASE_SENSITIVE_TYPES)):
@@ -40,4 +42,9 @@ async def _check_name(directory: Directory[T], view: ReadView, mount: MountEntry
         "the name %a of a login at %s differs only in case from the alias of %s %s, which it %s (case_sensitive_alias)",
         name[:_MAX_LOGGED_LENGTH], mount.point, directory.kind, record.id, "matches" if matches else "does not match",
     )  # fmt: skip
+    if mount.config.case_sensitive_alias == NOT_CHOSEN:
+        raise InvalidRequest(
+            f"a name in this login differs only in case from an existing {directory.kind} alias. An administrator must "
+            f"tune case_sensitive_alias of {mount.point}: false if both names mean the same, and true if they do not"
+        )
     return matches

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from functools import lru_cache
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any, Final, Literal, TypeAlias
 
 import orjson
 
@@ -41,7 +41,11 @@ _CATALOG_TYPE_MARKER = "registered "
 CASE_SENSITIVE_TYPES = frozenset({"approle", "cert", "jwt", "oidc"})
 """The auth methods for which names that differ only in case can be those of different users. The others ignore case,
 or get their names in one fixed form. With those, a user could avoid a restriction by choosing another spelling."""
+NOT_CHOSEN: Final = "not chosen"
+"""The ``case_sensitive_alias`` of a new mount of these types, which the API shows as null. See ``check_case``."""
+_CHOICE = replace(BOOL, zero=lambda: None)  # Writing back what was read must not choose false.
 _CASE_SENSITIVE_OPTION = "case_sensitive_alias?"
+_NOT_CHOSEN_OPTION = "case_sensitive_alias_not_chosen?"
 _LOCKOUT_UNSET = {
     "lockout_counter_reset_duration": 0, "lockout_disable": False, "lockout_duration": 0, "lockout_threshold": 0,
 }  # fmt: skip
@@ -99,7 +103,8 @@ class MountConfig:
         bool | None, Field("If true, trailing slashes in request paths are ignored, except in list requests.", BOOL)
     ] = later_field(None, ignorable=True)
     case_sensitive_alias: Annotated[
-        bool | None, Field("If true, the entity and group aliases of this auth mount are case-sensitive.", BOOL)
+        bool | Literal["not chosen"] | None,
+        Field("If true, the entity and group aliases of this auth mount are case-sensitive.", _CHOICE),
     ] = later_field(None, ignorable=True)
     # Caveau's engines ignore these settings, but clients expect to read back what they wrote.
     allowed_managed_keys: Annotated[
@@ -118,6 +123,8 @@ class MountConfig:
     def wire(self) -> dict[str, Any]:
         """Return the settings in the format of ``sys/mounts``, omitting unset ones."""
         data = {f.name: value for f in fields(self) if (value := getattr(self, f.name)) is not None}
+        if self.case_sensitive_alias == NOT_CHOSEN:
+            data["case_sensitive_alias"] = None
         if lockout := data.get("user_lockout_config"):
             data["user_lockout_config"] = {
                 f"user_{name}": lockout.get(name, unset) for name, unset in _LOCKOUT_UNSET.items()
@@ -186,6 +193,10 @@ class MountEntry:
         """The OpenAPI tag of the mount's operations."""
         return "system" if self.point == "sys/" else "auth" if self.table == "auth" else "secrets"
 
+    def wire_config(self) -> dict[str, Any]:
+        """Return the settings in the format of ``sys/mounts``. A mount from before 0.4.0 shows that it ignores case."""
+        return with_alias_case(self.type, self.config.wire())
+
     def canonical_alias(self, name: str) -> tuple[str, ...]:
         """Return a value that is equal for the names that mean the same alias on this mount."""
         if self.config.case_sensitive_alias and self.type != "userpass":  # whose logins have their name in lower case
@@ -198,11 +209,14 @@ class MountEntry:
         engine.
 
         ``case_sensitive_alias`` is stored as an option, which every release keeps. New mounts have it by default, and
-        as a field it would keep the first release from unsealing, and be lost when another one tunes the mount.
+        as a field it would keep the first release from unsealing, and be lost when another one tunes the mount. For
+        0.4.0, ``NOT_CHOSEN`` is true, as on its own new mounts.
         """
         entry = replace(self, type=_CATALOG_TYPE_MARKER + self.type, registered=False) if self.registered else self
         if (is_sensitive := self.config.case_sensitive_alias) is not None:
-            options = {**(self.options or {}), _CASE_SENSITIVE_OPTION: str(is_sensitive)}
+            options = {**(self.options or {}), _CASE_SENSITIVE_OPTION: str(bool(is_sensitive))}
+            if is_sensitive == NOT_CHOSEN:
+                options[_NOT_CHOSEN_OPTION] = "True"
             entry = replace(entry.tuned(case_sensitive_alias=None), options=options)
         return to_stored(entry)
 
@@ -213,12 +227,19 @@ class MountEntry:
         values: dict[str, Any] = orjson.loads(raw)
         if values["type"].startswith(_CATALOG_TYPE_MARKER):
             values |= {"type": values["type"].removeprefix(_CATALOG_TYPE_MARKER), "registered": True}
-        if option := (values.get("options") or {}).pop(_CASE_SENSITIVE_OPTION, None):
-            values["config"]["case_sensitive_alias"] = option == "True"
+        options = values.get("options") or {}
+        if option := options.pop(_CASE_SENSITIVE_OPTION, None):
+            is_chosen = options.pop(_NOT_CHOSEN_OPTION, None) is None
+            values["config"]["case_sensitive_alias"] = option == "True" and (is_chosen or NOT_CHOSEN)
         return from_stored(cls, {**values, "config": from_stored(MountConfig, tuples(values["config"]))})
 
     def tuned(self, **changes: Any) -> MountEntry:
         return replace(self, config=replace(self.config, **changes))
+
+
+def with_alias_case(type_: str, config: Mapping[str, Any]) -> dict[str, Any]:
+    """Write out ``case_sensitive_alias`` in the settings of a mount that lacks it, and therefore ignores case."""
+    return {"case_sensitive_alias": False, **config} if type_ in CASE_SENSITIVE_TYPES else dict(config)
 
 
 async def stored_mounts(view: ReadView, prefix: str) -> list[MountEntry]:
@@ -257,7 +278,7 @@ class Mount:
         entry = self.entry
         data = {name: getattr(entry, name) for name in _DESCRIBED_FIELDS} | {
             "type": entry.display_type,
-            "config": entry.config.wire(),
+            "config": entry.wire_config(),
             "running_plugin_version": self.version,
             "running_sha256": self.sha256,
         }

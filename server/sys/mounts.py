@@ -24,6 +24,7 @@ from ..mounts import catalog
 from ..mounts.catalog import normalize_version
 from ..mounts.mounts import (
     CASE_SENSITIVE_TYPES,
+    NOT_CHOSEN,
     SINGLETONS,
     SYSTEM_TYPES,
     Mount,
@@ -219,7 +220,7 @@ class MountRoutes(RouteGroup):
         config, server = mount.entry.config, self.config()
         default = config.default_lease_ttl or int(server.default_lease_ttl)
         maximum = config.max_lease_ttl or int(server.max_lease_ttl)
-        data = config.wire()
+        data = mount.entry.wire_config()
         lockout = data.pop("user_lockout_config", {})
         data |= {"default_lease_ttl": default, "max_lease_ttl": maximum, "description": mount.entry.description}
         if mount.entry.options:
@@ -327,6 +328,8 @@ def enable_request_bodies(entry: MountEntry) -> list[dict[str, Any]]:
     """
     defaults = default_config(entry.table, entry.type).wire()
     config = {name: value for name, value in entry.config.wire().items() if value != defaults.get(name)}
+    if entry.config.case_sensitive_alias and entry.type in CASE_SENSITIVE_TYPES:  # the default of 0.4.0
+        config.pop("case_sensitive_alias", None)
     names = ("description", "external_entropy_access", "local", "plugin_version", "seal_wrap")
     fields = {name: value for name in names if (value := getattr(entry, name))} | ({"config": config} if config else {})
     options = dict(entry.options or {})
@@ -341,7 +344,8 @@ def enable_request_bodies(entry: MountEntry) -> list[dict[str, Any]]:
 def default_config(table: str, type_: str = "") -> MountConfig:
     if table != "auth":
         return MountConfig()
-    return MountConfig(token_type="default-service", case_sensitive_alias=type_ in CASE_SENSITIVE_TYPES or None)
+    alias_case = NOT_CHOSEN if type_ in CASE_SENSITIVE_TYPES else None
+    return MountConfig(token_type="default-service", case_sensitive_alias=alias_case)
 
 
 def _check_kv_version(entry: MountEntry, options: Mapping[str, str]) -> list[str]:

@@ -497,7 +497,7 @@ INTENDED = (
         ours="invalid user_lockout_config: .*",
     ),
     Intended(
-        "Caveau reports that a new mount has case-sensitive aliases, a setting that OpenBao added in 2.7.3.",
+        "Caveau reports whether a mount has case-sensitive aliases, a setting that OpenBao added in 2.7.3.",
         aspect=r"keys .*\.case_sensitive_alias",
         theirs="absent",
     ),

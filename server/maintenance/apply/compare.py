@@ -35,6 +35,15 @@ def is_equivalent(desired: Any, actual: Any) -> bool:
     return isinstance(actual, str) and _is_equivalent_text(desired, actual)
 
 
+def has_other_settings(desired: Mapping[str, Any], actual: Mapping[str, Any]) -> bool:
+    """Return whether a mount lacks one of the ``desired`` settings. A setting that it shows as null has not been
+    chosen, which differs from false."""
+    return any(
+        not is_equivalent(value, actual.get(name)) or (value is False and actual.get(name, False) is None)
+        for name, value in desired.items()
+    )
+
+
 def _is_empty(value: Any) -> bool:
     """Return whether a value is null, false, zero, a zero duration or empty."""
     return (

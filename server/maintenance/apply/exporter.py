@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 from ....framework.host.files import write_private
 from ...access.policy import builtin
 from ...access.requests.quotas import DEFAULT_EXEMPT_PATHS
-from ...mounts.mounts import CASE_SENSITIVE_TYPES
+from ...mounts.mounts import with_alias_case
 from .api import MAX_CONCURRENT_REQUESTS, Api
 from .api_schema import ApiSchema
 from .compare import is_equivalent
@@ -175,10 +175,10 @@ class Exporter:
                 settings = _non_default_fields(self._schema.fields(f"{item.schema}/tune"), actual.get("config") or {})
                 default_setting = ("token_type", "default-service")  # the default of every new auth method
                 fields["config"] = dict(setting for setting in settings.items() if setting != default_setting)
-                if actual["type"] in CASE_SENSITIVE_TYPES:  # its default depends on the type, so the schema has none
-                    fields["config"].pop("case_sensitive_alias", None)
-                    if actual["config"].get("case_sensitive_alias") is False:
-                        fields["config"]["case_sensitive_alias"] = False
+                # Both values differ from the default of a new mount.
+                alias_case = with_alias_case(actual["type"], actual.get("config") or {}).get("case_sensitive_alias")
+                if alias_case is not None:
+                    fields["config"]["case_sensitive_alias"] = alias_case
                 fields["options"] = _without_secrets(fields.get("options"))
                 if actual["type"] == "kv":
                     fields |= {"type": f"kv-v{(actual.get('options') or {}).get('version') or 1}", "options": {}}

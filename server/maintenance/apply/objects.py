@@ -12,7 +12,7 @@ from typing import Any, ClassVar, Final, TypeVar
 from ....framework.routes import Loss
 from .api import Api, ApiError
 from .api_schema import ApiSchema
-from .compare import is_equivalent
+from .compare import has_other_settings, is_equivalent
 from .entry import Data
 from .references import map_strings
 
@@ -239,9 +239,7 @@ class MountResource(Resource):
         for name, value in self._normalize(fields).items():
             before = actual.get(name)
             if isinstance(value, Mapping):  # undeclared settings keep their values
-                changed += [name] * any(
-                    not is_equivalent(setting, (before or {}).get(key)) for key, setting in value.items()
-                )
+                changed += [name] * has_other_settings(value, before or {})
             elif not is_equivalent(value, before):
                 changed.append(name)
         return changed

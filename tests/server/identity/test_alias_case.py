@@ -8,7 +8,7 @@ import jwt
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.identity.records import name_key
-from caveau.server.mounts.mounts import MountEntry
+from caveau.server.mounts.mounts import NOT_CHOSEN, MountEntry
 from caveau.tests.server.harness import enable
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
@@ -48,6 +48,7 @@ async def tune(server, value):
 @pytest.mark.advisory("GHSA-fgmw-h9wp-wc7g")
 async def test_each_spelling_has_its_own_entity_and_group(server, caplog):
     accessor, names = await add_mount(server), ("kate", "KATE", KELVIN)
+    await tune(server, True)
     ids = await entities(server, *names)
     assert len(set(ids)) == 3
     assert "which it does not match" in caplog.text
@@ -61,6 +62,26 @@ async def test_each_spelling_has_its_own_entity_and_group(server, caplog):
     for name, policies in (("admins", ["admin"]), ("ADMINS", ["guest"]), ("Admins", [])):
         response = await log_in(server, "kate", name)
         assert (list(response.auth.get("identity_policies") or ()), list(response.warnings)) == (policies, [])
+
+
+@pytest.mark.advisory("GHSA-fgmw-h9wp-wc7g")
+@pytest.mark.parametrize("login", [["KATE"], [KELVIN], ["kate", "users", "Guests"], ["ann", "Guests"]])
+async def test_a_new_mount_rejects_another_spelling_until_an_operator_chooses(server, login):
+    accessor = await add_mount(server)
+    await server.write("group-alias", name="guests", mount_accessor=accessor)
+    kate = (await log_in(server, "kate", "guests")).auth["entity_id"]
+    await server.call("update", "sys/auth/jwt/tune", (await server.call("read", "sys/auth/jwt/tune")).data)
+    with pytest.raises(InvalidRequest, match="tune case_sensitive_alias of auth/jwt/"):
+        await log_in(server, *login)
+    assert (await server.call("list", "identity/entity/id")).data["keys"] == [kate]
+    await tune(server, False)
+    assert (await log_in(server, *login)).auth["client_token"]
+
+
+@pytest.mark.parametrize(("is_new", "shown"), [(True, None), (False, False)])
+async def test_the_mount_table_shows_how_case_is_treated(server, is_new, shown):
+    await add_mount(server, is_new=is_new)
+    assert (await server.call("read", "sys/auth")).data["jwt/"]["config"]["case_sensitive_alias"] is shown
 
 
 async def test_an_existing_mount_keeps_its_users_and_warns(server, caplog):
@@ -91,6 +112,7 @@ async def test_every_alias_keeps_its_entity_when_the_setting_changes(server):
 @pytest.mark.parametrize("how", ["delete", "merge"])
 async def test_removing_one_spelling_keeps_the_others(server, removed, how):
     accessor, names = await add_mount(server), ["kate", "KATE", "Kate"]
+    await tune(server, True)
     ids = dict(zip(names, await entities(server, *names), strict=True))
     source = ids.pop(removed)
     if how == "delete":
@@ -108,6 +130,7 @@ async def test_removing_one_spelling_keeps_the_others(server, removed, how):
 
 async def test_changing_the_case_of_an_alias_replaces_the_login(server):
     accessor = await add_mount(server)
+    await tune(server, True)
     kate, _ = await entities(server, "kate", "KATE")
     path = "identity/entity-alias/id/" + (await server.read(f"entity/id/{kate}"))["aliases"][0]["id"]
     with pytest.raises(InvalidRequest, match="already exists"):
@@ -130,7 +153,7 @@ async def test_the_setting_has_no_effect_on_userpass(server):
     assert await server.login("kate", "up") == alias["canonical_id"]
 
 
-@pytest.mark.parametrize("value", [True, False])
+@pytest.mark.parametrize("value", [True, False, NOT_CHOSEN])
 def test_the_setting_is_stored_without_a_new_field(value):
     entry = MountEntry.new("jwt/", "jwt", table="auth", options={"a": "b"})
     stored = entry.tuned(case_sensitive_alias=value).dump()

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from caveau.tests.support.released import V0_3
+from caveau.tests.support.released import V0_3, V0_4
 
 from .comparison import compared_with
 
@@ -15,7 +15,7 @@ def entity_of(api, role, role_id):
 
 @compared_with(V0_3)
 def test_another_spelling_gets_another_entity(api, release):
-    api.write("sys/auth/approle", {"type": "approle"})
+    api.write("sys/auth/approle", {"type": "approle", "config": {"case_sensitive_alias": True}})
     entities = {entity_of(api, role, name) for role, name in enumerate(("kate", "KATE", "\N{KELVIN SIGN}ate"))}
     with release.fixed():
         assert len(entities) == 3
@@ -32,3 +32,27 @@ def test_a_user_keeps_their_entity(api, release):
     assert add_alias("approle", "Kate") == entity_of(api, "a", "Kate")
     api.require("DELETE", "sys/auth/approle")
     assert add_alias("approle", "Kate", case_sensitive_alias=False) == entity_of(api, "a", "kate")
+
+
+def disable_user(api, name):
+    api.write("sys/auth/approle", {"type": "approle"})
+    alias = {"name": name, "mount_accessor": api.read("sys/auth/approle")["accessor"]}
+    entity = api.write("identity/entity-alias", alias).data["canonical_id"]
+    api.write(f"identity/entity/id/{entity}", {"disabled": True})
+
+
+@compared_with(V0_4)
+def test_a_disabled_user_cannot_log_in_with_another_spelling(api, release):
+    disable_user(api, "Kate")
+    api.write("auth/approle/role/a", {"role_id": "kate"})
+    login = {"role_id": "kate", "secret_id": api.write("auth/approle/role/a/secret-id").data["secret_id"]}
+    reply = api.call("POST", "auth/approle/login", login, "")
+    with release.fixed():
+        assert not reply.ok
+
+
+@compared_with(V0_4)
+def test_a_user_logs_in_with_their_own_alias_next_to_a_similar_one(api):
+    disable_user(api, "Kate")
+    alias = {"name": "kate", "mount_accessor": api.read("sys/auth/approle")["accessor"]}
+    assert api.write("identity/entity-alias", alias).data["canonical_id"] == entity_of(api, "a", "kate")
