@@ -21,8 +21,7 @@ from .transport import Headers, Response, TransportError
 
 _KV_UPGRADE_ERROR = b"from non-versioned to versioned data. This backend will be unavailable"
 _KV_UPGRADE_BACKOFF_SECONDS = 0.05, 2.0  # first and longest delay
-_BACKOFF_SECONDS = 1.5, 5.0
-_MAX_RETRY_DELAY_SECONDS = 10.0  # with a longer Retry-After, a command fails instead of appearing to hang
+_MAX_RETRY_AFTER_SECONDS = 10.0  # a maintenance page often names hours, however short the outage is
 
 _LOGIN_PATH = re.compile(r"/v1/(.+/)?auth/(?!token/)")
 _PATH_WITH_SPECIAL_CHARACTERS = re.compile(r"/v1/[\w./-]*[^\w./?-]", re.ASCII)
@@ -171,8 +170,10 @@ class Client:
             response = self._send_with_retries(method, url, headers, content)
             if response.status != 400 or _KV_UPGRADE_ERROR not in response.body:
                 return response
+            from ..framework.backoff import Backoff  # the framework is slow to import
+
             failures += 1
-            if (delay := retry_delay(failures, bounds=_KV_UPGRADE_BACKOFF_SECONDS)) > remaining_seconds:
+            if (delay := Backoff(*_KV_UPGRADE_BACKOFF_SECONDS).delay(failures)) > remaining_seconds:
                 return response
             self._sleep(delay)
             remaining_seconds -= delay
@@ -195,10 +196,7 @@ class Client:
                     response.status in (412, 429) or (response.status >= 500 and response.status != 501)
                 ):
                     return response
-                if (
-                    delay := retry_delay(attempt + 1, response.headers.get("retry-after", ""))
-                ) > _MAX_RETRY_DELAY_SECONDS:
-                    return response
+                delay = retry_delay(attempt + 1, response.headers.get("retry-after", ""))
             self._sleep(delay)
         raise AssertionError("unreachable")
 
@@ -410,8 +408,14 @@ def _secret_from_error(body: Any) -> Secret | None:
     return body if _is_secret(body) and (body.get("data") or body.get("warnings")) else None
 
 
-def retry_delay(failures: int, retry_after: str = "", bounds: tuple[float, float] = _BACKOFF_SECONDS) -> float:
-    """Return the seconds to wait after this number of failed attempts."""
-    from ..framework.backoff import Backoff  # the framework is slow to import, and few commands retry
+def retry_delay(failures: int, retry_after: str = "", max_retry_after: float = _MAX_RETRY_AFTER_SECONDS) -> float:
+    """Return the seconds to wait after this number of failed attempts.
 
-    return Backoff(*bounds).delay(failures, retry_after)
+    The delay grows linearly, as in Vault's client, so that a number of retries outlasts the same outage.
+    """
+    import random
+
+    from ..framework.backoff import retry_after_seconds  # the framework is slow to import, and few commands retry
+
+    backoff = failures * random.uniform(1.0, 1.5)  # noqa: S311 - jitter needs no secrecy
+    return max(backoff, min(retry_after_seconds(retry_after) or 0.0, max_retry_after))

@@ -18,7 +18,7 @@ T = TypeVar("T")
 
 _MAX_THREADS = 8
 _MAX_RETRIES = 5
-_MAX_RETRY_DELAY_SECONDS = 60.0  # a longer Retry-After fails the request
+_MAX_RETRY_AFTER_SECONDS = 60.0  # a request is retried after this time, even if the server asks for more
 _TRANSIENT_STATUSES = (412, 429, 502, 503, 504)
 """Statuses worth retrying: rate limits, or a cluster that briefly has no leader. Vault's 500 is often permanent."""
 
@@ -98,8 +98,7 @@ class HttpApi(Api):
             except ApiError as error:
                 if not self._has_succeeded or (error.status and error.status not in _TRANSIENT_STATUSES):
                     raise
-                if (delay_seconds := retry_delay(failures, error.retry_after)) > _MAX_RETRY_DELAY_SECONDS:
-                    raise
+                delay_seconds = retry_delay(failures, error.retry_after, _MAX_RETRY_AFTER_SECONDS)
             else:
                 self._has_succeeded = True
                 return result

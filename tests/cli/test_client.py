@@ -61,13 +61,21 @@ def test_the_wait_for_a_kv_v2_mount_is_limited_by_the_timeout() -> None:
     assert 55 < sum(slept) <= 60
 
 
-@pytest.mark.parametrize(("header", "delays"), [("7", [7, 7]), ("3600", [])])
-def test_a_request_is_never_repeated_before_retry_after(header: str, delays: list[int], monkeypatch) -> None:
+@pytest.mark.parametrize(("header", "delays"), [("7", [7, 7]), ("3600", [10, 10])])
+def test_a_retry_waits_for_retry_after_for_up_to_ten_seconds(header: str, delays: list[int], monkeypatch) -> None:
     monkeypatch.setenv("VAULT_MAX_RETRIES", "2")
     slept: list[float] = []
     with serving(StubResponse(429, {"errors": []}, headers={"Retry-After": header})) as stub, pytest.raises(APIError):
         client(stub, slept=slept).read("a")
     assert slept == delays
+
+
+def test_twelve_retries_outlast_an_outage_of_a_minute(monkeypatch) -> None:
+    monkeypatch.setenv("VAULT_MAX_RETRIES", "12")
+    slept: list[float] = []
+    with serving(StubResponse(503, {"errors": []})) as stub, pytest.raises(APIError):
+        client(stub, slept=slept).read("a")
+    assert 78 <= sum(slept) <= 117
 
 
 def test_other_bad_requests_are_not_repeated() -> None:
@@ -275,7 +283,7 @@ def test_requests_are_retried_only_if_configured(monkeypatch: pytest.MonkeyPatch
         assert client(stub, slept=slept).read("x") == {"data": {}}
         assert len(stub.requests) == 4
     assert len(slept) == 3
-    assert 0.8 <= slept[0] <= 1.5 <= 1.7 <= slept[1] <= 3.0
+    assert 1.0 <= slept[0] <= 1.5 <= 2.0 <= slept[1] <= 3.0
     with serving(StubResponse(501, {"errors": []})) as stub, pytest.raises(APIError):
         client(stub).read("x")
     assert len(stub.requests) == 1
