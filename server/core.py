@@ -41,7 +41,6 @@ from .audit.client_counts.config import CONFIG_KEY, ClientCounting
 from .clock.server_clock import ServerClock
 from .clock.timekeeper import CLOCK_KEY, Timekeeper
 from .cluster.role import Role
-from .cluster.standby_routing import READ_OPERATIONS
 from .config.public_address import ADDRESS_KEY, PublicAddress
 from .config.settings import Setting
 from .http.body_budget import BodyBudgets
@@ -279,8 +278,6 @@ class Core:
         """Handle a request in this process, without forwarding it. Raises CaveauError."""
         if self.tracing is not None and request.outcome.span is None:
             return await self._handle_traced(self.tracing, request)
-        if request.op not in READ_OPERATIONS:
-            await request.confirm_client()
         if self.pipeline is None or (request.path in self.sealed_api.operations and self._bypasses_pipeline(request)):
             self.check_available(request.op, request.path)
             return await self.sealed_api.handle(request)

@@ -53,19 +53,6 @@ class Commits(DurableView):
         for scan in self._scans:
             scan.stale = scan.stale or keys is None or any(key.startswith(scan.prefix) for key in stale)
 
-    def hold_reads(self, txn: Transaction) -> None:
-        """Make reads of the keys that ``txn`` writes wait for its commit, if that is in flight.
-
-        Call this if its client has stopped waiting. It would take the old values as proof that the write has failed.
-        """
-        held = [key for key in txn._writes if key in self._pending]
-        for key in held:
-            entry = self._pending[key]
-            entry.old, entry.held_until = MISSING, entry.pending_commit.sequence
-            self.cache.discard(key)
-        if held and self.on_change is not None:
-            self.on_change(held)
-
     def _start_commit(self, txn: Transaction, encrypted: Batch) -> PendingCommit:
         """Encrypt the writes of ``txn`` and pass them to the physical store. ``encrypted`` has those already
         encrypted.
@@ -141,7 +128,7 @@ class Commits(DurableView):
                 if entry.pending_commit is pending_commit:
                     del pending[key]
                 else:
-                    entry.old = value if pending_commit.sequence >= entry.held_until else MISSING
+                    entry.old = value
                 if value is None:
                     deleted += 1
                     cache.discard(key)  # deleted keys are rarely read, and there are many of them

@@ -47,7 +47,6 @@ class PendingKey:
     old: Any  # ``MISSING`` if the old value was not read; the key's value is then known only after the commit
     new: bytes | None
     pending_commit: PendingCommit
-    held_until: int = 0  # readers wait for the commit with this sequence number
 
 
 @dataclass(slots=True, eq=False)

@@ -166,8 +166,6 @@ class Store(Commits):
             # Nothing may suspend between here and the physical store's commit().
             if self._closed is not None:
                 raise self._closed
-            if txn.before_commit is not None:
-                txn.before_commit()
             if not self._reads_are_current(txn):
                 raise Conflict("another request changed data that this request has read")
             if self._key_limit:

@@ -49,7 +49,7 @@ class Transaction:
 
     __slots__ = (
         "_callbacks", "_depends", "_large", "_listing", "_reads", "_start", "_store", "_windows", "_writes",
-        "before_commit", "rank", "replacing",
+        "rank", "replacing",
     )  # fmt: skip
 
     def __init__(self, store: TransactionSource, start: int) -> None:
@@ -63,8 +63,6 @@ class Transaction:
         self._callbacks: list[Callable[[], object]] = []
         self._large = False  # whether it has written a large value
         self._depends: PendingCommit | None = None  # the last batch in progress from which it has read
-        self.before_commit: Callable[[], None] | None = None
-        """Called at the last moment at which the commit can be prevented, which it does by raising an error."""
         self.replacing = ""
         """The key of a damaged entry that reads as absent, so that this transaction can overwrite or delete it."""
 

@@ -17,7 +17,7 @@ from multidict import CIMultiDictProxy
 from ...cli.client import Client
 from ...framework.concurrency import tasks
 from ...framework.concurrency.tasks import loop_factory
-from ...framework.errors import ClientGone, InvalidRequest
+from ...framework.errors import InvalidRequest
 from ...framework.metrics import INTERVAL, Metrics, value
 from ...server.config import ConfigError, ListenerConfig
 from ...server.http.connection import Handler
@@ -264,8 +264,6 @@ class Proxy:
         _log.debug("forwarding a request", extra=values(method=request.method, path=path))
         try:
             reply = await self._fetch_reply(request, path, token, body)
-        except ClientGone as error:
-            return build_error_response(error.status, error.messages)
         except Unreachable as error:
             self._counts["proxy.error"].add()
             _log.warning("the server cannot be reached", extra=values(error=str(error)))
@@ -293,9 +291,8 @@ class Proxy:
             new_headers["X-Vault-Namespace"] = self._namespace + headers.get("X-Vault-Namespace", "").strip("/")
             headers = CIMultiDictProxy(new_headers)
         upstream_request: UpstreamRequest = (request.method, request.raw_path, headers, token, body)
-        send = partial(self._upstream.send, *upstream_request, client=request.protocol)
         if self._cache is None:
-            return await send()
+            return await self._upstream.send(*upstream_request)
         key, exact_key = static_cache_key(*upstream_request), lease_cache_key(*upstream_request)
         # an identical request is in flight; share its lease
         if (in_flight := self._in_flight.get(exact_key)) is not None:
@@ -309,7 +306,9 @@ class Proxy:
         try:
             static_reply = self._static_cache.get(key)
             reply = await (
-                send() if static_reply is None else self._fetch_with_fallback(static_reply, upstream_request)
+                self._upstream.send(*upstream_request)
+                if static_reply is None
+                else self._fetch_with_fallback(static_reply, upstream_request)
             )
             if reply is static_reply:
                 self._counts["cache.hit"].add()
@@ -320,7 +319,7 @@ class Proxy:
             self._static_cache.handle_response(key, *upstream_request, reply)
             self._cache.handle_response(exact_key, path, headers, token, body, reply)
             self._changed.set()
-        except (ClientGone, ResponseTimeout, WriteInterrupted):
+        except (ResponseTimeout, WriteInterrupted):
             self._cache.handle_revocation(path, token, body)
             raise
         finally:

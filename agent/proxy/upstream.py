@@ -6,8 +6,6 @@ import asyncio
 import hashlib
 import json
 from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
-from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from multidict import CIMultiDict
@@ -17,7 +15,6 @@ from ...cli.proxy import proxy_for
 from ...cli.reverse_proxy import is_login_redirect
 from ...cli.transport import TLS, Address, Headers, Proxy, TransportError, parse_address
 from ...framework.backoff import Backoff
-from ...framework.errors import ClientGone
 from ...framework.tls.trust import accept_short_wildcards
 from ...server.http.response import OUTCOME, UNKNOWN
 
@@ -26,11 +23,8 @@ if TYPE_CHECKING:
 
     from aiohttp import ClientHandlerType, ClientRequest, ClientResponse, ClientSession
 
-    from ...server.access.requests.request import ClientConnection
-
 _MAX_BUFFERED_BYTES = 1 << 20  # larger responses are streamed
 _BACKOFF = Backoff(1.0, 1.5)  # short, because a client is waiting
-_MAX_RETRY_DELAY_SECONDS = 10.0  # a response with a longer Retry-After goes to the client
 _CONNECT_TIMEOUT_SECONDS = 10.0
 _LOG_STREAM_PATH = "/sys/monitor"
 _SAFE_METHODS = frozenset({"GET", "HEAD", "LIST", "SCAN", "OPTIONS"})
@@ -185,19 +179,12 @@ class Upstream:
             await self._session.close()
 
     async def send(
-        self,
-        method: str,
-        target: str,
-        headers: Mapping[str, str],
-        token: str,
-        body: bytes,
-        attempts: int = 0,
-        client: ClientConnection | None = None,
+        self, method: str, target: str, headers: Mapping[str, str], token: str, body: bytes, attempts: int = 0
     ) -> Reply:
         """Send a request, and retry it after transient errors. Raises Unreachable if there is no response.
 
         ``target`` is the encoded path with its query. ``attempts`` overrides the configured number of attempts. A write
-        is not retried if it may have taken effect. Raises ClientGone if the ``client`` of the request has gone.
+        is not retried if it may have taken effect.
         """
         attempts = attempts or self._attempts
         # A header can have several lines, such as ``X-Vault-MFA`` with two factors.
@@ -210,13 +197,10 @@ class Upstream:
             request_headers["X-Vault-Token"] = token
         for attempt in range(attempts):
             is_last = attempt + 1 == attempts
-            if client is not None:
-                await client.confirm_waiting()
             try:
-                async with _cancel_if_abandoned(None if method in _SAFE_METHODS else client):
-                    reply = await self._send_once(
-                        method, f"{self._address.text}{self._address.prefix}{target}", request_headers, body
-                    )
+                reply = await self._send_once(
+                    method, f"{self._address.text}{self._address.prefix}{target}", request_headers, body
+                )
             except (ResponseTimeout, WriteInterrupted):
                 raise
             except Unreachable:
@@ -225,10 +209,10 @@ class Upstream:
                     raise
                 delay = _BACKOFF.delay(attempt + 1)
             else:
-                delay = _BACKOFF.delay(attempt + 1, reply.headers.get("Retry-After", ""))
+                delay = _BACKOFF.capped_delay(attempt + 1, reply.headers.get("Retry-After", ""))
                 has_done_nothing = reply.status in (412, 503) and not reply.is_outcome_unknown
                 is_retryable = has_done_nothing or (reply.status in (500, 502, 503, 504) and method in _SAFE_METHODS)
-                if is_last or not is_retryable or delay > _MAX_RETRY_DELAY_SECONDS:
+                if is_last or not is_retryable:
                     return reply
             await asyncio.sleep(delay)
         raise AssertionError("unreachable")
@@ -289,23 +273,6 @@ class Upstream:
             response.release()
             return Reply(response.status, response_headers, prefix)
         return Reply(response.status, response_headers, b"", _stream_body(response, prefix))
-
-
-@asynccontextmanager
-async def _cancel_if_abandoned(client: ClientConnection | None) -> AsyncIterator[None]:
-    """Raise ClientGone in the block if ``client`` leaves. That closes the connection, so the server drops the write."""
-    if client is None:
-        yield
-        return
-    try:
-        async with asyncio.timeout(None) as deadline:
-            client.on_abandoned = partial(deadline.reschedule, 0)
-            try:
-                yield
-            finally:
-                client.on_abandoned = None
-    except TimeoutError:
-        raise ClientGone from None
 
 
 async def _send_write_once(request: ClientRequest, send: ClientHandlerType) -> ClientResponse:

@@ -6,6 +6,7 @@ anything.
 
 A forwarded request names a leadership term, and only the leader of that term executes it. Any other node rejects it
 instead of passing it on, because only the node that is connected to the client knows whether it has reported a failure.
+That node rejects a write that waited for it while the cluster continued (see ``late_writes``).
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from enum import Enum, auto
+from functools import partial
 from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING
@@ -37,6 +39,7 @@ from ...storage.barrier import CorruptEntry
 from ...storage.raft.interface import Configuration, Server
 from ..http.replication_state import Index
 from .consistency import Consistency
+from .late_writes import LateWriteGuard
 from .role import LocalServer, Role
 from .role_switcher import RoleSwitcher
 from .standby_routing import READ_OPERATIONS, can_standby_handle
@@ -107,6 +110,7 @@ class Leadership(Role):
         self._transfer: asyncio.Future[None] | None = None
         self._term = engine.status.term  # with PostgreSQL, the epoch
         self._term_ended = asyncio.Event()  # set and replaced when ``_term`` changes
+        self._late_writes = LateWriteGuard(self._term if engine.is_leader else 0)
         engine.subscribe(self)
 
     def start_forwarding(self, cluster: ClusterNode) -> None:
@@ -126,7 +130,15 @@ class Leadership(Role):
         if self._transfer is not None:
             await asyncio.wait({self._transfer})
         if self._cluster is not None and not self.is_sole_writer and self.is_leader:
-            await self._after_draining(self._cluster.step_down, waiting_requests)
+            await self._after_draining(partial(self._hand_over, self._cluster), waiting_requests)
+
+    async def _hand_over(self, cluster: ClusterNode) -> None:
+        self._late_writes.on_handover()
+        try:
+            await cluster.step_down()
+        finally:
+            if self.is_leader:  # no other node has taken over
+                self._late_writes.on_leading(self._term)
 
     async def reload(self, wait_for_commits: Callable[[], Awaitable[object]]) -> None:
         """Load the stored data again, as after an election."""
@@ -157,6 +169,7 @@ class Leadership(Role):
         """Prepare for shutdown: try to hand over leadership, and then stop request forwarding."""
         with suppress(CaveauError):
             await self.step_down()
+        self._late_writes.stop()
         if self._forwarder is not None:
             await self._forwarder.close()
 
@@ -197,6 +210,7 @@ class Leadership(Role):
     def on_leader_ready(self, term: int) -> None:
         """Record that this node is now the leader, and start switching the server to the active role."""
         self.failure = ""
+        self._late_writes.on_leading(term)
         self._set_term(term)
         self._set_leader(self.node)
         self._switcher.schedule()
@@ -208,11 +222,18 @@ class Leadership(Role):
         self.failure = ""
         self._switcher.on_leadership_lost()
         self._set_term(term)
+        if self._server.namespaces is None:  # sealing hands over, and no write waits for a sealed node
+            self._late_writes.on_handover()
+        self._notice_other_leader(leader)
         if leader is not None:
             self._set_leader(leader.id)
         else:
             self._leaderless_since = min(self._leaderless_since, monotonic())
         self._switcher.schedule()
+
+    def _notice_other_leader(self, leader: Server | None) -> None:
+        if leader is not None and leader.id != self.node:
+            self._late_writes.on_other_leader()
 
     def _set_term(self, term: int) -> None:
         if term != self._term:
@@ -230,6 +251,8 @@ class Leadership(Role):
 
     def on_configuration_change(self, configuration: Configuration) -> None:
         self.is_sole_writer = [voter.id for voter in configuration.voters] == [self.node]
+        if not self.is_sole_writer:
+            self._late_writes.start()
 
     def on_failure(self, reason: str) -> None:
         """Record why the engine has stopped on this node, and treat it as a loss of leadership. If the node was removed
@@ -297,6 +320,7 @@ class Leadership(Role):
                     message = "only the active node can count token uses or wrap a response"
                     raise InvalidRequest(message) from None
             case _Routing.ACTIVE:
+                self._reject_late_write(request, logical_request)
                 self._active_requests += 1
                 try:
                     return await self._handle_as_active(logical_request)
@@ -309,6 +333,11 @@ class Leadership(Role):
                 with suppress(NeedsLeader, StoredByNewer, StorageDamaged):
                     return await self._handle_as_standby(logical_request)
         return await self._forward(request, logical_request)
+
+    def _reject_late_write(self, request: HttpRequest, logical_request: LogicalRequest) -> None:
+        """Raise OutcomeUnknown if a client's write could replace one that another node has acknowledged meanwhile."""
+        if not self.is_sole_writer and request.term is None and logical_request.op not in READ_OPERATIONS:
+            self._late_writes.check(request.protocol.started_at)
 
     async def _route_request(self, request: LogicalRequest, term: int | None) -> _Routing:
         """Decide whether to handle a request locally, as the active node or as a standby, or to forward it.
@@ -438,6 +467,8 @@ class Leadership(Role):
         """
         if request.term is not None:
             raise WrongTerm
+        self._notice_other_leader(self._engine.leader)  # the engine can know it before it reports it
+        self._reject_late_write(request, logical_request)
         if self._forwarder is None:
             raise Unavailable("this node is not active and cannot reach the active node; try again")
         cluster = self._cluster

@@ -125,29 +125,19 @@ class RequestForwarder:
         """Forward a request, for the leader of ``term`` only, and return the response even if it is an error.
 
         A read is retried if a reused connection fails. Raises NoActiveNode if the request was not started and can be
-        sent again, and ClientGone. If no response arrives, raises OutcomeUnknown, or Unavailable for a read.
+        sent again. If no response arrives, raises OutcomeUnknown, or Unavailable for a read.
         """
         raw_request, stream = _serialize_request(request, logical_request, term), logical_request.content
         while True:
             connection = await (self._acquire_connection() if stream is None else self._connect())
-            # The receiver treats the end of this connection as the departure of the client.
-            request.protocol.on_abandoned = partial(_reset_connection, connection)
             try:
-                try:
-                    await logical_request.confirm_client()
-                except BaseException:
-                    _reset_connection(connection)
-                    raise
                 response = await self._exchange(connection, raw_request, stream, expect_body=request.method != "HEAD")
             except (OSError, EOFError, TimeoutError, ValueError) as error:
-                request.protocol.require_waiting()
                 if logical_request.op not in READ_OPERATIONS:
                     raise OutcomeUnknown("the active node did not respond") from error
                 if connection.used:
                     continue
                 raise Unavailable("the active node did not respond, and nothing was read; try again") from error
-            finally:
-                request.protocol.on_abandoned = None
             if response.status == 503 and response.headers.get(OUTCOME) == NOT_STARTED and stream is None:
                 raise NoActiveNode
             return response
@@ -303,7 +293,7 @@ class RequestForwarder:
 
 def _reset_connection(connection: _Connection) -> None:
     """Reset a connection and discard its unsent data. Otherwise the request could still be delivered after a network
-    partition heals, when its client is gone.
+    partition heals, when its client has been told that it failed.
     """
     transport = connection.writer.transport
     if not transport.is_closing() and (connected := transport.get_extra_info("socket")) is not None:

@@ -14,14 +14,13 @@ class ClientSocket(asyncio.Protocol):
     """The asyncio protocol underneath an HTTP connection.
 
     ``transport`` is None once nothing more can be sent. ``client`` is the client's address, empty for a Unix socket.
-    ``descriptor`` is the socket's file descriptor. So is ``file``, but it is -1 if the connection is encrypted.
-    ``writing_paused`` is true while the client is not reading, so that ``drained`` will wait. ``proxied`` is true if
-    the peer is a proxy.
+    ``file`` is the socket's file descriptor, or -1 if the connection is encrypted. ``writing_paused`` is true while the
+    client is not reading, so that ``drained`` will wait. ``proxied`` is true if the peer is a proxy.
     """
 
     __slots__ = (
-        "_certificates", "_drained", "_slow_since", "client", "descriptor", "file", "loop", "peername", "proxied",
-        "transport", "writing_paused",
+        "_certificates", "_drained", "_slow_since", "client", "file", "loop", "peername", "proxied", "transport",
+        "writing_paused",
     )  # fmt: skip
 
     def __init__(self, loop: asyncio.AbstractEventLoop, behind_proxy: tuple[str, int] | None) -> None:
@@ -31,14 +30,16 @@ class ClientSocket(asyncio.Protocol):
         self.peername: Any = behind_proxy
         self.proxied = behind_proxy is not None
         self.client = ""
-        self.descriptor = self.file = -1
+        self.file = -1
         self.writing_paused = False
         self._drained: asyncio.Future[None] | None = None
         self._slow_since = 0.0
         self._certificates: tuple[bytes, ...] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Record the transport, its socket and the client's address, and enable TCP keepalive."""
+        """Record the transport and the client's address, and enable TCP keepalive. Without TLS, also record the
+        socket's file descriptor.
+        """
         self.transport = cast("asyncio.Transport", transport)
         if not self.proxied:
             self.peername = transport.get_extra_info("peername")
@@ -47,9 +48,8 @@ class ClientSocket(asyncio.Protocol):
         if connected.family != socket.AF_UNIX:
             with contextlib.suppress(OSError):  # this fails on macOS if the client has already disconnected
                 connected.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        self.descriptor = connected.fileno()
         if transport.get_extra_info("sslcontext") is None:
-            self.file = self.descriptor
+            self.file = connected.fileno()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Drop the transport, and wake any task that is waiting for the write buffer to drain."""

@@ -11,18 +11,17 @@ import logging
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from math import inf
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
 from ..access.requests.request import InFlightRequest
 from ..config import ListenerConfig
 from .busy_poll import BusyPoll
-from .client_presence import ClientPresence
 from .head_cache import HeadCache
 from .http_request import HTTP_1_1, HttpRequest
 from .outbox import Outbox
 from .parsing import BadHttp
+from .receiving import RequestReceiver
 from .request_body import NO_BODY
 from .response import HttpResponse, build_error_response
 
@@ -34,29 +33,32 @@ _NO_HEADERS: CIMultiDictProxy[str] = CIMultiDictProxy(CIMultiDict())
 _HEAD_CACHE_TTL_SECONDS = 60.0
 """Seconds after which cached headers are discarded, because they contain tokens."""
 _CANCEL_TIMEOUT_SECONDS = 0.1  # how long cancelled requests get to finish
-_PAUSE_SECONDS = 1.0  # if a timer is this late, the process was paused
 
 
-class Connection(ClientPresence):
+class Connection(RequestReceiver):
     """One HTTP/1.1 connection.
 
-    ``has_no_limit`` exempts the current request from ``max_request_duration``, such as while it streams data.
-    ``forwarded`` counts the consecutive requests that another process has handled. ``closes_next`` makes the next
-    response the last, with ``Connection: close``. ``on_idle`` is called with the connection after each response.
+    ``half_closed`` is true if the client has sent FIN and may be waiting for responses. ``started_at`` is the loop time
+    at which the current request was started, and ``exceeded_timeout`` the timeout in seconds for which it was
+    cancelled, or 0. ``has_no_limit`` exempts it from that timeout, such as while it streams data. ``forwarded`` counts
+    the consecutive requests that another process has handled. ``closes_next`` makes the next response the last,
+    with ``Connection: close``. ``on_idle`` is called with the connection after each response.
     """
 
     __slots__ = (
-        "_idle_since", "_server", "_started", "_task", "closes_next", "forwarded", "has_no_limit", "on_idle",
-        "request_id",
+        "_idle_since", "_request", "_server", "_task", "closes_next", "exceeded_timeout", "forwarded", "half_closed",
+        "has_no_limit", "on_idle", "outbox", "request_id", "started_at",
     )  # fmt: skip
 
     def __init__(self, server: Server, behind_proxy: tuple[str, int] | None = None) -> None:
-        super().__init__(server.loop, server.head_cache, server.busy_poll, server.outbox, behind_proxy)
+        super().__init__(server.loop, server.head_cache, server.busy_poll, behind_proxy)
+        self.outbox = server.outbox
         self._server = server
         self._task: asyncio.Task[None] | None = None
-        self._started = 0.0  # when the current request was started
+        self._request: HttpRequest | None = None  # the request that is being handled
+        self.started_at = self.exceeded_timeout = 0.0
         self._idle_since = 0.0  # when the last response was sent
-        self.has_no_limit = False
+        self.half_closed = self.has_no_limit = False
         self.on_idle: Callable[[Connection], object] | None = None
         self.forwarded = 0
         self.request_id = ""  # the id of the last request
@@ -69,12 +71,12 @@ class Connection(ClientPresence):
     @property
     def remaining_seconds(self) -> float:
         """The time until the current request exceeds ``max_request_duration``."""
-        return self._started + (self.listener.max_request_duration or float("inf")) - self.loop.time()
+        return self.started_at + (self.listener.max_request_duration or float("inf")) - self.loop.time()
 
     @property
-    def _was_paused(self) -> bool:
-        # A request that waited in the socket during a pause is started shortly after it.
-        return self._server.was_paused_since(self._started - _PAUSE_SECONDS)
+    def disconnected(self) -> bool:
+        """Whether the client has closed the connection. TCP does not distinguish that from closing only its half."""
+        return self.transport is None or self.half_closed
 
     # Event loop callbacks
 
@@ -94,6 +96,13 @@ class Connection(ClientPresence):
         super().connection_lost(exc)
         assert self._task is not None
         self._server.disconnected(self, self._task)
+
+    def eof_received(self) -> bool:
+        """Handle EOF from the client, and return whether to keep the connection open for outstanding responses."""
+        self.outbox.flush()  # it may hold a response
+        awaits_response = self._parser.between_requests and (self.next_request is not None or self.is_handling)
+        self.half_closed = awaits_response and not (self._discarding or self.file < 0)
+        return self.half_closed
 
     # Request handling
 
@@ -122,7 +131,7 @@ class Connection(ClientPresence):
             await self._send_error(request)
             return False
         assert isinstance(request, HttpRequest)
-        self.is_handling, self._started, self._request = True, self.loop.time(), request
+        self.is_handling, self.started_at, self._request = True, self.loop.time(), request
         try:
             try:
                 response = await self._server.handler(request)
@@ -203,7 +212,7 @@ class Connection(ClientPresence):
             return None
         return InFlightRequest(
             self.request_id,
-            now - (self.loop.time() - self._started),
+            now - (self.loop.time() - self.started_at),
             "{}:{}".format(*self.peername[:2]) if isinstance(self.peername, tuple) else "",
             request.raw_path.partition("?")[0],
             request.method,
@@ -211,17 +220,16 @@ class Connection(ClientPresence):
 
     def reset_timeouts(self) -> None:
         """Restart all timeouts, because part of a long body has arrived."""
-        self._started = self.loop.time()
+        self.started_at = self.loop.time()
         if self._arriving_since:
-            self._arriving_since = self._started
+            self._arriving_since = self.started_at
 
     def check_timeouts(self, now: float, limits: ListenerConfig) -> None:
         """Check the timeouts, and close the connection or cancel its request if one is exceeded."""
         max_duration = limits.max_request_duration
         is_cancellable = self._request is not None and not (self.exceeded_timeout or self.has_no_limit)
-        if is_cancellable and max_duration and now - self._started > max_duration and self._task is not None:
+        if is_cancellable and max_duration and now - self.started_at > max_duration and self._task is not None:
             self.exceeded_timeout = max_duration
-            self._abandon_request()
             self._task.cancel()
         if self._arriving_since:
             self.check_read_timeout(now, limits)
@@ -253,8 +261,6 @@ class Server:
         self.closing = False
         self._sweeper: asyncio.TimerHandle | None = None
         self._sweep_interval = _sweep_interval_for(config)
-        self._sweep_due = inf
-        self._resumed_at = -inf  # after the last pause
         self._cache_cleared_at = self.loop.time()
 
     def __call__(self, client: tuple[str, int] | None = None) -> Connection:
@@ -273,18 +279,11 @@ class Server:
 
     def start(self) -> None:
         """Schedule the next timeout sweep."""
-        self._sweep_due = self.loop.time() + self._sweep_interval
         self._sweeper = self.loop.call_later(self._sweep_interval, self._sweep)
-
-    def was_paused_since(self, since: float) -> bool:
-        """Return whether the event loop has stood still after the loop time ``since``."""
-        return self._resumed_at > since or self.loop.time() > self._sweep_due + _PAUSE_SECONDS
 
     def _sweep(self) -> None:
         """Enforce the timeouts of all connections, clear the head cache if it is due, and schedule the next sweep."""
         now = self.loop.time()
-        if self.was_paused_since(now):
-            self._resumed_at = now
         for connection in tuple(self.connections):
             connection.check_timeouts(now, self.config)
         if now - self._cache_cleared_at > _HEAD_CACHE_TTL_SECONDS:

@@ -81,6 +81,7 @@ class RequestConnection(ClientConnection, Protocol):
     # The current request and its timeout
     request_id: str
     forwarded: int
+    started_at: float
     exceeded_timeout: float
     has_no_limit: bool
 
@@ -94,8 +95,8 @@ class HttpRequest:
     ``content`` is the body as a stream. ``inline_body`` is the body if it arrived together with a cached head, and
     ``body`` is the part that has been read. ``cached_head`` is the entry in the head cache. ``response_started`` is
     true once a response has begun, so that no other can be sent. ``expects_continue`` is true while the client may be
-    waiting for ``100 Continue``. ``reservation`` is the memory reserved for a large body. ``early_bytes`` is how much
-    of the response was sent to probe the client. ``term`` is the leadership term for which a node has forwarded it.
+    waiting for ``100 Continue``. ``reservation`` is the memory reserved for a large body. ``term`` is the leadership
+    term for which a node has forwarded it.
     """
 
     method: str
@@ -111,12 +112,7 @@ class HttpRequest:
     expects_continue: bool = False
     body: bytes = b""
     reservation: BodyReservation | None = None
-    early_bytes: int = 0
     term: int | None = None
-
-    def without_early_bytes(self, response: bytes) -> bytes:
-        """Return the part of the next response that remains to be sent."""
-        return response[self.early_bytes :]
 
     def send_continue(self) -> None:
         """Send ``100 Continue`` if the client is waiting for it (RFC 9110 section 10.1.1).
@@ -127,5 +123,4 @@ class HttpRequest:
             self.expects_continue = False
             if not self.content.total_bytes:
                 self.protocol.outbox.flush()  # the response to the previous request
-                self.protocol.transport.write(self.without_early_bytes(b"HTTP/1.1 100 Continue\r\n\r\n"))
-                self.early_bytes = 0
+                self.protocol.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")

@@ -127,7 +127,7 @@ class HttpResponse:
             framing += "Connection: keep-alive\r\n"
         request.response_started = True
         text = f"{head}{framing}Date: {_http_date(int(system_time()))}\r\n\r\n"
-        return request.without_early_bytes(text.encode("utf-8", "surrogateescape"))
+        return text.encode("utf-8", "surrogateescape")
 
     @staticmethod
     def _require_transport(request: HttpRequest) -> asyncio.Transport:

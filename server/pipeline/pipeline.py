@@ -252,7 +252,6 @@ class Pipeline:
             req, decision, changes=after_commit is not None or call.has_external_effects
         ):
             await record.write_and_wait()
-            await call.request.confirm_client()  # an audit device can block for a long time
             started_at = perf_counter()  # and they exclude the audit devices
 
         # 9. Engine

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from functools import partial
 from math import inf
 from typing import TypeAlias
 
@@ -26,7 +25,7 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
     """Execute a request in a transaction, commit it, call its after-commit hooks, and try the settings it saved.
 
     After a conflict the request is executed again, unless its route has effects in an external system. Nothing is
-    stored if ``execute`` raises an error or returns Restart, or if the client has gone.
+    stored if ``execute`` raises an error or returns Restart.
     """
     tenant, mount_uuid, request = call.tenant, call.mount.entry.uuid, call.request
     hooks: list[AfterCommit] = []
@@ -35,18 +34,11 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
     async def attempt(txn: Transaction) -> Response | Restart:
         hooks.clear()
         request.outcome.trials = ()
-        if call.route.external:
-            await request.confirm_client()
         result = await execute(txn, call, hooks)
         if result is Restart.COUNT_TOKEN_USE:
             txn.rollback()
         elif request.also_store is not None:
             request.also_store(txn, result)
-        # Once an external system has changed, the commit must follow, or a rotated password would be lost.
-        if client is not None and txn.writes and not call.route.external:
-            await client.confirm_waiting()
-            txn.before_commit = client.require_waiting
-            client.on_abandoned = partial(tenant.store.hold_reads, txn)
         return result
 
     request.outcome.wrote = True
@@ -56,8 +48,6 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
             result = await (_run_without_retry(call, attempt) if call.route.external else tenant.store.run(attempt))
         finally:
             tenant.in_progress.end(mount_uuid)
-            if client is not None:
-                client.on_abandoned = None
         if result is Restart.COUNT_TOKEN_USE:
             return result
         if request.outcome.span is not None:

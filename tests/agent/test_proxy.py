@@ -5,9 +5,7 @@ from __future__ import annotations
 import contextlib
 import http.client
 import json
-import os
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -21,7 +19,7 @@ import pytest
 from caveau.framework.totp import Totp, parse_url
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token, run_process
-from caveau.tests.support.peers import caveau_server, clean_environment
+from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.waiting import until
 from hvac.exceptions import Forbidden, InvalidRequest
 
@@ -336,25 +334,3 @@ def test_a_revocation_evicts_cached_responses_however_it_is_spelled(caveau: Serv
         path = f"/v1/{namespace}auth/token/revoke-self" if namespace else "/v1/auth/token%2Frevoke-self"
         assert send_request(address, path, "POST", X_Vault_Token=token)[0] == 204
         assert send_request(*request)[2]["auth"]["client_token"] != token
-
-
-@pytest.mark.slow
-def test_a_write_is_dropped_if_the_application_gives_up(home: Home) -> None:
-    config = 'vault {{ address = "{}" }}\ncache {{}}\nlistener "unix" {{ address = "$HOME/socket" }}'
-    with (
-        caveau_server() as paused,
-        home.agent(config.format(paused.address)) as agent,
-        client(paused.address, paused.token) as direct,
-    ):
-        os.kill(paused.pid, signal.SIGSTOP)
-        try:
-            with socket.socket(socket.AF_UNIX) as application:
-                application.connect(str(home.directory / "socket"))
-                head = f"PUT /v1/cubbyhole/a HTTP/1.1\r\nHost: h\r\nX-Vault-Token: {paused.token}\r\nContent-Length: 9"
-                application.sendall(head.encode() + b'\r\n\r\n{"v":"1"}')
-                until(lambda: agent.proxy._in_flight)
-            until(lambda: not agent.proxy._in_flight, 30)
-        finally:
-            os.kill(paused.pid, signal.SIGCONT)
-        until(lambda: len(direct.read("sys/in-flight-req")) == 1)
-        assert direct.read("cubbyhole/a") is None

@@ -88,6 +88,14 @@ async def test_only_a_read_is_retried_after_an_unknown_outcome(monkeypatch, meth
     assert len(server.requests) == attempts
 
 
+async def test_a_long_retry_after_does_not_stop_the_retries(monkeypatch):
+    monkeypatch.setattr("caveau.agent.proxy.upstream._BACKOFF", Backoff(0, 0))
+    maintenance = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 3600\r\nContent-Length: 0\r\n\r\n"
+    async with serve_response(maintenance) as server, open_upstream(server, attempts=2) as sender:
+        assert (await sender.send("GET", "/v1/a", {}, "", b"")).status == 503
+    assert len(server.requests) == 2
+
+
 async def test_the_http_proxy_of_the_environment_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
     direct = "HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n"
     async with serve_response(direct) as server, serve_response(OK_RESPONSE) as proxy, open_upstream(server) as sender:

@@ -54,12 +54,9 @@ async def test_the_plugin_sees_the_cancellation_of_a_login(server):
 
 
 class LeavingClient:
-    """A connection that is closed as soon as its request has started."""
+    """A connection that its client has closed."""
 
-    disconnected = False
-
-    async def confirm_waiting(self):
-        self.disconnected = True
+    disconnected = True
 
 
 async def test_a_credential_gets_its_lease_although_the_client_has_disconnected(server, monkeypatch):

@@ -2,6 +2,8 @@
 
 Clients write to random nodes while the nodes are paused and step down. Each write has its own path, so that no later
 write can hide it. After a failure, the client reads that path, as the error message advises.
+
+A write that timed out may still be applied, unless its node was in a long pause from the write until the read.
 """
 
 from __future__ import annotations
@@ -18,6 +20,7 @@ _CLIENTS = 6
 _THINK_SECONDS = 0.0, 2.0  # minimum and maximum
 _PATIENCE_SECONDS = 0.5, 3.0, 60.0
 _PAUSE_SECONDS = 0.3, 2.0, 6.0, 15.0  # below and above the election timeout
+_LONG_PAUSE_SECONDS = 3.0  # a standby notices it
 _SETTLE_SECONDS = 7.0  # longer than a server retries a request
 _WRITES = ("kv/{}", {"v": "1"}), ("sys/policies/acl/{}", {"policy": "# nothing"})
 
@@ -27,14 +30,12 @@ class LateWriteSearch:
 
     def __init__(self, servers: ThreeServers, rng: random.Random) -> None:
         self.history: list[str] = []
+        self.failed_writes: list[str] = []
         self._servers, self._nodes, self._rng = servers, list(servers.nodes.values()), rng
         self._numbers = count()
         self._is_stored: dict[str, bool] = {}  # what the client of each write has concluded
+        self._long_pauses: dict[Node, object] = {}  # identifies each one that is in progress
         self._is_done = False
-
-    @property
-    def failed_writes(self) -> list[str]:
-        return [path for path, is_stored in self._is_stored.items() if not is_stored]
 
     async def run(self, faults: int) -> list[str]:
         """Inject that many faults, and return the violations."""
@@ -68,19 +69,26 @@ class LateWriteSearch:
     async def _pause(self, node: Node) -> None:
         seconds, with_kernel = self._rng.choice(_PAUSE_SECONDS), self._rng.random() < 0.5
         self._note(f"{node.name} is paused for {seconds} s{' with its kernel' * with_kernel}")
+        if seconds > _LONG_PAUSE_SECONDS:
+            self._long_pauses[node] = object()
         await node.pause(seconds, with_kernel=with_kernel)
+        self._long_pauses.pop(node, None)
 
     async def _run_client(self) -> None:
         while not self._is_done:
             node, (template, body) = self._rng.choice(self._nodes), self._rng.choice(_WRITES)
             path = template.format(next(self._numbers))
+            pause = self._long_pauses.get(node)
             status = await self._send(node, "PUT", path, body)
             if status in (200, 204):
                 self._is_stored[path] = True
             else:
                 self._note(f"the write of {path} on {node.name} fails: {status or 'no response'}")
-                self._is_stored[path] = await self._exists(path)
-                self._note(f"a read {'finds' if self._is_stored[path] else 'does not find'} {path}")
+                self.failed_writes.append(path)
+                exists = await self._exists(path)
+                self._note(f"a read {'finds' if exists else 'does not find'} {path}")
+                if exists or status or (pause and pause is self._long_pauses.get(node)):
+                    self._is_stored[path] = exists
             await asyncio.sleep(self._rng.uniform(*_THINK_SECONDS))
 
     async def _exists(self, path: str) -> bool:

@@ -29,7 +29,6 @@ from caveau.lab.simulation.worker import SimulatedWorker, Stopwatch
 from caveau.server.audit import channel
 from caveau.server.audit.disk import DiskMonitor
 from caveau.server.cluster import joining, request_forwarder
-from caveau.server.http import client_presence
 from caveau.server.http.connection import Connection
 from caveau.storage.raft import node_storage
 from caveau.storage.raft.driver import Driver
@@ -176,7 +175,6 @@ class Simulation:
             patch.setattr(Network, "current", self._network)
             patch.setattr(asyncio.events, "new_event_loop", lambda: self.loop)
             patch.setattr(socket, "socket", SimulatedSocket)
-            patch.setattr(client_presence, "has_peer_closed", self._network.has_peer_closed)
             _replace_functions(patch)
             self._replace_threads(patch)
             for kept_in_sets in (Connection, request_forwarder._Connection, asyncio.Timeout):  # see ``_Task``

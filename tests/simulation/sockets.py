@@ -62,10 +62,6 @@ class Network(SimulatedSelector):
         super().select(blocked if events or blocked else timeout)
         return events
 
-    def has_peer_closed(self, descriptor):
-        sock = self.sockets[descriptor]
-        return bool(sock._at_eof or sock._error)
-
     def find(self, host, port):
         """Return the socket that is bound to an address, or None."""
         return next(filter(None, (self.bound.get((name, port)) for name in (host, *_ALL_ADDRESSES))), None)

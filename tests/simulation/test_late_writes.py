@@ -1,14 +1,12 @@
-"""Once a write has failed and a read has not seen it, it never takes effect, whichever nodes are paused."""
+"""A write that was rejected, or that waited for a node during a long pause, never takes effect after a read."""
 
 from __future__ import annotations
 
 import random
 import secrets
-from unittest.mock import AsyncMock
 
 import pytest
-from caveau.server.cluster import request_forwarder
-from caveau.server.http.client_presence import ClientPresence
+from caveau.server.cluster.late_writes import LateWriteGuard
 
 from .late_writes import LateWriteSearch
 from .servers import three_servers
@@ -37,15 +35,8 @@ async def test_no_write_is_late_or_lost_in_a_long_search(tmp_path, run):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("checks_term", [False, True])
-async def test_the_search_finds_late_writes_if_servers_ignore_that_a_client_has_gone(
-    tmp_path, monkeypatch, checks_term
-):
-    """Without the term as well, the servers behave like those of 0.3.0."""
-    monkeypatch.setattr(ClientPresence, "require_waiting", lambda connection: None)
-    monkeypatch.setattr(ClientPresence, "confirm_waiting", AsyncMock())
-    if not checks_term:
-        monkeypatch.setattr(request_forwarder, "_MAX_TERM_DIGITS", 0)
-    violations = await search(tmp_path, faults=10)
+async def test_the_search_finds_late_writes_if_nodes_ignore_their_pauses(tmp_path, monkeypatch):
+    monkeypatch.setattr(LateWriteGuard, "check", lambda guard, started_at: None)
+    violations = await search(tmp_path, faults=20)
     assert violations
     assert all(violation.endswith("written late") for violation in violations)

@@ -108,10 +108,10 @@ LISTED = {
         "test_revocation", "test_many_sessions_do_not_exceed_a_rate_limit", "test_few_sessions_are_counted_exactly"
     ),
     # 0.4.0: late writes
-    "A write is dropped if its client has gone": Change(
+    "A node that was paused or replaced returns 503 to the writes that waited for it": Change(
         "test_late_writes",
-        "test_a_paused_server_drops_the_write_of_a_client_that_has_gone",
-        "test_a_client_that_half_closes_its_connection_can_write",
+        "test_a_replaced_leader_rejects_a_write_that_waited_for_it",
+        "test_a_single_server_executes_a_write_that_waited_for_it_without_its_client",
     ),
     "The proxy does not repeat a write that may have been stored": Change(
         "test_late_writes",

@@ -26,17 +26,14 @@ AfterCommit = Callable[[], Awaitable[object]]
 
 
 class ClientConnection(Protocol):
-    """The connection on which a request arrived. See ``http/client_presence.py``."""
+    """The connection on which a request arrived. See ``http/connection.py``."""
 
-    on_abandoned: Callable[[], object] | None
     has_no_limit: bool
 
     @property
     def disconnected(self) -> bool: ...
     @property
     def remaining_seconds(self) -> float: ...
-    def require_waiting(self) -> None: ...
-    async def confirm_waiting(self) -> None: ...
 
 
 class AuditRecord(Protocol):
@@ -129,11 +126,6 @@ class LogicalRequest:
     def requested_path(self) -> str:
         """The path as the client spelled it. Clients compare it with the ``creation_path`` of a wrapping token."""
         return self.original_path or self.path
-
-    async def confirm_client(self) -> None:
-        """Raise ClientGone unless the client is still waiting. Call this right before a step that has an effect."""
-        if self.connection is not None:
-            await self.connection.confirm_waiting()
 
 
 class InFlightRequest(NamedTuple):

@@ -1,12 +1,14 @@
-"""A forwarded write is executed in the leadership term for which it was sent, or never."""
+"""A write is executed even without its client, unless it waited for a node while the cluster continued."""
 
 from __future__ import annotations
 
 import asyncio
 
 import pytest
-from caveau.server.http.client_presence import ClientPresence
+from caveau.framework.clock import SystemClock
+from caveau.storage.raft.interface import MembershipRefused
 from caveau.tests.server.cluster.fake import cluster
+from caveau.tests.simulation.plugin import also_real
 from caveau.tests.support.waiting import eventually
 
 pytestmark = pytest.mark.simulated
@@ -53,7 +55,7 @@ async def stored(node):
 
 
 @pytest.mark.parametrize("leader_at_wake", [0, 1])
-async def test_a_failed_write_stays_failed_even_if_its_connection_seems_open(three, monkeypatch, leader_at_wake):
+async def test_a_failed_write_stays_failed(three, leader_at_wake):
     a, _, c = three.nodes
     delay = Delay(a)
     failed = write(c, "failed")
@@ -63,8 +65,6 @@ async def test_a_failed_write_stays_failed_even_if_its_connection_seems_open(thr
     assert (await write(c, "acknowledged")).status == 200
     three.set_leader(leader_at_wake)
     await three.wait_until_settled()
-    monkeypatch.setattr(ClientPresence, "require_waiting", lambda connection: None)  # the reset was lost
-    monkeypatch.setattr("caveau.server.http.client_presence.has_peer_closed", lambda descriptor: False)
     await delay.end()
     assert await stored(c) == ("acknowledged", 1)
 
@@ -82,38 +82,135 @@ async def test_a_write_that_reaches_a_former_leader_is_sent_again_by_its_standby
     assert a.link.connections == 0
 
 
-async def test_a_write_is_dropped_if_its_client_leaves_the_standby(three):
-    a, b, c = three.nodes
-    delay = Delay(a)
-    abandoned = write(c, "abandoned")
-    await delay.arrived.wait()
-    abandoned.cancel()
-    await c.client.close()
-    await eventually(lambda: not c.client.listener.connections)
-    assert (await write(b, "acknowledged")).status == 200
-    await delay.end()
-    assert await stored(b) == ("acknowledged", 1)
+@pytest.fixture
+def pause(monkeypatch):
+    """Return a function that lets some seconds pass without running the event loop, as a suspended machine does."""
+
+    def pause(seconds):
+        monotonic = SystemClock.monotonic
+        monkeypatch.setattr(SystemClock, "monotonic", staticmethod(lambda: monotonic() + seconds))
+
+    return pause
 
 
-async def test_a_write_that_waits_for_an_election_is_dropped_if_its_client_leaves(three, monkeypatch):
-    _, b, c = three.nodes
-    waiting, elected = asyncio.Event(), asyncio.Event()
+async def accepts_writes_again(node):
+    await asyncio.sleep(1.5)  # simulated
+    return (await write(node, "later")).status == 200
 
-    async def read_index():
-        waiting.set()
-        await elected.wait()
 
-    monkeypatch.setattr(c.engine, "read_index", read_index)
-    three.set_leader(None)
-    abandoned = write(c, "abandoned")
-    await waiting.wait()
-    abandoned.cancel()
-    await c.client.close()
+@pytest.mark.parametrize("leaders", [[1], [None, 1], [1, 0], [None, None, 0]])
+async def test_a_replaced_leader_rejects_the_writes_that_waited_in_its_sockets(three, pause, leaders):
+    a, _, _ = three.nodes
+    assert (await write(a, "acknowledged")).status == 200
+    pause(1)
+    for leader in leaders:
+        three.set_leader(leader)
+    response = await write(a, "late")
+    assert (response.status, response.headers["x-caveau-outcome"]) == (503, "unknown")
+    assert await stored(a) == ("acknowledged", 1)
+    assert await accepts_writes_again(a)
+
+
+async def test_a_replaced_leader_rejects_a_write_that_it_has_held_for_long(three, monkeypatch):
+    a, _, _ = three.nodes
+    delay, dispatch = asyncio.Event(), a.core.role._dispatch
+
+    async def dispatch_later(*request):
+        await delay.wait()
+        return await dispatch(*request)
+
+    monkeypatch.setattr(a.core.role, "_dispatch", dispatch_later)
+    response = write(a, "late")
+    await eventually(lambda: list(a.client.listener.in_flight_requests(0)))
     three.set_leader(1)
-    assert (await write(b, "acknowledged")).status == 200
-    elected.set()
-    await c.client.listener.stop(60)  # waits for the request
-    assert await stored(b) == ("acknowledged", 1)
+    await asyncio.sleep(10)  # simulated
+    delay.set()
+    assert (await response).status == 503
+
+
+async def test_a_node_that_is_named_as_the_leader_before_it_is_ready_is_not_replaced(three, pause):
+    a, _, _ = three.nodes
+    pause(60)
+    a.engine.notify(lambda listener: listener.on_follower(three.log.term + 1, a.engine.server))
+    three.set_leader(0)
+    assert (await write(a, "v")).status == 200
+
+
+async def test_a_leader_that_succeeds_itself_rejects_nothing(three, pause):
+    a, _, _ = three.nodes
+    pause(60)
+    a.engine.notify(lambda listener: listener.on_follower(three.log.term, None))
+    three.set_leader(0)
+    assert (await write(a, "v")).status == 200
+
+
+async def test_a_leader_is_still_protected_after_a_failed_handover(three, monkeypatch, pause):
+    a, _, _ = three.nodes
+
+    async def refuse():
+        raise MembershipRefused("no other voter is connected")
+
+    monkeypatch.setattr(a.engine, "transfer_leadership", refuse)
+    with pytest.raises(MembershipRefused):
+        await a.core.role.step_down()
+    pause(1)
+    three.set_leader(1)
+    assert (await write(a, "late")).status == 503
+
+
+async def test_a_leader_that_was_replaced_while_it_was_sealed_rejects_nothing(three, pause):
+    a, _, _ = three.nodes
+    await a.core.seal.seal()
+    pause(1)
+    three.set_leader(1)
+    await a.unseal()
+    assert (await write(a, "v")).status == 200
+
+
+@pytest.mark.parametrize("is_elected", [False, True])
+async def test_a_paused_standby_rejects_writes_but_serves_reads(three, pause, is_elected):
+    a, _, c = three.nodes
+    assert (await write(a, "acknowledged")).status == 200
+    pause(4)
+    if is_elected:
+        three.set_leader(2)
+    assert (await write(c, "late")).status == 503
+    assert await stored(c) == ("acknowledged", 1)
+    assert await accepts_writes_again(c)
+
+
+@pytest.mark.parametrize(("node", "seconds"), [(0, 60), (2, 2.5)])
+async def test_a_paused_leader_and_a_slow_standby_execute_writes(three, pause, node, seconds):
+    pause(seconds)
+    assert (await write(three.nodes[node], "v")).status == 200
+
+
+async def test_a_replaced_leader_that_was_running_forwards_new_writes(three):
+    three.set_leader(1)
+    assert (await write(three.nodes[0], "v")).status == 200
+
+
+async def test_a_busy_machine_does_not_prolong_the_rejections(three, pause):
+    pause(4)
+    for _ in range(20):
+        await asyncio.sleep(0.1)  # simulated
+        pause(1)
+    assert (await write(three.nodes[2], "v")).status == 200
+
+
+@also_real
+@pytest.mark.parametrize("node", [0, 2])
+async def test_a_write_is_executed_although_its_client_has_left(three, node):
+    host, port = three.nodes[node].client.listener.address.rsplit(":", 1)
+    _, client = await asyncio.open_connection(host, int(port))
+    head = f"POST /v1/{SECRET} HTTP/1.1\r\nHost: h\r\nX-Vault-Token: {three.nodes[0].root}\r\nContent-Length: 11"
+    client.write(head.encode() + b'\r\n\r\n{"data":{}}')
+    client.close()
+
+    async def is_stored():
+        return (await three.nodes[1].ask("GET", SECRET)).status == 200
+
+    await eventually(is_stored)
 
 
 async def test_an_unknown_outcome_is_reported_when_the_term_has_ended(three):

@@ -47,7 +47,7 @@ def fail(node):
 def lookup_self(node, op="read"):
     """Pass a request directly to the node's role."""
     request = LogicalRequest("id", op, "auth/token/lookup-self", token=node.root)
-    return node.core.role.handle(SimpleNamespace(term=None), request)
+    return node.core.role.handle(SimpleNamespace(term=None, protocol=SimpleNamespace(started_at=0.0)), request)
 
 
 @pytest.mark.parametrize(("size", "read_status"), [(1, 200), (2, 503)])

@@ -14,7 +14,7 @@ from caveau.server.http.parsing import MAX_HEADERS
 from caveau.server.process.edge.edge import Edge
 from caveau.storage.raft.interface import NotLeader
 from caveau.tests.server.cluster.fake import cluster
-from caveau.tests.simulation.plugin import also_real, only_real
+from caveau.tests.simulation.plugin import only_real
 
 pytestmark = pytest.mark.simulated
 
@@ -182,28 +182,6 @@ async def test_a_truncated_response_returns_503(two, raw_response):
     response = await standby.ask("GET", "kv-v2/data/a", x_vault_forward="active-node")
     assert response.status == 503
     assert "nothing was read" in response.errors[0]
-
-
-@also_real
-async def test_a_forwarded_request_is_aborted_when_the_client_disconnects(two):
-    """Otherwise a request still in transit would be stored after its client has disconnected."""
-    ended: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
-
-    class Silent(BrokenLeader):
-        async def serve(self, reader, writer):
-            await reader.readuntil(b"\r\n\r\n")
-            client.close()
-            try:
-                ended.set_result(not await reader.read())  # a clean EOF after all buffered data
-            except ConnectionResetError:
-                ended.set_result(False)
-
-    _, standby = two.nodes
-    standby.core.role._forwarder = RequestForwarder(Silent(b""))
-    host, port = standby.client.listener.address.rsplit(":", 1)
-    _, client = await asyncio.open_connection(host, int(port))
-    client.write(b"DELETE /v1/kv-v2/data/a HTTP/1.1\r\nHost: h\r\nX-Vault-Token: %b\r\n\r\n" % standby.root.encode())
-    assert not await asyncio.wait_for(ended, 60)
 
 
 async def test_chunked_responses(two):

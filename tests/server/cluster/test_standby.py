@@ -429,7 +429,7 @@ async def test_between_two_leaders_requests_wait(two, monkeypatch, next_one):
 async def test_change_of_leader(two):
     old, new = two.nodes
     await write_secret(old, "1")
-    two.set_leader(1)
+    await old.core.role.step_down()
     assert (await write_secret(new, "2")).status == 200
     assert await read_value(old) == "2"
     assert (await write_secret(old, "3")).status == 200

@@ -29,17 +29,41 @@ def send_write(api):
     return connection
 
 
-@compared_with(V0_3)
-def test_a_paused_server_drops_the_write_of_a_client_that_has_gone(release, api):
+@contextlib.contextmanager
+def paused(api):
     os.kill(api.server.pid, signal.SIGSTOP)
     try:
-        send_write(api).close()
+        yield
     finally:
         os.kill(api.server.pid, signal.SIGCONT)
-    until(lambda: len(api.require("GET", "sys/in-flight-req").body) == 1)
-    status = api.call("GET", SECRET).status
+
+
+@pytest.mark.long
+@compared_with(V0_3)
+def test_a_replaced_leader_rejects_a_write_that_waited_for_it(release, tmp_path, postgresql):
+    url, settings = postgresql.url(postgresql.create_database()), "ha_enabled = true"
+    with (
+        on_postgresql(release, tmp_path / "a", url, settings).running() as first,
+        on_postgresql(release, tmp_path / "b", url, settings, first.server.token).running() as second,
+    ):
+        is_first_active = first.call("GET", "sys/leader").body["is_self"]
+        leader, successor = (first, second) if is_first_active else (second, first)
+        with paused(leader):
+            connection = send_write(leader)  # it stays open, like that of a load balancer
+            until(lambda: successor.call("GET", "sys/leader").body.get("is_self"))
+            until(lambda: successor.call("PUT", SECRET, {"v": "acknowledged"}).ok)
+        with connection, connection.makefile("rb") as response:
+            response.readline()
+        stored = successor.read(SECRET)
     with release.fixed():
-        assert status == 404
+        assert stored == {"v": "acknowledged"}
+
+
+@compared_with(V0_3)
+def test_a_single_server_executes_a_write_that_waited_for_it_without_its_client(api):
+    with paused(api):
+        send_write(api).close()
+    until(lambda: api.call("GET", SECRET).ok)
 
 
 @compared_with(V0_3)

@@ -125,25 +125,6 @@ def test_a_write_is_visible_to_all_clients(team):
         ] * CLIENTS
 
 
-def test_a_write_that_waits_for_the_server_process_is_dropped_with_its_client(team):
-    def open_files():
-        return sum(len(os.listdir(f"/proc/{pid}/fd")) for pid in team.pids)
-
-    assert team.statuses("GET", "secret/data/a") == {404}
-    idle, in_workers = open_files(), CLIENTS * WORKERS // (WORKERS + 1)
-    team.run.process.send_signal(signal.SIGSTOP)
-    try:
-        for client in team.clients:
-            client.request("POST", "/v1/secret/data/a", '{"data": {}}', {"X-Vault-Token": "root"})
-        until(lambda: open_files() >= idle + in_workers)  # each has forwarded its request
-        team.close()
-        until(lambda: open_files() <= idle - in_workers)
-    finally:
-        team.run.process.send_signal(signal.SIGCONT)
-    team.connect()
-    assert team.statuses("GET", "secret/data/a") == {404}
-
-
 def test_workers_serve_requests(start):
     team = start('log_requests_level = "info"')
     for _ in range(3):
