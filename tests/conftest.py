@@ -69,6 +69,8 @@ def pytest_runtest_setup() -> None:
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[Any]) -> Iterator[Any]:
     """Turn skipped tests into failures in CI, where all dependencies are expected to be installed."""
     report = yield
+    # xdist aborts the run if a report has text that is not valid UTF-8, which some tests make the server log.
+    report.sections = [(title, text.encode(errors="backslashreplace").decode()) for title, text in report.sections]
     if report.skipped and os.environ.get("CAVEAU_CI"):
         report.outcome = "failed"
         report.longrepr = f"skipped in CI: {report.longrepr}"
