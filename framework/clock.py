@@ -1,22 +1,17 @@
 """Time as a dependency. This is the only module of the server that reads the system time.
 
-The system time can be wrong, and can jump in either direction. Code therefore chooses what it asks a ``Clock``:
+The system time can be wrong, and can jump in either direction. A ``Clock`` therefore has three readings:
 
-- ``time`` for timestamps and deadlines, and to decide whether a credential is still valid.
+- ``time``, the system time, for timestamps and deadlines, and to decide whether a credential is still valid.
 - ``monotonic`` for intervals that are kept in memory, such as rate limits, caches and retries.
-- ``earliest`` before it deletes something because of its age.
-- ``is_due`` to check whether the deadline of a scheduled job has come.
+- ``earliest`` for deleting something because of its age. A scheduled job needs none, because the server postpones it.
 """
 
 from __future__ import annotations
 
-import math
 import re
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
-from contextvars import ContextVar
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
@@ -26,8 +21,6 @@ JUMP_SECONDS: Final = 300.0
 MAX_SKEW_SECONDS: Final = 3600.0
 """How far the clock that issued something may have been ahead of the clock that checks it."""
 _EPOCH = datetime(1970, 1, 1)  # UTC
-_DEADLINE_TOLERANCE_SECONDS = 0.002  # the expiry index rounds deadlines
-_running_job: ContextVar[float] = ContextVar("running_job")
 
 
 class Moment(NamedTuple):
@@ -40,8 +33,11 @@ class Moment(NamedTuple):
 class Clock:
     """Base class of clocks. One that defines only ``time`` is never in doubt."""
 
+    expired_until = 0.0
+    """The time from which the clock was set back. A token that had expired by then stays expired."""
+
     def time(self) -> float:
-        """Return the seconds since the Unix epoch. While the time is in doubt, this is the later of the two times."""
+        """Return the seconds since the Unix epoch."""
         raise NotImplementedError
 
     def monotonic(self) -> float:
@@ -49,7 +45,7 @@ class Clock:
         return self.time()
 
     def earliest(self) -> float:
-        """Return a time that has certainly come: while the time is in doubt, the earlier of the two."""
+        """Return a time that has certainly come: while the time is in doubt, the earlier of the old and the new one."""
         return self.time()
 
     def doubt(self) -> float:
@@ -62,25 +58,19 @@ class Clock:
         return False
 
     def uptime(self) -> float:
-        """Return the seconds that have certainly passed for this data. Unlike ``monotonic``, it survives a restart."""
+        """Return ``monotonic``. Plugins of 0.4.0 may call this."""
         return self.monotonic()
 
     def is_due(self, deadline: float) -> bool:
-        """Return whether a stored deadline has certainly come, to the millisecond, or is that of the running job."""
-        if int(deadline * 1000) <= int(self.earliest() * 1000):
-            return True
-        job = _running_job.get(None)
-        return job is not None and abs(deadline - job) < _DEADLINE_TOLERANCE_SECONDS
+        """Return whether a stored deadline has come, at the expiry index's precision of a millisecond."""
+        return int(deadline * 1000) <= int(self.time() * 1000)
 
     def moment(self) -> Moment:
         return Moment(self.time(), self.monotonic())
 
     def age_of(self, moment: Moment) -> float:
-        """Return the seconds since ``moment``, or infinity if the clock was ahead then.
-
-        Use this for a penalty that a wrong time may itself have caused, such as a lockout after rejected TOTP codes.
-        """
-        return math.inf if is_from_future(moment.time, self.time()) else self.monotonic() - moment.monotonic
+        """Return the seconds since ``moment``. Setting the system time does not affect them."""
+        return self.monotonic() - moment.monotonic
 
     def time_at(self, monotonic: float) -> float:
         """Convert a reading of ``monotonic`` to seconds since the epoch."""
@@ -142,16 +132,6 @@ class _PlainClock(Clock):
 def as_clock(source: Any) -> Clock:
     """Return ``source`` as a ``Clock``. The tests of a plugin may pass any object that has a method ``time``."""
     return source if isinstance(source, Clock) else _PlainClock(source)
-
-
-@contextmanager
-def running_job(deadline: float) -> Iterator[None]:
-    """Make ``deadline`` count as due, because it was set by a clock that was ahead and its period has passed."""
-    token = _running_job.set(deadline)
-    try:
-        yield
-    finally:
-        _running_job.reset(token)
 
 
 def is_from_future(timestamp: float, now: float) -> bool:

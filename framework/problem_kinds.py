@@ -64,6 +64,9 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Correct the system time. If it is right, run `caveau write -f sys/clock/confirm`.",
         "time_in_doubt",
     ),
+    "clock_skew": ProblemKind(
+        "The clocks of the nodes differ", "Synchronize the clocks of all nodes, such as with NTP."
+    ),
     "seal": ProblemKind("A seal is failing", "Restore access to the seal's key before you restart the server."),
     "seal_token": ProblemKind(
         "A seal's token is not being renewed", "Check the transit server, or give the seal a new token."

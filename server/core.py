@@ -434,7 +434,9 @@ class Core:
         if active:
             self.problem_reports.announce_all()
             self.schedules.start()
-            self.timekeeper.start(store, namespaces.reaper.reschedule)
+            self.timekeeper.start(store)
+        elif self.ha is not None:
+            self.timekeeper.start_on_standby(self.ha.fetch_leader_time)
         self._maintenance = asyncio.create_task(
             maintain_periodically(self.seal, active=active), name="barrier maintenance"
         )

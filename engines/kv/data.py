@@ -133,7 +133,7 @@ class DataRoutes(SecretStore):
         """Delete the latest version. Its data stays until it is destroyed or pruned, and can be undeleted."""
         secret = await self.load_for_update(req.storage, p.path)
         version = secret and secret.get_version(secret.current_version)
-        now = self.clock.earliest()  # a later time would only schedule the deletion
+        now = self.clock.time()
         if secret and version and is_readable(version, now):
             number, version_author = str(secret.current_version), author(req)
             deleted = secret.copy_with(

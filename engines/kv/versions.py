@@ -29,7 +29,7 @@ class VersionRoutes(DeletedRoutes):
     @update("delete/{path:path}")
     async def delete_versions(self, req: Request, p: VersionsParams) -> None:
         """Delete versions of a secret. Their data stays until it is destroyed or pruned, and can be undeleted."""
-        now = self.clock.earliest()  # a later time would only schedule the deletion
+        now = self.clock.time()
         deleted = rfc3339(now)
         await self._update_versions(
             req,

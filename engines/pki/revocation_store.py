@@ -50,7 +50,7 @@ class RevocationStore(Store):
         authorities = await self.authorities(IntactView(storage))
         for issuer in authorities.issuers.values():
             # They do not record the revocation of an issuer whose parent is not in the mount.
-            needs_record = issuer.revoked and not issuer.self_signed and issuer.expires_at > self.clock.earliest()
+            needs_record = issuer.revoked and not issuer.self_signed and issuer.expires_at > self.clock.time()
             if needs_record and await self.revocation_of(storage, issuer.certificate) is None:
                 await self._record(storage, authorities, issuer.certificate, issuer.revoked, 0)
             # An earlier release marks only one of a CA's CRLs as changed.
@@ -66,10 +66,10 @@ class RevocationStore(Store):
         authorities = before = await self.authorities(storage)
         for issuer in before.issuers.values():
             if not issuer.revoked and _is_same(issuer.certificate, certificate):
-                authorities = authorities.with_issuer(issuer.as_revoked(self.clock.earliest()))
+                authorities = authorities.with_issuer(issuer.as_revoked(self.clock.time()))
         if authorities is not before:
             self.save_authorities(storage, authorities)
-        return await self._record(storage, authorities, certificate, self.clock.earliest(), reason)
+        return await self._record(storage, authorities, certificate, self.clock.time(), reason)
 
     async def revocation_by(
         self, storage: ReadView, authorities: Authorities, issuer: Issuer, serial: str

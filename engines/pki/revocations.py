@@ -63,7 +63,7 @@ class RevocationRoutes(CrlStore):
         issuer = authorities.require_issuer(p.issuer_ref)
         warnings = pss_warnings(issuer)
         if not issuer.revoked:
-            issuer = issuer.as_revoked(self.clock.earliest())
+            issuer = issuer.as_revoked(self.clock.time())
             authorities = authorities.with_issuer(issuer)
             self.save_authorities(req.storage, authorities)
             if not issuer.self_signed:
@@ -106,7 +106,7 @@ class RevocationRoutes(CrlStore):
 
     async def _revoke_and_respond(self, req: Request, certificate: x509.Certificate) -> Response:
         """Revoke ``certificate`` and build the response. An expired one is skipped unless the CRL settings allow it."""
-        expired = certificate.not_valid_after_utc.timestamp() < self.clock.earliest()
+        expired = certificate.not_valid_after_utc.timestamp() < self.clock.time()
         if expired and not (await self.crl_settings(req.storage))["allow_expired_cert_revocation"]:
             return Response(
                 warnings=[

@@ -1,147 +1,141 @@
-"""A clock that knows when the system time is in doubt.
+"""A clock that returns the system time, and notices when it jumps.
 
 The *course* of a clock is the difference between its time and the monotonic time. It changes only if someone sets the
-clock. After a large change, there are two times: the old course, and the new one. Nothing tells which of them is right,
-so both count until the system time returns to the old course, has been steady for a while, or is confirmed.
+clock. After a large change, nothing tells whether the old course or the new one is right, so the time is *in doubt*.
+That has two effects: ``earliest`` postpones cleanup, and ``expired_until`` keeps expired tokens expired.
 """
 
 from __future__ import annotations
 
 import logging
-import math
 from typing import Final
 
 from ...framework.clock import JUMP_SECONDS, Clock, SystemClock, rfc3339
 from ...framework.records import dataclass
-from ...framework.stored_record import StoredRecord
+from ...framework.stored_record import StoredRecord, later_field
 
 _log = logging.getLogger("caveau.server.clock")
 
 CONFIRM_COMMAND: Final = "caveau write -f sys/clock/confirm"
 SETTLE_SECONDS: Final = 3600.0
-"""How long a new time must be steady before it is trusted."""
-_FIRST_PLAUSIBLE_TIME: Final = 1_735_689_600.0  # 2025; an earlier time comes from a clock that has not been set
+"""How far the system time must advance after a jump before it is trusted."""
+_MAX_DOWNTIME_SECONDS: Final = 86400.0  # After a longer one, the clock may as well be wrong.
 
 
 @dataclass(frozen=True, slots=True)
 class ClockRecord(StoredRecord):
     """What a clock needs to know after a restart.
 
-    ``time`` is the time on the trusted course, and ``ahead`` is how much later the time in doubt is. ``setback`` is how
-    far the trusted course has gone back since deadlines were last moved.
+    ``time`` is the time on the trusted course. ``ahead_since`` and ``behind_since`` are the earliest times in doubt on
+    either side of that course, or 0.
     """
 
     time: float = 0.0
-    ahead: float = 0.0
-    setback: float = 0.0
+    ahead: float = 0.0  # how much later the system time is; 0.4.0 has this instead of ``ahead_since``
+    setback: float = 0.0  # only 0.4.0 uses this field and the next
     uptime: float = 0.0
+    ahead_since: float = later_field(0.0, ignorable=True)
+    behind_since: float = later_field(0.0, ignorable=True)
+    expired_until: float = later_field(0.0, ignorable=True)
 
 
 class ServerClock(Clock):
-    """Follows the ``system`` clock, except that both courses count after a jump."""
+    """Follows the ``system`` clock, and keeps the old course while the time is in doubt."""
 
     def __init__(self, system: Clock | None = None) -> None:
-        self.system = system or SystemClock()
-        self._steady_since = self.system.monotonic()
-        self._course = self.system.time() - self._steady_since
-        self._new_course: float | None = None  # while the time is in doubt
-        self._highest_course = -math.inf  # of those that were trusted since deadlines were last moved
-        self._stored_later_course = -math.inf  # which was in doubt before a restart
-        self._uptime_course = -self._steady_since
-
-    def monotonic(self) -> float:
-        return self.system.monotonic()
+        self._system = system or SystemClock()
+        self._course = self._system.time() - self._system.monotonic()
+        self._ahead_since = self._behind_since = 0.0
+        self._set_back_from = 0.0  # the latest trusted time from which the clock was set back
+        self._has_record = False
 
     def time(self) -> float:
-        now = self.system.time()
-        course = now - self.system.monotonic()
-        if self._new_course is None and -JUMP_SECONDS < course - self._course < JUMP_SECONDS:
-            self._course = course
-            return now
-        trusted, system = self._read()
-        return max(trusted, self._stored_later_course + self.monotonic()) if system < trusted else system
+        return self._read()[0]
+
+    def monotonic(self) -> float:
+        return self._system.monotonic()
 
     def earliest(self) -> float:
-        trusted, system = self._read()
-        return trusted if _is_unset(system, trusted) else min(trusted, system)
+        return min(self._read())
 
     def doubt(self) -> float:
-        seconds = self.time() - self.earliest()
-        return seconds if seconds >= JUMP_SECONDS / 2 else 0.0  # the two readings are never exactly the same
-
-    def uptime(self) -> float:
-        return self._uptime_course + self.monotonic()
+        now, trusted = self._read()
+        return max(now - trusted, 0.0)
 
     @property
     def is_in_doubt(self) -> bool:
-        self._read()
-        return self._new_course is not None
+        now, trusted = self._read()
+        return now != trusted
 
     def confirm(self) -> None:
         """Trust the system time."""
+        if self.is_in_doubt:
+            self._trust(self._system.time() - self.monotonic(), "has been confirmed")
+
+    def record(self, *, confirmed: bool = False) -> ClockRecord:
+        """Return the state to store, or with ``confirmed``, the state that ``confirm`` would leave."""
+        now, trusted = self._read()
+        if confirmed:
+            return ClockRecord(now, expired_until=self._set_back_from)
+        return ClockRecord(
+            trusted,
+            ahead=max(now - trusted, 0.0),
+            ahead_since=self._ahead_since,
+            behind_since=self._behind_since,
+            expired_until=self._set_back_from,
+        )
+
+    def continue_from(self, record: ClockRecord) -> None:
+        """Compare the system time with the stored ``record``, after an unseal or a change of role."""
+        now, trusted = self._read()
+        # A jump before the first unseal has not affected any token.
+        self._set_back_from = max(record.expired_until, self._set_back_from if self._has_record else 0.0)
+        # An idle server does not update the record, so an old one is suspicious only after a start.
+        if not self._has_record or trusted < record.time - JUMP_SECONDS:
+            self._course = (now if 0 <= now - record.time < _MAX_DOWNTIME_SECONDS else record.time) - self.monotonic()
+            self._ahead_since = record.ahead_since or (record.time + record.ahead if record.ahead else 0.0)
+            self._behind_since = record.behind_since
+        self._has_record = True
+        self.expired_until = self._set_back_from
+
+    def adopt_setback(self, record: ClockRecord) -> None:
+        """Judge tokens as the active node does. Call this only if that node has the same system time."""
         self._read()
-        self._steady_since = -math.inf
-        if self._new_course is not None:
-            self._trust(self._new_course, "has been confirmed")
-
-    def record(self) -> ClockRecord:
-        trusted, _ = self._read()
-        differences = self.time() - trusted, self._highest_course - self._course
-        ahead, setback = (seconds if seconds >= JUMP_SECONDS else 0.0 for seconds in differences)
-        return ClockRecord(trusted, ahead, setback, self.uptime())
-
-    def forget_setback(self) -> None:
-        """Note that the deadlines from before the trusted course went back have been moved."""
-        self._highest_course = -math.inf
-
-    def continue_from(self, record: ClockRecord, max_gap: float) -> None:
-        """Doubt the system time unless it lies within ``max_gap`` seconds after that of a stored ``record``."""
-        _, system = self._read()
-        ticks = self.system.monotonic()
-        stored = record.time - ticks
-        self._highest_course = stored + record.setback
-        if not -JUMP_SECONDS < self._course - stored < max_gap:
-            if -JUMP_SECONDS < system - record.time < max_gap:
-                self._course = system - ticks
-            else:
-                if self._new_course is None and ticks - self._steady_since < SETTLE_SECONDS:
-                    self._warn(system, record.time, "the server was last in use at")
-                self._course, self._new_course = stored, system - ticks
-                self._stored_later_course = stored + record.ahead
-        has_passed = not self.is_in_doubt and not record.ahead
-        self._uptime_course = record.uptime - ticks + (max(self._course - stored, 0.0) if has_passed else 0.0)
+        self.expired_until = self._set_back_from = record.expired_until
 
     def _read(self) -> tuple[float, float]:
-        """Begin or end the doubt if necessary, and return the time on the trusted course and the system time."""
-        now, ticks = self.system.time(), self.system.monotonic()
-        course, previous = now - ticks, self._new_course
-        if abs(course - self._course) < JUMP_SECONDS:
-            if previous is not None:
-                self._steady_since = ticks
-                self._trust(course, "has returned to its old course")
-        elif previous is None or abs(course - previous) >= JUMP_SECONDS:
-            self._steady_since, self._new_course = ticks, course
-            self._warn(now, self._course + ticks, "the expected time is")
-        elif ticks - self._steady_since >= SETTLE_SECONDS and not _is_unset(now, self._course + ticks):
-            self._trust(course, "has been steady for an hour")
-        if self._new_course is None:
-            self._course = course
+        """Begin or end the doubt if necessary, and return the system time and the time on the trusted course."""
+        now, ticks = self._system.time(), self._system.monotonic()
+        trusted = self._course + ticks
+        if -JUMP_SECONDS < now - trusted < JUMP_SECONDS:
+            if self._ahead_since or self._behind_since:
+                self._trust(now - ticks, "has returned to its old course")
+            self._course = now - ticks
             return now, now
-        return self._course + ticks, now
+        # The hour is measured by the system time, and no later jump or restart begins it again. So the doubt also ends
+        # on a machine that is never on for long, or that is suspended often. Each side has its own hour, because a
+        # machine without a real-time clock starts behind each time, and only then jumps ahead.
+        if now > trusted:
+            previous = self._ahead_since
+            since = self._ahead_since = min(previous or now, now)
+        else:
+            previous = self._behind_since
+            since = self._behind_since = min(previous or now, now)
+            self._set_back_from = max(self._set_back_from, 0.0 if previous else trusted)
+        if now >= since + SETTLE_SECONDS:
+            self._trust(now - ticks, "has advanced by an hour")
+            return now, now
+        # A time that was ahead may have been right, so what expired by it is not valid while the clock is behind.
+        self.expired_until = max(self._set_back_from, self._ahead_since if now < trusted else 0.0)
+        if not previous:
+            _log.warning(
+                "the time is in doubt: the system time is %s, but the last trusted time is %s. Purges and rotations "
+                "wait for up to an hour. If the system time is right, run: %s",
+                rfc3339(int(now)), rfc3339(int(trusted)), CONFIRM_COMMAND,
+            )  # fmt: skip
+        return now, trusted
 
     def _trust(self, course: float, reason: str) -> None:
-        self._highest_course = max(self._highest_course, self._course)
-        self._course, self._new_course, self._stored_later_course = course, None, -math.inf
+        self._course, self._ahead_since, self._behind_since = course, 0.0, 0.0
+        self.expired_until = self._set_back_from
         _log.info("the system time is trusted, because it %s", reason)
-
-    @staticmethod
-    def _warn(system: float, other: float, relation: str) -> None:
-        _log.warning(
-            "the time is in doubt: the system time is %s, but %s %s. Nothing is purged or rotated until the system "
-            "time is corrected or has been steady for an hour. If it is right, run: %s",
-            rfc3339(int(system)), relation, rfc3339(int(other)), CONFIRM_COMMAND,
-        )  # fmt: skip
-
-
-def _is_unset(system: float, trusted: float) -> bool:
-    return system < _FIRST_PLAUSIBLE_TIME <= trusted and trusted - system >= JUMP_SECONDS

@@ -1,4 +1,4 @@
-"""Stores the position of the server's clock with the data, so that a wrong time is also noticed after a restart.
+"""Stores the position of the server's clock with the data, and compares a standby's clock with the active node's.
 
 The record is added to other commits, so an idle server writes nothing unless its clock jumps.
 """
@@ -6,7 +6,6 @@ The record is added to other commits, so an idle server writes nothing unless it
 from __future__ import annotations
 
 import asyncio
-import math
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
@@ -23,13 +22,14 @@ from .server_clock import ClockRecord, ServerClock
 
 CLOCK_KEY: Final = "core/clock"
 _PRECISION_SECONDS: Final = 60.0
-_MAX_DOWNTIME_SECONDS: Final = 86400.0  # After a longer one, the clock may as well be wrong.
 _MAX_AGE_AT_SHUTDOWN_SECONDS: Final = 3600.0
 _SHUTDOWN_TIMEOUT_SECONDS: Final = 1.0
 _TICK_SECONDS: Final = 1.0
+_SKEW_INTERVAL_SECONDS: Final = 10.0
+_MAX_SKEW_SECONDS: Final = 10.0
 
-Reschedule = Callable[[float], Awaitable[None]]
-"""Moves the deadlines that were set before the clock went back by this many seconds."""
+LeaderTime = Callable[[], Awaitable[float | None]]
+"""Returns the system time of the active node, or None if it is unknown."""
 
 
 class Timekeeper:
@@ -39,9 +39,10 @@ class Timekeeper:
         self._any_clock = clock
         self._clock = clock if isinstance(clock, ServerClock) else None
         self._record = ClockRecord()
-        self._was_opened = False
         self._store: Store | None = None  # on the active node
         self._task: asyncio.Task[None] | None = None
+        self.skew = 0.0
+        """The seconds by which this standby's clock is ahead of the active node's, or 0 if that is unknown."""
 
     @property
     def stored_time(self) -> float:
@@ -53,11 +54,7 @@ class Timekeeper:
         if self._clock is None:
             return
         self._record = record = await _load(store)
-        if record.time:
-            # An idle server does not update the record, so an old one is suspicious only after a start.
-            is_checked = self._was_opened and not self._clock.is_in_doubt
-            self._clock.continue_from(record, math.inf if is_checked else _MAX_DOWNTIME_SECONDS)
-        self._was_opened = True
+        self._clock.continue_from(record if record.time else ClockRecord(self._clock.time()))
         if active:
             store.before_commit = partial(self._add_record, self._clock)
 
@@ -65,74 +62,87 @@ class Timekeeper:
         """Read the record again, and trust the system time if the active node has just stored it as trusted."""
         if self._clock is not None:
             before, self._record = self._record, await _load(view)
-            agrees = abs(self._clock.system.time() - self._record.time) < JUMP_SECONDS
-            if self._record != before and agrees and not self._record.ahead:
+            if self._record != before and abs(self._clock.time() - self._record.time) < JUMP_SECONDS:
                 self._clock.confirm()
+                self._clock.adopt_setback(self._record)
         return self
 
-    def start(self, store: Store, reschedule: Reschedule) -> None:
-        """Watch the clock in the background. Call this on the active node."""
+    def start(self, store: Store) -> None:
+        """Record jumps of the clock in the background. Call this on the active node."""
         if self._clock is not None:
             self._store = store
-            self._task = asyncio.create_task(self._run(store, reschedule), name="timekeeper")
+            self._task = asyncio.create_task(self._record_jumps(store), name="timekeeper")
+
+    def start_on_standby(self, leader_time: LeaderTime) -> None:
+        """Measure the skew in the background."""
+        if self._clock is not None:
+            self._task = asyncio.create_task(self._watch_skew(self._clock, leader_time), name="clock skew")
 
     async def stop(self) -> None:
         """Stop watching, and update an old record, so that the next start does not mistake idleness for downtime."""
         await tasks.cancel_and_wait(self._task)
-        if self._clock is not None and self._clock.record().time - self._record.time > _MAX_AGE_AT_SHUTDOWN_SECONDS:
-            with suppress(CaveauError, TimeoutError):
-                async with asyncio.timeout(_SHUTDOWN_TIMEOUT_SECONDS):
-                    await self._save(self._clock)
+        with suppress(CaveauError, TimeoutError):
+            async with asyncio.timeout(_SHUTDOWN_TIMEOUT_SECONDS):
+                await self.tick(max_age=_MAX_AGE_AT_SHUTDOWN_SECONDS)
         self._store = self._task = None
+        self.skew = 0.0
 
     def confirm(self, view: View) -> float:
         """Trust the system time after the commit, on all nodes and workers that agree with it. Return that time."""
-        if (clock := self._clock) is None:
-            return self._any_clock.time()
-        now, before = clock.system.time(), clock.record()
-        self._put(view, ClockRecord(now, 0.0, max(before.time + before.setback - now, 0.0), before.uptime))
-        on_commit(view, clock.confirm)
-        return now
+        if self._clock is not None:
+            self._put(view, self._clock.record(confirmed=True))
+            on_commit(view, self._clock.confirm)
+        return self._any_clock.time()
 
-    async def tick(self, reschedule: Reschedule) -> None:
-        """Reschedule deadlines if the clock has gone back for good, and record any jump. Raises CaveauError."""
-        if (clock := self._clock) is None:
+    async def tick(self, max_age: float = float("inf")) -> None:
+        """Store the record if a doubt has begun or ended, or if it is older than ``max_age``. Raises CaveauError."""
+        if (clock := self._clock) is None or self._store is None:
             return
-        if (setback := clock.record().setback) and not clock.is_in_doubt:
-            await reschedule(setback)
-            clock.forget_setback()
-        stored = self._record
-        if not (stored.ahead or clock.is_in_doubt) and abs(clock.time() - stored.time) < _PRECISION_SECONDS:
-            return  # nearly every commit, so it does not build a record
-        current = clock.record()
-        changes = abs(current.ahead - stored.ahead), abs(current.setback - stored.setback), stored.time - current.time
-        if max(changes) >= JUMP_SECONDS:
-            await self._save(clock)
 
-    async def _run(self, store: Store, reschedule: Reschedule) -> None:
-        job = store.problems.job("maintenance", "clock")
-        while True:
-            await asyncio.sleep(_TICK_SECONDS)
-            tick = partial(self.tick, reschedule)
-            await tasks.retry_until_success(tick, "a jump of the clock could not be recorded", _TICK_SECONDS, job=job)
-
-    async def _save(self, clock: ServerClock) -> None:
         async def save(txn: Transaction) -> None:
             self._put(txn, clock.record())
 
-        if self._store is not None:
+        current = clock.record()
+        if _jumps(current) != _jumps(self._record) or current.time - self._record.time > max_age:
             await self._store.run(save)
+
+    def skew_problems(self) -> dict[str, str]:
+        if abs(self.skew) < _MAX_SKEW_SECONDS:
+            return {}
+        direction = "ahead of" if self.skew > 0 else "behind"
+        return {"": f"this node's clock is {abs(self.skew):.0f} seconds {direction} the active node's"}
+
+    async def _record_jumps(self, store: Store) -> None:
+        job = store.problems.job("maintenance", "clock")
+        while True:
+            await asyncio.sleep(_TICK_SECONDS)
+            message = "a jump of the clock could not be recorded"
+            await tasks.retry_until_success(self.tick, message, _TICK_SECONDS, job=job)
+
+    async def _watch_skew(self, clock: ServerClock, leader_time: LeaderTime) -> None:
+        while True:
+            time = await leader_time()
+            self.skew = 0.0 if time is None else clock.time() - time
+            # If only this node's clock was ahead and has been corrected, it must accept the cluster's tokens again.
+            if time is not None and abs(self.skew) < _MAX_SKEW_SECONDS:
+                clock.adopt_setback(self._record)
+            await asyncio.sleep(_SKEW_INTERVAL_SECONDS)
 
     def _add_record(self, clock: ServerClock, txn: Transaction) -> None:
         """Add the record to a transaction that is about to be committed, if the stored one is outdated."""
-        current, stored = clock.record(), self._record
-        is_outdated = max(abs(current.time - stored.time), abs(current.ahead - stored.ahead)) >= _PRECISION_SECONDS
-        if is_outdated and not txn.has_written(CLOCK_KEY):
+        if abs(clock.time() - self._record.time) < _PRECISION_SECONDS:
+            return  # nearly every commit, so it does not build a record
+        current = clock.record()
+        if abs(current.time - self._record.time) >= _PRECISION_SECONDS and not txn.has_written(CLOCK_KEY):
             self._put(txn, current)
 
     def _put(self, view: View, record: ClockRecord) -> None:
         view.put(CLOCK_KEY, record.dump())
         on_commit(view, partial(setattr, self, "_record", record))
+
+
+def _jumps(record: ClockRecord) -> tuple[float, ...]:
+    return record.ahead_since, record.behind_since, record.expired_until
 
 
 async def _load(view: ReadView) -> ClockRecord:

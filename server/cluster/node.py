@@ -23,7 +23,7 @@ from ...framework.clock import Clock
 from ...framework.concurrency import tasks
 from ...framework.errors import StoredByNewer
 from ...framework.metrics import Metrics
-from ...framework.stored_record import from_stored, to_stored
+from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, NotLeader, Server
 from ...storage.raft.transport.tls import node_id_of, set_tcp_user_timeout
@@ -39,6 +39,7 @@ _log = logging.getLogger(__name__)
 _CONNECT_TIMEOUT_SECONDS = 5.0
 _HELLO_TIMEOUT_SECONDS = 1.0
 _MAX_RESPONSE_BYTES = 4096
+_TIME_FIELD = "time?"  # sent with the node info; older nodes ignore a name that ends in a question mark
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 
@@ -126,7 +127,7 @@ class ClusterNode(Listener):
     def identify(self, certificate: Mapping[str, Any]) -> str:
         """Return the node ID in the certificate of a peer. Raises ValueError if it has none, or is not accepted."""
         node = node_id_of(certificate)
-        if is_expired_peer_certificate(certificate, self.clock.earliest()):
+        if is_expired_peer_certificate(certificate, self.clock.time()):
             raise ValueError(f"node {node} was down for too long to be unsealed by its peers")
         return node
 
@@ -182,7 +183,7 @@ class ClusterNode(Listener):
         )
 
     def _send_node_info(self, transport: asyncio.Transport) -> None:
-        transport.write(to_stored(self.node_info()))
+        transport.write(to_stored(stored_fields(self.node_info()) | {_TIME_FIELD: self.clock.time()}))
         transport.close()
 
     async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
@@ -201,6 +202,15 @@ class ClusterNode(Listener):
             return None
         self._node_info_cache[server.id] = self.engine.status.term, info
         return info
+
+    async def fetch_leader_time(self) -> float | None:
+        """Return the leader's system time, at most a second old, or None if it is unreachable or does not report it."""
+        if (leader := self.engine.leader) is None or not leader.address:
+            return None
+        try:
+            return float((await self.fetch_json(leader, HELLO, _HELLO_TIMEOUT_SECONDS))[_TIME_FIELD])
+        except (OSError, ValueError, TypeError, KeyError):
+            return None
 
     async def fetch_json(self, server: Server, name: str, seconds: float) -> Any:
         """Connect to a member with the ALPN protocol ``name`` and return the JSON that it sends within ``seconds``.

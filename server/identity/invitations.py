@@ -15,7 +15,7 @@ from functools import partial
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, delete, update
-from ...framework.clock import Clock, is_from_future, rfc3339
+from ...framework.clock import Clock, rfc3339
 from ...framework.errors import InvalidCredentials, InvalidRequest, existing
 from ...framework.wire import MAP
 from ..access.requests.request import CoreRequest
@@ -102,9 +102,7 @@ class Invitations:
             if issuer != await self._issuer(req, namespace, issuer_id):
                 raise InvalidRequest(_INVALID_MESSAGE)
         entity = await identity.entities.get(self._identity.view(req), entity_id)
-        now = self._clock.time()
-        is_valid = now < invitation.expire_time and not is_from_future(invitation.expire_time - _LIFETIME_SECONDS, now)
-        if entity is not None and not entity.disabled and is_valid:
+        if entity is not None and not entity.disabled and self._clock.time() < invitation.expire_time:
             for mount, alias in self._accounts.password_logins(entity):
                 if (alias.mount_accessor, alias.name.lower()) == (invitation.mount_accessor, invitation.username):
                     return entity_id, invitation, mount

@@ -99,12 +99,13 @@ class Sessions:
     async def of(self, entity: Entity, mounts: Collection[str] | None = None) -> list[TokenEntry]:
         """Return the valid sessions of an entity, newest first. ``mounts`` selects auth mounts by their accessors."""
         sessions = await self._sessions_among(entity, await self.tokens_of(entity), self._mount_points(mounts))
-        return sorted(sessions, key=lambda token: token.creation_time, reverse=True)
+        unexpired = (token for token in sessions if not 0 < token.expire_time <= self._clock.time())
+        return sorted(unexpired, key=lambda token: token.creation_time, reverse=True)
 
     async def _sessions_among(
         self, entity: Entity, candidates: Iterable[TokenEntry], points: Mapping[str, str]
     ) -> list[TokenEntry]:
-        """Return those of an entity's tokens that are valid sessions from the auth mounts at ``points``."""
+        """Return those of an entity's tokens that are sessions from the auth mounts at ``points``, and may be valid."""
         tokens, store, now = self._tokens, self._store, self._clock.earliest()
         sessions, yielder = list[TokenEntry](), CooperativeYield()
         prefixes = tuple(points.values())

@@ -124,7 +124,7 @@ class Deletions(Folder[Deletion]):
     async def _delete_all(self) -> None:
         """Delete the data of every pending deletion whose retention period is over."""
         for deletion in await self.all(self._store):
-            if not self._clock.is_due(deletion.until):
+            if not self._clock.is_due(deletion.until + self._clock.doubt()):
                 continue
             label = f"{deletion.type} at {deletion.path}"
             _log.info("deleting the data of the removed %s in the background", label)

@@ -43,18 +43,13 @@ class Reaper:
             while await self.reap(wait=False):
                 pass
 
-    async def reschedule(self, setback: float) -> None:
-        """Move the deadlines that were set before the clock went back by ``setback`` seconds, in all namespaces."""
-        for namespace in (ROOT, *self._namespaces.values()):
-            await self._expiry_index.reschedule(self._store, namespace.prefix, setback)
-
     async def reap(self, *, wait: bool = True) -> int:
         """Expire due entries, up to a few hundred per namespace, and return how many were started.
 
         Without ``wait``, slow ones continue in the background.
         """
         clock, started, yielder = self._clock, 0, CooperativeYield()
-        now, has_caught_up = clock.earliest(), True
+        now, has_caught_up = clock.time(), True
         due = [
             candidate
             for candidate in self._namespaces.values()

@@ -43,7 +43,7 @@ async def run_due_job(shared: SharedServices, routing: Routing, expiry: Expiry, 
 
     async def work(txn: Transaction) -> None:
         mount = next((candidate for candidate in routing.router if candidate.entry.uuid == uuid), None)
-        if due.when <= shared.clock.time():  # otherwise it stays, for engines that do not use ``Clock.is_due``
+        if due.when <= shared.clock.time():  # otherwise the clock was just set back, and the engine will do nothing
             txn.delete(due.key)
         if mount is not None:
             job = shared.store.problems.job("scheduled_job", f"{routing.namespace.path}{mount.point}{unescape(name)}")

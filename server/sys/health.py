@@ -49,6 +49,7 @@ class HealthRoutes(RouteGroup):
     is_initialized: Callable[[], Awaitable[bool]]
     is_sealed: Callable[[], bool]
     cluster: Callable[[], Mapping[str, str]]
+    clock_skew: Callable[[], float]  # in seconds
     shares_database: bool  # with the other nodes of a cluster
 
     @read("health", auth=False, sealed=True, node="this")
@@ -76,8 +77,8 @@ class HealthRoutes(RouteGroup):
             "version": VAULT_VERSION,
             "caveau_version": __version__,
             "enterprise": False,
-            "echo_duration_ms": 0,  # only Vault's nodes measure these three values
-            "clock_skew_ms": 0,
+            "clock_skew_ms": round(self.clock_skew() * 1000),
+            "echo_duration_ms": 0,  # only Vault's nodes measure these two values
             "replication_primary_canary_age_ms": 0,
         }
         if not self.is_sealed():

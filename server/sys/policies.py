@@ -252,7 +252,7 @@ def _policy_settings(now: float, p: PolicyParams, old: StoredPolicy | None = Non
     if "ttl" in p.given:
         if p.expiration is not None:
             raise InvalidRequest("cannot supply both 'expiration' and 'ttl' for policies")
-        settings |= {"expiration": now + p.ttl, "has_ttl": True}
+        settings["expiration"] = now + p.ttl
     return settings
 
 

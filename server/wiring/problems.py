@@ -24,6 +24,7 @@ _MAX_NOTICE_FRACTION = 0.2  # of the lifetime; automatic renewals usually start 
 
 def derive_problems(problems: Problems, server: Core) -> None:
     problems.derive("clock", lambda: {"": _CLOCK_JUMPED} if server.clock.is_in_doubt else {})
+    problems.derive("clock_skew", server.timekeeper.skew_problems, log=True)
     problems.derive("disconnected", lambda: _disconnection(server))
     problems.derive("audit", server.audit.failures)
     problems.derive("webhook", lambda: {} if server.webhooks is None else server.webhooks.failures())

@@ -33,6 +33,7 @@ def _health() -> Factory:
         s.core.seal.initialized,
         lambda: s.core.sealed,
         lambda: s.core.current.cluster,
+        lambda: s.core.timekeeper.skew,
         shares_database=s.core.ha is not None and s.core.seal.storage_type == "postgresql",
     )
 

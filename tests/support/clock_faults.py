@@ -85,10 +85,11 @@ class Household:
         """Send the requests that leave a wrong time in the data, and return the violations."""
         violations = ["an expired token works" for token in self._dead_tokens[:2] if await self._accepts(token)]
         for kind in ("batch", "service"):
-            self._dead_tokens.append(token := await self._create_token(type=kind, ttl="10m"))
+            token = await self._create_token(type=kind, ttl="10m")
+            if kind == "batch":  # a service token lasts until its date, even if that is wrong
+                self._dead_tokens.append(token)
             if not await self._accepts(token):
                 violations.append(f"a new {kind} token does not work")
-        await self._call("POST", f"keys/keys/{self._name}-late", {"auto_rotate_period": "1h"})
         await self._call("POST", "ca/tidy", {"tidy_revoked_certs": True, "safety_buffer": "1s"})
         await self._call("GET", "ca/crl/rotate")
         for _ in range(5):
@@ -103,7 +104,6 @@ class Household:
         ``expects_losses`` means that the clock was ahead for so long that the server has trusted it.
         """
         crl = x509.load_pem_x509_crl((await self._call("GET", "ca/cert/crl"))["data"]["certificate"].encode())
-        late_key = await self._send("GET", f"keys/keys/{self._name}-late", None, None)
         login_error = await self._log_in(self._code())
         facts = {
             "the time is in doubt": not (await self._call("GET", "sys/seal-status")).get("time_in_doubt"),
@@ -111,7 +111,6 @@ class Household:
             "the CRL is not valid now": (
                 crl.last_update_utc.timestamp() - 60 <= self._now() < crl.next_update_utc.timestamp()
             ),
-            "a rotation is stuck": late_key[0] == 404 or late_key[1]["data"]["latest_version"] > 1,
             f"the user cannot log in with {login_error}": not login_error,
         }
         if not expects_losses:

@@ -133,18 +133,13 @@ LISTED = {
     "Nothing is purged or rotated for an hour after the clock jumps": Change(
         "test_clock", "test_a_jump_ahead_deletes_no_token", "test_a_token_is_deleted_after_a_year_has_passed"
     ),
-    "Setting the clock back takes effect after an hour": Change(
+    "Setting the clock back revives no expired token": Change(
         "test_clock", "test_setting_the_clock_back_revives_no_token", "test_tokens_work_after_the_clock_is_set_back"
     ),
-    "Credentials from a clock that was ahead expire": Change(
+    "A batch token from a clock that was more than an hour ahead is rejected": Change(
         "test_clock",
         "test_a_token_from_a_clock_that_was_ahead_does_not_outlive_its_ttl",
         "test_a_token_survives_a_small_correction",
-    ),
-    "A token or lease from a clock that was more than an hour ahead cannot be renewed": Change(
-        "test_clock",
-        "test_a_token_from_a_clock_that_was_ahead_is_not_renewed_beyond_its_max_ttl",
-        "test_a_periodic_token_or_one_from_a_small_error_is_renewed",
     ),
     # 0.4.0: webhooks and grants
     "A renamed read-only subfolder stays read-only": Change(

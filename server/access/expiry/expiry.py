@@ -13,16 +13,14 @@ from functools import partial
 from typing import NamedTuple
 
 from ....framework import problems
-from ....framework.clock import JUMP_SECONDS, running_job
 from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import wait_at_most
 from ....framework.errors import Sealed, StorageDamaged, StoreError, Unavailable
 from ....framework.storage import View
-from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store, Transaction
 from .backlog import Backlog
-from .expiry_index import EARLY_KIND, DueEntry, ExpiryHandler, ExpiryIndex, entry_key, expiry_prefix
+from .expiry_index import DueEntry, ExpiryHandler, ExpiryIndex, entry_key, expiry_prefix
 
 _PAGE_SIZE = 128  # entries per read
 _BATCH_SIZE = 16  # entries per transaction
@@ -76,7 +74,8 @@ class Expiry:
         self._failure: Exception | None = None
         self._dispatch_lock = asyncio.Lock()  # prevents two callers from starting the same entries
         self._worker_freed = asyncio.Event()
-        self.register(EARLY_KIND, job=self._expire_twin, lane=self._twin_lane)
+        # 0.4.0 gave some deadlines a second entry of this kind. The first one suffices.
+        self.register("early", job=lambda due: store.remove(due.key))
 
     def register(
         self,
@@ -130,6 +129,8 @@ class Expiry:
         """
         async with self._dispatch_lock:
             attempted = await self._dispatch_due(now, limit)
+            if self._expiry_index.clock.doubt():
+                attempted += await self._dispatch_despite_doubt()
         if wait:
             while self._tasks:
                 await asyncio.wait(set(self._tasks.values()))
@@ -178,6 +179,16 @@ class Expiry:
                 after = ""
                 break
         self._cursor = after
+        return dispatched
+
+    async def _dispatch_despite_doubt(self) -> int:
+        """Start tasks for the due entries that do not wait until the time is trusted, and return their number."""
+        index, dispatched = self._expiry_index, 0
+        names = [name async for name in index.due_despite_doubt(self._store, self._prefix)]
+        for lane, batch in self._group_into_batches(names):
+            if await self._wait_for_worker(lane):
+                self._start_worker(lane, batch, index.clock.time())
+                dispatched += len(batch)
         return dispatched
 
     def _group_into_batches(self, names: Sequence[str]) -> Iterator[tuple[Lane, list[DueEntry]]]:
@@ -281,39 +292,12 @@ class Expiry:
                 error,
                 severe=True,
             )
-            until = now + self._expiry_index.clock.doubt() + _RETRY_SECONDS
-            await self._store.run(partial(self._postpone, due=due, until=until))
+            await self._store.run(partial(self._postpone, due=due, until=now + _RETRY_SECONDS))
         else:
             self._job(due).clear()
 
     def _job(self, due: DueEntry) -> problems.Job:
         return self._store.problems.job("expiry", f"{self._prefix}{due.kind}/{due.id}")
-
-    def _twin_lane(self, twin: DueEntry) -> Lane:
-        return Lane(self.lane(self._expiry_index.parse_twin(self._prefix, twin)[0]).name, shared=False)
-
-    async def _expire_twin(self, twin: DueEntry) -> None:
-        """Expire the original of a twin ahead of its time if its period has passed.
-
-        The original of an engine's job remains, and the job may have failed. So that is repeated at doubling intervals.
-        """
-        index, clock = self._expiry_index, self._expiry_index.clock
-        original, seconds = index.parse_twin(self._prefix, twin)
-
-        async def is_needed() -> bool:
-            is_sooner = clock.earliest() + max(seconds, 0) + JUMP_SECONDS / 2 < original.when
-            return is_sooner and await get_intact(self._store, original.key) is not None
-
-        async def replace_twin(txn: Transaction) -> None:
-            txn.delete(twin.key)
-            if await is_needed():
-                delay = max(_RETRY_SECONDS, -seconds) if seconds <= 0 else 0.0
-                index.add_twin(txn, self._prefix, original.key, seconds, delay=delay)
-
-        if seconds <= 0 and await is_needed():
-            with running_job(original.when):
-                await self._expire_one(original, clock.earliest())
-        await self._store.run(replace_twin)
 
     async def _expire_in_txn(self, txn: Transaction, batch: Sequence[DueEntry]) -> None:
         """Run the handler of each entry and delete its index key, within ``txn``."""

@@ -4,10 +4,9 @@ An entry is the key ``sys/expire/<milliseconds, 12 hex digits>.<kind>.<id>`` of 
 transaction as the object that expires, so the two are always consistent. With thousands of namespaces, most have
 nothing due at any given moment. The times in memory show which ones do, without a read from the store.
 
-Entries are processed by the earliest possible time, so a deadline from a clock that was ahead would come too late. Such
-an entry gets a *twin* of the kind ``early``, which holds the ``Clock.uptime`` at which its period has certainly passed.
-The twin is written with the entry while the time is in doubt, and otherwise after the clock has gone back. For that
-case, the value of an entry is the time at which it was written.
+Entries are processed by ``Clock.earliest``, so a jump ahead makes none of them due while the time is in doubt. An entry
+that is written meanwhile, such as for the revocation of a lease, must not wait for that. Its value is the time at which
+it was written, and it is processed by the system time.
 """
 
 from __future__ import annotations
@@ -16,11 +15,11 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 
-from ....framework.clock import JUMP_SECONDS, Clock
+from ....framework.clock import Clock
 from ....framework.records import dataclass
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.store import MAX_ATTEMPTS, Store, Transaction
+from ....storage.store import Store, Transaction
 from ....storage.transaction import on_commit
 from ...mounts.layout import ROOT
 
@@ -28,12 +27,9 @@ ExpiryHandler = Callable[[Transaction, str], Awaitable[None]]
 """Expires the object with this id in the given transaction. Does nothing if it no longer exists or has been extended
 (``is_due``)."""
 
-EARLY_KIND = "early"
-"""The kind of a twin. Its ID is an uptime, and the name of the original entry. Its own time says only when to check."""
-_TWIN_MARGIN_SECONDS = 0.01  # so that rounding does not make a twin due before its uptime
 _NEVER_MS = 1 << 48  # milliseconds since the epoch, later than any entry
 _PAGE_SIZE = 1000
-_RESCHEDULE_BATCH_SIZE = 128
+_RECENT_SECONDS = 60.0  # bounds the entries that each pass reads while the time is in doubt
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,54 +75,21 @@ class ExpiryIndex:
         # a lower bound of each namespace's first expiry; omits the root namespace and those not yet checked
         self._first_expiry_ms: dict[str, int] = {}
 
-    def add(self, view: View, prefix: str, when: float, kind: str, id_: str, *, is_date: bool = False) -> None:
-        """Record that something expires at ``when`` (seconds since the epoch), in the namespace with this ``prefix``.
-
-        ``is_date`` means that ``when`` was not derived from the current time, and so is right even if that is wrong.
-        """
-        now = self.clock.time()
-        key = self._put(view, prefix, when, kind, id_, b"" if is_date else stamp(now))
-        if self.clock.doubt() and not is_date and when > now - JUMP_SECONDS:
-            self.add_twin(view, prefix, key, when - now)
-
-    def add_twin(self, view: View, prefix: str, key: str, seconds: float, *, delay: float = 0.0) -> None:
-        """Make the entry at ``key`` due when ``seconds`` have really passed. Check that after ``delay`` at the
-        earliest."""
-        id_ = f"{stamp(max(self.clock.uptime() + seconds, 0)).decode()}.{key.rpartition('/')[2]}"
-        when = self.clock.earliest() + max(seconds + _TWIN_MARGIN_SECONDS, delay)
-        self._put(view, prefix, when, EARLY_KIND, id_, b"")
-
-    def parse_twin(self, prefix: str, twin: DueEntry) -> tuple[DueEntry, float]:
-        """Return the original of a twin, and the seconds until it is due."""
-        uptime, _, name = twin.id.partition(".")
-        return DueEntry.parse(expiry_prefix(prefix), name), int(uptime, 16) / 1000 - self.clock.uptime()
-
-    async def reschedule(self, store: Store, prefix: str, setback: float) -> None:
-        """Let the entries of a namespace keep the time that they had left before the clock went back by ``setback``."""
-        root, now = expiry_prefix(prefix), self.clock.earliest()
-
-        async def add_twins(txn: Transaction, names: list[str]) -> None:
-            for name in names:
-                entry, written = DueEntry.parse(root, name), await get_intact(txn, root + name)
-                if written is not None and entry.kind == EARLY_KIND:
-                    original, seconds = self.parse_twin(prefix, entry)
-                    if entry.when > self.clock.earliest() + seconds + JUMP_SECONDS:
-                        txn.delete(entry.key)
-                        self.add_twin(txn, prefix, original.key, seconds)
-                elif written and written > stamp(now + JUMP_SECONDS):
-                    self.add_twin(txn, prefix, entry.key, entry.when - (self.clock.earliest() + setback))
-
-        after = stamp(now).decode()
-        while names := await store.list(root, after, _RESCHEDULE_BATCH_SIZE):
-            await store.run(add_twins, MAX_ATTEMPTS, names)
-            after = names[-1]
-
-    def _put(self, view: View, prefix: str, when: float, kind: str, id_: str, value: bytes) -> str:
-        key = entry_key(prefix, when, kind, id_)
-        view.put(key, value, new=True)
+    def add(self, view: View, prefix: str, when: float, kind: str, id_: str) -> None:
+        """Record that something expires at ``when`` (seconds since the epoch), in the namespace with ``prefix``."""
+        view.put(entry_key(prefix, when, kind, id_), _stamp(self.clock.time()) if self.clock.doubt() else b"", new=True)
         if prefix != ROOT.prefix:
             on_commit(view, partial(self._lower_first_expiry, prefix, _ms(when)))
-        return key
+
+    async def due_despite_doubt(self, store: Store, prefix: str) -> AsyncIterator[str]:
+        """Yield the names of the entries that were written while the time is in doubt, and have just become due."""
+        root, now, trusted = expiry_prefix(prefix), self.clock.time(), _stamp(self.clock.earliest())
+        after, end = f"{_ms(now - _RECENT_SECONDS):012x}", f"{_ms(now) + 1:012x}"
+        while names := [name for name in await store.list(root, after, _PAGE_SIZE) if name < end]:
+            for after in names:
+                if (await get_intact(store, root + after) or b"") > trusted:
+                    yield after
+            await asyncio.sleep(0)  # let requests run
 
     def remove(self, view: View, prefix: str, when: float, kind: str, id_: str) -> None:
         """Remove an entry, because the expiry has changed or has been processed."""
@@ -171,7 +134,7 @@ class ExpiryIndex:
             self._first_expiry_ms[prefix] = first
 
 
-def stamp(seconds: float) -> bytes:
+def _stamp(seconds: float) -> bytes:
     """Encode a time so that it sorts like the keys of the index."""
     return b"%012x" % _ms(seconds)
 

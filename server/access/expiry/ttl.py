@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from ....framework.clock import is_from_future
 from ....framework.records import dataclass
 from ....framework.toolkit.limits import min_limit
 
@@ -51,8 +50,7 @@ def calculate_ttl(
 
 
 def _remaining_seconds(start: float, limit: int, now: float) -> int:
-    """Return 0 if the age is unknown, because the clock was ahead at the ``start``."""
-    return 0 if is_from_future(start, now) else max(0, round(start + limit - now))
+    return max(0, round(start + limit - now))
 
 
 def _capped_warning(label: str, value: str, requested: int, limit: int) -> str:

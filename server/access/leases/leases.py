@@ -14,7 +14,7 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from ....framework import Lease, Request, Response
-from ....framework.clock import Clock, is_from_future
+from ....framework.clock import Clock
 from ....framework.errors import CaveauError, InvalidRequest
 from ....framework.problems import Job
 from ....framework.records import dataclass
@@ -201,8 +201,6 @@ class Leases:
             raise InvalidRequest("lease expired")
         if not entry.renewable:
             raise InvalidRequest("lease is not renewable")
-        if is_from_future(entry.issue_time, now):
-            raise InvalidRequest("the lease was issued while the clock was ahead, so it cannot be renewed")
         mount, request = self.build_request(txn, entry, "renew")
         lease = await mount.engine.renew(request, entry.to_lease(), increment)
         granted = self.lifetime(mount.point, lease, increment, entry.bound)

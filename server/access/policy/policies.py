@@ -132,12 +132,9 @@ class PolicyStore:
         *,
         cas: int | None = None,
         cas_required: bool = False,
-        has_ttl: bool = False,
         **settings: Any,
     ) -> Policy:
         """Parse and store a policy. ``settings`` are passed to ``parse_policy``.
-
-        ``has_ttl`` means that the expiration was derived from the current time.
 
         Raises InvalidRequest if it is invalid or reserved, or if its current version is not ``cas`` (-1: it must not
         exist).
@@ -162,10 +159,10 @@ class PolicyStore:
         self._unschedule_expiry(view, name, old)
         await self._clear_ambiguity_marker(view, name)
         version = current.version + 1 if current is not None else 1
-        self.save(view, StoredPolicy(text, policy, version, self._clock.time(), cas_required), has_ttl=has_ttl)
+        self.save(view, StoredPolicy(text, policy, version, self._clock.time(), cas_required))
         return policy
 
-    def save(self, view: View, stored: StoredPolicy, *, has_ttl: bool = False) -> None:
+    def save(self, view: View, stored: StoredPolicy) -> None:
         """Store a policy without validation. No policy with this name may exist yet, except for ``default``."""
         policy = stored.policy
         # Every field is stored, so that a change of a default cannot change the meaning of a stored policy.
@@ -181,8 +178,7 @@ class PolicyStore:
         view.put(self._key(policy.name), raw)
         self._parsed.prime(policy.name, raw, stored)
         if policy.expiration is not None:
-            id_ = escape(policy.name)
-            self._expiry_index.add(view, self._namespace, policy.expiration, POLICY_KIND, id_, is_date=not has_ttl)
+            self._expiry_index.add(view, self._namespace, policy.expiration, POLICY_KIND, escape(policy.name))
 
     async def delete(self, view: View, name: str) -> None:
         """Delete a policy and cancel its expiry. Raises InvalidRequest for default, root and reserved policies."""

@@ -97,7 +97,8 @@ class QuotaEnforcer:
             count = await self._leases.index.watch(quota, quota.mount, suffix, quota.role)
         else:
             count = self._lease_count(quota)
-        if count < quota.max_leases:
+        # After a long downtime, the count includes expired leases, which are kept while the time is in doubt.
+        if count < quota.max_leases or self._clock.doubt():
             return role
         quotas.rejected_leases[quota.name] += 1
         raise RateLimited(

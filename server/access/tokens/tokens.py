@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
-from ....framework.clock import Clock, is_from_future
+from ....framework.clock import JUMP_SECONDS, Clock, is_from_future
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest
 from ....framework.formats.base64text import encode_urlsafe
@@ -40,7 +40,16 @@ from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH
 from .anchors import is_anchor, needs_anchor
 from .entity_index import EntityIndex
-from .entry import GENERATION, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, random_id, token_key_of_lease
+from .entry import (
+    AFTER_SETBACK,
+    GENERATION,
+    ROOT_PATH,
+    ROOT_POLICY,
+    TokenEntry,
+    lease_id,
+    random_id,
+    token_key_of_lease,
+)
 from .generations import FIRST, Generation, Generations
 from .token_trees import DisabledMounts, TokenTrees
 
@@ -157,7 +166,7 @@ class TokenStore:
         """While the time is in doubt, an expired token is kept, and so are its descendants."""
         now, yielder = self._clock.time(), CooperativeYield()
         while entry.parent and (parent := await self.by_key(view, entry.parent)) is not None:
-            if 0 < parent.expire_time <= now:
+            if self._has_expired(parent, now):
                 return True
             entry = parent
             await yielder.maybe_yield()
@@ -230,12 +239,30 @@ class TokenStore:
         """Return ``entry``, or None if it is expired or used up."""
         if entry is None or entry.num_uses < 0:
             return None
-        if entry.expire_time:
-            now = self._clock.earliest() if to_revoke else self._clock.time()
-            # The expiry index corrects the deadline of a stored token if the clock was ahead.
-            if entry.expire_time <= now or (entry.type == "batch" and is_from_future(entry.creation_time, now)):
-                return None
+        if entry.expire_time and self._has_expired(entry, self._clock.earliest() if to_revoke else self._clock.time()):
+            return None
         return entry
+
+    def _has_expired(self, entry: TokenEntry, now: float) -> bool:
+        """Return whether a token has expired by ``now``, or had expired before the clock was set back."""
+        expired_until = self._clock.expired_until
+        if 0 < entry.expire_time <= now:
+            return True
+        if 0 < entry.expire_time <= expired_until:
+            # Its times do not tell a token from before the setback from a new one, so a new one says so. The nodes of
+            # a cluster notice the same setback at slightly different times.
+            noted: float = entry.extensions.get(AFTER_SETBACK, 0.0)
+            return noted < expired_until - JUMP_SECONDS
+        # A batch token cannot be revoked, so one from a clock that was ahead must not last until its wrong date.
+        if entry.type == "batch" and is_from_future(entry.creation_time, now):
+            return not self._clock.is_in_doubt or is_from_future(entry.creation_time, expired_until)
+        return False
+
+    def _note_setback(self, entry: TokenEntry) -> TokenEntry:
+        """Return a token whose new expiration time counts, even if the clock has shown that time before."""
+        if entry.expire_time > (expired_until := self._clock.expired_until):
+            return entry
+        return entry._replace(extensions={**entry.extensions, AFTER_SETBACK: expired_until})
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
         folder, migrated = _storage_prefix(namespace.prefix, "accessor"), dict[str, str]()
@@ -254,7 +281,7 @@ class TokenStore:
         """
         suffix = f".{entry.namespace}" if entry.namespace else ""
         if entry.creation_ttl:
-            entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
+            entry = self._note_setback(entry._replace(expire_time=entry.creation_time + entry.creation_ttl))
         if entry.entity_id:
             generation = (await self.generations.get(view, entry.namespace, entry.entity_id)).number
             if generation or entry.type == "batch":
@@ -302,10 +329,10 @@ class TokenStore:
         key = await view.get(pointer)
         anchor = await self.for_revocation(view, key.decode()) if key else None
         if anchor is None or anchor.num_uses < 0:  # the placeholder of a damaged one
-            anchor = anchors.shared_anchor(token, generation)
+            anchor = self._note_setback(anchors.shared_anchor(token, generation))
             self._add(view, anchor, prefix)
             view.put(pointer, anchor.key.encode())
-        elif anchor.expire_time < token.expire_time:
+        elif anchor.expire_time < token.expire_time or self._if_valid(anchor) is None:
             self.extend(view, anchor, anchors.MARGIN_SECONDS, token.expire_time)
         return anchor.key
 
@@ -335,7 +362,7 @@ class TokenStore:
         """Set a new expiration time, ``ttl`` seconds from ``now``."""
         prefix = token_namespace_prefix(entry.key)
         self._expiry_index.remove(view, prefix, entry.expire_time, EXPIRY_KIND, entry.key)
-        renewed = entry._replace(expire_time=now + ttl, last_renewal=now)
+        renewed = self._note_setback(entry._replace(expire_time=now + ttl, last_renewal=now))
         self._expiry_index.add(view, prefix, renewed.expire_time, EXPIRY_KIND, entry.key)
         self.put(view, renewed)
         return renewed

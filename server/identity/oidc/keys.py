@@ -108,10 +108,8 @@ class KeyRoutes(OidcEngine):
         """
         now = self.clock.time()
         if key.signing is not None:  # the default key has no pairs before its first use
-            earliest = self.clock.earliest()  # a key that is withdrawn at once must not return after a correction
-            key = _retire_signing_pair(
-                key, now + verification_ttl if verification_ttl else earliest, earliest, key.following
-            )
+            until = now + verification_ttl if verification_ttl else 0.0  # must not return if the clock is set back
+            key = _retire_signing_pair(key, until, self.clock.earliest(), key.following)
         return replace(await _generate_missing_pairs(key), next_rotation=now + key.rotation_period)
 
     def _save_key(self, req: CoreRequest, name: str, old: Key, key: Key) -> None:

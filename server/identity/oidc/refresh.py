@@ -14,7 +14,6 @@ from dataclasses import replace
 from typing import Final, NamedTuple
 
 from ....framework.accounts import IssuedInternal, StoresAccounts
-from ....framework.clock import is_from_future
 from ....framework.formats.base64text import encode_urlsafe
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import random_id
@@ -102,7 +101,7 @@ class RefreshTokens(OidcEngine):
         if grant is None or grant.provider != provider or not client.is_same(grant.client_id, grant.client_instance):
             raise OAuthError("invalid_grant", _INVALID_MESSAGE)
         expire_time = min(grant.expire_time, grant.creation_time + client.refresh_token_ttl)
-        if now >= expire_time or is_from_future(grant.creation_time, now):
+        if now >= expire_time:
             if not self.clock.is_in_doubt:
                 self.revoke_refresh_token(req, token)
             raise OAuthError("invalid_grant", _INVALID_MESSAGE)

@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
-from unittest.mock import AsyncMock
-
+import orjson
 import pytest
-from caveau.framework.clock import FakeClock, rfc3339
-from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.access.expiry.expiry_index import EARLY_KIND
+from caveau.framework.clock import FakeClock, parse_rfc3339
+from caveau.framework.errors import PermissionDenied, RateLimited
+from caveau.framework.totp import decode_key, hotp
 from caveau.server.clock.server_clock import SETTLE_SECONDS, ServerClock
-from caveau.server.clock.timekeeper import Timekeeper
+from caveau.server.clock.timekeeper import CLOCK_KEY, Timekeeper
 from caveau.server.core import Core
+from caveau.server.mounts.layout import ROOT
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.harness import Server
 from caveau.tests.server.leasing import mount
@@ -38,7 +38,7 @@ class Machine(Server):
     async def run_for(self, seconds=1.0):
         self.clock.advance(seconds)
         reaper = self.tenant.namespaces.reaper
-        await self.core.timekeeper.tick(reaper.reschedule)
+        await self.core.timekeeper.tick()
         while await reaper.reap():
             pass
 
@@ -54,9 +54,6 @@ class Machine(Server):
     async def stored_tokens(self):
         return sum("/token/id/" in key for key in await self.keys_stored())
 
-    async def twins(self):
-        return [key for key in await self.keys_stored() if f".{EARLY_KIND}." in key]
-
 
 @pytest.fixture
 async def machine():
@@ -67,7 +64,7 @@ async def machine():
     await machine.core.stop()
 
 
-async def test_a_token_is_rejected_by_the_later_time_but_not_deleted(machine):
+async def test_a_token_is_rejected_after_a_jump_ahead_but_not_deleted(machine):
     token = await machine.token(["default"], period="768h")
     await machine.jump(YEAR)
     assert await machine.is_in_doubt()
@@ -113,73 +110,11 @@ async def test_an_operator_confirms_the_time(machine):
     assert not await machine.is_in_doubt()
 
 
-@pytest.mark.parametrize("reboot", [False, True])
-@pytest.mark.parametrize("was_trusted", [False, True])
-async def test_a_token_from_a_clock_that_was_ahead_expires_after_its_ttl(machine, was_trusted, reboot):
-    await machine.jump(YEAR, settle=was_trusted)
-    token = await machine.token(["default"], ttl="3h")
-    await (machine.reboot(-YEAR) if reboot else machine.jump(-YEAR))
-    for _ in range(2):
-        await machine.run_for(HOUR + 1)
-        assert await machine.alive(token)
-    await machine.run_for(HOUR)
-    assert not await machine.alive(token)
-    assert await machine.twins() == []
-
-
 async def test_a_token_that_was_issued_in_doubt_lasts_its_ttl_if_the_time_was_right(machine):
     await machine.jump(YEAR)
     token = await machine.token(["default"], ttl="3h")
     await machine.run_for(SETTLE_SECONDS)
-    assert await machine.twins() == []
-    assert await machine.alive(token)
-    await machine.jump(-YEAR, settle=True)  # it was wrong after all
-    assert await machine.alive(token)
     await machine.run_for(HOUR)
-    assert not await machine.alive(token)
-
-
-async def test_a_second_jump_does_not_extend_a_token(machine):
-    await machine.jump(YEAR)
-    token = await machine.token(["default"], ttl="10m")
-    await machine.jump(-YEAR / 2)
-    await machine.run_for(601)
-    await machine.jump(-YEAR / 2)
-    assert not await machine.alive(token)
-
-
-@pytest.mark.parametrize("error", [2 * HOUR, YEAR])
-@pytest.mark.parametrize("days", [30, 60])
-async def test_a_token_lasts_its_ttl_if_neither_of_the_two_times_was_right(machine, error, days):
-    await machine.call("update", "sys/auth/token/tune", {"max_lease_ttl": "2000h"})
-    await machine.reboot(40 * DAY + error)
-    token = await machine.token(["default"], ttl=f"{days * 24}h")
-    await machine.jump(-error, settle=True)
-    for _ in range(days - 1):
-        await machine.run_for(DAY)
-    assert await machine.alive(token)
-    await machine.run_for(DAY)
-    assert not await machine.alive(token)
-
-
-async def test_a_brief_jump_does_not_count_towards_a_later_setback(machine):
-    await machine.jump(2 * HOUR, settle=True)
-    token = await machine.token(["default"], ttl="24h")
-    await machine.jump(YEAR)
-    await machine.jump(-YEAR - 2 * HOUR, settle=True)
-    await machine.run_for(22 * HOUR)
-    assert await machine.alive(token)
-    await machine.run_for(HOUR)
-    assert not await machine.alive(token)
-
-
-async def test_a_token_keeps_its_ttl_if_the_clock_goes_back_twice(machine):
-    await machine.jump(YEAR, settle=True)
-    await machine.jump(YEAR)
-    token = await machine.token(["default"], ttl="24h")
-    await machine.jump(-2 * YEAR, settle=True)
-    await machine.jump(-DAY, settle=True)
-    await machine.run_for(21 * HOUR)
     assert await machine.alive(token)
     await machine.run_for(HOUR)
     assert not await machine.alive(token)
@@ -197,7 +132,7 @@ async def test_a_start_without_a_time_does_not_trust_the_one_that_was_in_doubt(m
 
 
 @pytest.mark.parametrize("kind", ["service", "batch"])
-async def test_the_descendants_of_a_token_expire_with_it_by_the_later_time(machine, kind):
+async def test_the_descendants_of_a_token_expire_with_it_while_the_time_is_in_doubt(machine, kind):
     await machine.policy("parent", 'path "auth/token/create" { capabilities = ["update"] }')
     parent = await machine.token(["parent"], ttl="1h")
     child = await machine.token(by=parent, ttl="700h")
@@ -208,33 +143,14 @@ async def test_the_descendants_of_a_token_expire_with_it_by_the_later_time(machi
     assert await machine.alive(grandchild)
 
 
-async def test_only_a_periodic_token_from_a_clock_that_was_ahead_is_renewed(machine):
-    await machine.jump(YEAR)
-    limited = await machine.token(["default"], explicit_max_ttl="5m")
-    periodic = await machine.token(["default"], period="1h")
-    await machine.jump(-YEAR)
-    with pytest.raises(InvalidRequest, match="max TTL"):
-        await machine.call("update", "auth/token/renew-self", token=limited)
-    for _ in range(3):
-        await machine.call("update", "auth/token/renew-self", token=periodic)
-        await machine.run_for(HOUR - 60)
-    assert await machine.alive(periodic)
-
-
-@pytest.mark.parametrize(("operation", "path"), [("delete", "kv/data/a"), ("update", "kv/delete/a")])
-async def test_a_version_that_is_deleted_meanwhile_stays_deleted(machine, operation, path):
-    await machine.call("update", "sys/mounts/kv", {"type": "kv-v2"})
-    await machine.call("update", "kv/data/a", {"data": {"v": "1"}})
-    await machine.jump(YEAR)
-    await machine.call(operation, path, {"versions": [1]} if operation == "update" else {})
-    await machine.jump(-YEAR)
-    assert (await machine.call("read", "kv/data/a")).data["data"] is None
-
-
-async def test_a_revocation_after_a_downtime_is_in_the_delta_crl(machine):
+async def mount_pki(machine):
     await machine.call("update", "sys/mounts/pki", {"type": "pki"})
     await machine.call("update", "pki/root/generate/internal", {"common_name": "CA", "key_type": "ec"})
     await machine.call("update", "pki/roles/web", {"allow_any_name": True, "key_type": "ec"})
+
+
+async def test_a_revocation_after_a_downtime_is_in_the_delta_crl(machine):
+    await mount_pki(machine)
     await machine.call("update", "pki/config/crl", {"auto_rebuild": True, "enable_delta": True})
     issued = await machine.call("update", "pki/issue/web", {"common_name": "nas.lan", "ttl": "240h"})
     await machine.reboot(4 * DAY)
@@ -242,41 +158,6 @@ async def test_a_revocation_after_a_downtime_is_in_the_delta_crl(machine):
     await machine.call("update", "pki/revoke", {"serial_number": issued.data["serial_number"]})
     await machine.call("read", "pki/crl/rotate-delta")
     assert len(x509.load_der_x509_crl((await machine.call("read", "pki/crl/delta")).body)) == 1
-
-
-async def test_a_lease_from_a_clock_that_was_ahead_is_left_as_it_is(machine):
-    users = await mount(machine)
-    await machine.jump(2 * HOUR)
-    lease_id = (await machine.call("read", "db/creds/app")).lease_id
-    await machine.jump(-2 * HOUR)
-    with pytest.raises(InvalidRequest, match="clock was ahead"):
-        await machine.call("update", "sys/leases/renew", {"lease_id": lease_id})
-    assert (users.renewals, len(users.present)) == ([], 1)
-
-
-async def test_only_the_ttl_of_a_policy_is_corrected(machine):
-    rules, date = {"policy": "# nothing"}, rfc3339(machine.clock.now + 11 * DAY)
-    await machine.call("update", "sys/policies/acl/patched", rules | {"expiration": date})
-    await machine.jump(10 * DAY)
-    await machine.call("patch", "sys/policies/acl/patched", {"policy": "# changed"})
-    await machine.call("update", "sys/policies/acl/dated", rules | {"expiration": date})
-    await machine.call("update", "sys/policies/acl/brief", rules | {"ttl": "24h"})
-    await machine.jump(-10 * DAY)
-    await machine.run_for(2 * DAY)
-    assert (await machine.call("list", "sys/policies/acl")).data["keys"] == ["dated", "default", "patched", "root"]
-
-
-async def test_a_job_that_does_nothing_when_it_runs_early_is_repeated(machine, monkeypatch):
-    await machine.call("update", "sys/mounts/transit", {"type": "transit"})
-    await machine.jump(YEAR)
-    await machine.call("update", "transit/keys/a", {"auto_rotate_period": "24h"})
-    await machine.jump(-YEAR)
-    with monkeypatch.context() as patch:
-        patch.setattr(machine.tenant.router.get("transit/").engine, "due", AsyncMock())
-        await machine.run_for(DAY + 1)
-    for _ in range(3):
-        await machine.run_for(HOUR)
-    assert (await machine.call("read", "transit/keys/a")).data["latest_version"] == 2
 
 
 async def test_a_withdrawn_signing_key_stays_withdrawn(machine):
@@ -305,28 +186,6 @@ async def test_a_standby_that_starts_with_a_wrong_time_follows_the_correction(ma
     assert not clock.is_in_doubt
 
 
-async def test_a_setback_shortens_no_token_that_has_the_right_deadline(machine):
-    before = await machine.token(["default"], ttl="24h")
-    await machine.jump(2 * HOUR, settle=True)
-    await machine.jump(-2 * HOUR)
-    during = await machine.token(["default"], ttl="24h")
-    await machine.run_for(SETTLE_SECONDS)
-    await machine.run_for(21 * HOUR)
-    assert await machine.alive(before)
-    await machine.run_for(HOUR)
-    assert (await machine.alive(before), await machine.alive(during)) == (False, True)
-    await machine.run_for(HOUR + 1)
-    assert not await machine.alive(during)
-
-
-async def test_a_twin_outlives_a_revoked_token_only_until_it_is_due(machine):
-    await machine.jump(YEAR)
-    token = await machine.token(["default"], ttl="10m")
-    await machine.call("update", "auth/token/revoke", {"token": token})
-    await machine.run_for(601)
-    assert await machine.twins() == []
-
-
 async def test_a_lease_is_revoked_on_time_while_the_time_is_in_doubt(machine):
     users = await mount(machine)
     await machine.call("read", "db/creds/app", {"ttl": 600})
@@ -338,20 +197,130 @@ async def test_a_lease_is_revoked_on_time_while_the_time_is_in_doubt(machine):
     assert users.present == set()
 
 
-async def test_a_key_is_rotated_a_period_after_the_clock_is_corrected(machine):
-    await machine.call("update", "sys/mounts/transit", {"type": "transit"})
-    await machine.call("update", "transit/keys/old", {"auto_rotate_period": "24h"})
+async def test_the_leases_of_a_revoked_token_do_not_wait_for_the_doubt_to_end(machine):
+    users = await mount(machine)
+    token = await machine.token(["root"])
+    await machine.call("read", "db/creds/app", {"ttl": 600}, token)
     await machine.jump(YEAR)
-    await machine.call("update", "transit/keys/new", {"auto_rotate_period": "24h"})
+    await machine.call("update", "auth/token/revoke", {"token": token})
+    await machine.run_for()
+    assert users.present == set()
 
-    async def versions():
-        return [(await machine.call("read", f"transit/keys/{name}")).data["latest_version"] for name in ("old", "new")]
 
+async def test_a_deadline_that_a_wrong_time_reaches_is_postponed_too(machine):
+    token = await machine.token(["default"], ttl="24h")
+    await machine.jump(DAY - 10)
+    await machine.run_for(20)
+    await machine.jump(10 - DAY)
+    assert await machine.alive(token)
+
+
+async def test_a_key_is_not_rotated_by_a_wrong_time(machine):
+    await machine.call("update", "sys/mounts/transit", {"type": "transit"})
+    await machine.call("update", "transit/keys/a", {"auto_rotate_period": "24h"})
+    await machine.jump(YEAR)
     await machine.jump(-YEAR)
-    assert await versions() == [1, 1]
-    for version in (2, 3):
+    for version in (1, 2):
+        assert (await machine.call("read", "transit/keys/a")).data["latest_version"] == version
         await machine.run_for(DAY + 1)
-        assert await versions() == [version, version]
+
+
+async def test_codes_and_certificates_follow_a_correction_immediately(machine):
+    key = "JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP"
+    await machine.call("update", "sys/mounts/totp", {"type": "totp"})
+    await machine.call("update", "totp/keys/phone", {"key": key})
+    await mount_pki(machine)
+    await machine.reboot(2 * HOUR)
+    await machine.jump(-2 * HOUR)
+    code = hotp(decode_key(key), int(machine.clock.now) // 30)
+    assert (await machine.call("update", "totp/code/phone", {"code": code})).data["valid"]
+    pem = (await machine.call("update", "pki/issue/web", {"common_name": "nas.lan", "ttl": "1h"})).data["certificate"]
+    assert x509.load_pem_x509_certificate(pem.encode()).not_valid_before_utc.timestamp() <= machine.clock.now
+
+
+async def test_revocations_and_deletions_after_a_downtime_have_the_system_time(machine):
+    await mount_pki(machine)
+    await machine.call("update", "sys/mounts/kv", {"type": "kv-v2"})
+    await machine.call("update", "kv/data/a", {"data": {"v": "1"}})
+    await machine.reboot(21 * DAY)
+    issued = await machine.call("update", "pki/issue/web", {"common_name": "nas.lan", "ttl": "1h"})
+    revoked = await machine.call("update", "pki/revoke", {"serial_number": issued.data["serial_number"]})
+    await machine.call("delete", "kv/data/a")
+    deleted = (await machine.call("read", "kv/metadata/a")).data["versions"]["1"]["deletion_time"]
+    assert revoked.data["revocation_time"] == parse_rfc3339(deleted) == machine.clock.now
+
+
+async def test_tokens_that_expired_during_a_downtime_do_not_fill_a_quota(machine):
+    await machine.call("update", "sys/quotas/lease-count/all", {"path": "auth/token/create", "max_leases": 1})
+    await machine.token(["default"], ttl="1h")
+    await machine.reboot(21 * DAY)
+    await machine.token(["default"], ttl="2h")
+    await machine.run_for(SETTLE_SECONDS)
+    with pytest.raises(RateLimited):
+        await machine.token(["default"], ttl="2h")
+
+
+@pytest.mark.parametrize("start", ["right", "unset", "last shutdown"])
+async def test_a_machine_that_is_never_on_for_long_cleans_up(machine, start):
+    before = await machine.stored_tokens()
+    await machine.token(["default"], ttl="1h")
+    for expected in (1, 0):
+        right = machine.clock.now + 3 * DAY
+        at_start = {"right": right, "unset": 100, "last shutdown": machine.clock.now}[start]
+        await machine.reboot(at_start - machine.clock.now)
+        await machine.run_for()
+        await machine.jump(right - machine.clock.now)
+        assert (await machine.stored_tokens() - before, await machine.is_in_doubt()) == (expected, bool(expected))
+
+
+@pytest.mark.parametrize("kind", ["service", "batch"])
+@pytest.mark.parametrize("then", ["nothing", "an hour", "confirmation", "restart"])
+async def test_a_setback_revives_no_token_and_blocks_no_new_one(machine, kind, then):
+    expired = await machine.token(["default"], type=kind, ttl="2h")
+    machine.clock.advance(3 * HOUR)  # without deleting it
+    await machine.jump(-3 * HOUR, settle=then == "an hour")
+    if then == "confirmation":
+        await machine.call("update", "sys/clock/confirm")
+    if then in ("confirmation", "restart"):
+        await machine.reboot()
+    new = await machine.token(["default"], type=kind, ttl="1m")
+    assert (await machine.alive(expired), await machine.alive(new)) == (False, True)
+    await machine.run_for(60)
+    assert not await machine.alive(new)
+
+
+@pytest.mark.parametrize("is_first_login", [False, True])
+async def test_logins_and_renewals_work_after_a_setback(machine, is_first_login):
+    async def log_in():
+        return (await machine.call("update", "auth/userpass/login/ann", {"password": "x"}, "")).auth["client_token"]
+
+    await machine.call("update", "sys/auth/userpass", {"type": "userpass"})
+    await machine.call("update", "auth/userpass/users/ann", {"password": "x", "token_type": "batch", "token_ttl": 60})
+    service = await machine.token(["default"], ttl="100h")
+    if not is_first_login:
+        await log_in()
+    machine.clock.advance(2 * DAY)
+    await machine.jump(-3 * DAY)
+    await machine.call("update", "auth/token/renew-self", {"increment": "1h"}, service)
+    assert (await machine.alive(service), await machine.alive(await log_in())) == (True, True)
+
+
+async def test_the_records_of_0_4_0_are_understood(machine):
+    token, now = await machine.token(["default"], ttl="1h"), machine.clock.now
+    twin = f"{ROOT.prefix}sys/expire/{int(now * 1000):012x}.early.000000000000.{int(now * 2000):012x}.token.x"
+
+    async def write(txn):
+        txn.put(CLOCK_KEY, orjson.dumps({"time": now, "ahead": 3 * DAY, "setback": 600.0, "uptime": 5.0}))
+        txn.put(twin, b"")
+
+    before = await machine.stored_tokens()
+    await machine.tenant.store.run(write)
+    await machine.reboot(3 * DAY)
+    await machine.run_for()
+    assert (await machine.is_in_doubt(), await machine.alive(token)) == (True, False)
+    assert (await machine.stored_tokens(), await machine.store.get(twin)) == (before, None)
+    await machine.reboot(HOUR)
+    assert not await machine.is_in_doubt()
 
 
 async def test_a_policy_that_expired_by_a_wrong_time_applies_again(machine):

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import math
-
 import pytest
-from caveau.framework.clock import JUMP_SECONDS, FakeClock, as_clock, running_job
+from caveau.framework.clock import JUMP_SECONDS, FakeClock, as_clock
 from caveau.server.clock.server_clock import CONFIRM_COMMAND, SETTLE_SECONDS, ClockRecord, ServerClock
 
 DAY = 86400.0
@@ -29,13 +27,13 @@ def test_time_that_passes_and_small_corrections_are_trusted(system, clock):
 
 
 @pytest.mark.parametrize("jump", [YEAR, -YEAR, JUMP_SECONDS, -JUMP_SECONDS])
-def test_both_times_count_after_a_jump(system, clock, jump, caplog):
+def test_only_cleanup_waits_after_a_jump(system, clock, jump, caplog):
     before = system.now
     system.step(jump)
     assert clock.is_in_doubt
     system.advance(10)
-    assert (clock.earliest(), clock.time()) == tuple(sorted([before + 10, before + jump + 10]))
-    assert clock.doubt() == abs(jump)
+    assert (clock.earliest(), clock.time()) == (min(before + 10, system.now), system.now)
+    assert clock.doubt() == max(jump, 0)
     assert caplog.text.count(CONFIRM_COMMAND) == 1
 
 
@@ -50,51 +48,66 @@ def test_the_doubt_ends(system, clock, jump, end):
     assert (clock.is_in_doubt, clock.time(), clock.earliest()) == (False, system.now, system.now)
 
 
-def test_a_clock_that_keeps_jumping_is_never_trusted(system, clock):
-    before = system.now
-    for _ in range(5):
-        system.step(DAY)
-        assert clock.is_in_doubt
-        system.advance(SETTLE_SECONDS - 1)
-    assert clock.earliest() == before + 5 * (SETTLE_SECONDS - 1)
+def test_the_doubt_ends_although_the_clock_keeps_jumping(system, clock):
+    doubts = []
+    for _ in range(4):
+        system.step(SETTLE_SECONDS / 3)
+        doubts.append(clock.is_in_doubt)
+    assert doubts == [True, True, True, False]
 
 
-def test_a_clock_that_has_not_been_set_is_ignored_however_steady_it_is(system, clock):
-    before = system.now
-    system.step(100 - before)
+@pytest.mark.parametrize("jump", [YEAR, -YEAR, 100 - 1_800_000_000.0])
+def test_the_time_between_two_starts_counts_towards_the_hour(system, clock, jump):
+    system.step(jump)
+    doubts = []
+    for _ in range(3):
+        record, clock = ClockRecord.load(clock.record().dump()), ServerClock(system)
+        clock.continue_from(record)
+        system.advance(SETTLE_SECONDS / 3)
+        doubts.append(clock.is_in_doubt)
+    assert doubts == [True, True, False]
+
+
+def test_a_correction_before_the_first_unseal_expires_no_token(system, clock):
+    system.step(-DAY)
     assert clock.is_in_doubt
-    system.advance(DAY)
-    assert (clock.is_in_doubt, clock.earliest(), clock.time(), clock.doubt()) == (True, before + DAY, before + DAY, 0)
+    clock.continue_from(ClockRecord(system.now - 60))
+    assert (clock.is_in_doubt, clock.expired_until) == (False, 0)
+
+
+@pytest.mark.parametrize(("age", "is_in_doubt"), [(YEAR, False), (-DAY, True)])
+def test_after_a_change_of_role_only_a_later_record_is_suspicious(system, clock, age, is_in_doubt):
+    clock.continue_from(ClockRecord(system.now))
+    clock.continue_from(ClockRecord(system.now - age))
+    assert clock.is_in_doubt is is_in_doubt
+
+
+def test_confirming_a_trusted_time_changes_nothing(clock):
+    before = clock.record()
+    clock.confirm()
+    assert clock.record() == before
+
+
+@pytest.mark.parametrize("jump", [DAY, -DAY])
+def test_a_jump_does_not_change_the_age_of_a_penalty(system, clock, jump):
+    moment = clock.moment()
+    system.step(jump)
+    system.advance(5)
+    assert clock.age_of(moment) == 5
 
 
 @pytest.mark.parametrize(("downtime", "is_in_doubt"), [(0, False), (DAY - 1, False), (YEAR, True), (-DAY, True)])
 def test_a_start_compares_the_time_with_the_stored_one(system, clock, downtime, is_in_doubt):
     stored = system.now - downtime
-    clock.continue_from(ClockRecord(stored), max_gap=DAY)
-    assert (clock.is_in_doubt, clock.time()) == (is_in_doubt, max(stored, system.now))
+    clock.continue_from(ClockRecord(stored))
+    assert (clock.is_in_doubt, clock.time()) == (is_in_doubt, system.now)
 
 
 def test_a_clock_that_was_set_before_the_unseal_is_trusted_if_it_matches_the_stored_time(system, clock):
     system.step(YEAR)
     assert clock.is_in_doubt
-    clock.continue_from(ClockRecord(system.now - 60), max_gap=DAY)
+    clock.continue_from(ClockRecord(system.now - 60))
     assert not clock.is_in_doubt
-
-
-def test_a_penalty_ends_if_it_began_while_the_clock_was_ahead(system, clock):
-    before = clock.moment()
-    system.step(DAY)
-    during = clock.moment()
-    system.advance(5)
-    assert (clock.age_of(before), clock.age_of(during)) == (5, 5)
-    system.step(-DAY)
-    assert (clock.age_of(before), clock.age_of(during)) == (5, math.inf)
-
-
-def test_only_a_running_job_has_a_deadline_that_is_due_early(system, clock):
-    with running_job(system.now + DAY):
-        assert [clock.is_due(system.now + days * DAY) for days in (0, 0.5, 1)] == [True, False, True]
-    assert not clock.is_due(system.now + DAY)
 
 
 def test_a_plugin_test_may_pass_any_object_with_a_time():

@@ -1,20 +1,23 @@
-"""When the stored record of the clock is neither written nor followed."""
+"""When the stored record of the clock is not written, and what a standby does about its skew."""
 
 from __future__ import annotations
 
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
+import pytest
 from caveau.framework.clock import FakeClock
-from caveau.server.clock.server_clock import ClockRecord, ServerClock
+from caveau.server.clock.server_clock import ServerClock
 from caveau.server.clock.timekeeper import Timekeeper
+from caveau.tests.support.waiting import eventually
 
 
 async def test_a_clock_that_notices_no_jumps_has_no_record():
-    clock, view, reschedule = FakeClock(), Mock(), Mock()
+    clock, view = FakeClock(), Mock()
     timekeeper = Timekeeper(clock)
-    await timekeeper.tick(reschedule)
+    timekeeper.start_on_standby(view)
+    await timekeeper.tick()
     assert timekeeper.confirm(view) == clock.time()
-    assert view.mock_calls == reschedule.mock_calls == []
+    assert view.mock_calls == []
 
 
 async def test_a_node_that_was_never_active_stores_no_record_when_it_stops():
@@ -23,9 +26,27 @@ async def test_a_node_that_was_never_active_stores_no_record_when_it_stops():
     assert timekeeper.stored_time == 0
 
 
-def test_a_confirmed_time_is_trusted_without_a_warning_even_if_the_record_is_old(caplog):
-    clock = ServerClock(FakeClock())
-    clock.confirm()
-    clock.continue_from(ClockRecord(clock.time() - 86400), max_gap=60)
-    assert not clock.is_in_doubt
-    assert "last in use" not in caplog.text
+@pytest.mark.parametrize(
+    ("skew", "cause"), [(None, ""), (9, ""), (420, "420 seconds ahead of"), (-10, "10 seconds behind")]
+)
+async def test_a_standby_reports_its_skew(skew, cause):
+    system = FakeClock()
+    timekeeper, leader_time = Timekeeper(ServerClock(system)), AsyncMock(return_value=skew and system.now - skew)
+    timekeeper.start_on_standby(leader_time)
+    await eventually(lambda: leader_time.await_count)
+    assert timekeeper.skew == (skew or 0)
+    assert timekeeper.skew_problems() == ({"": f"this node's clock is {cause} the active node's"} if cause else {})
+    await timekeeper.stop()
+    assert timekeeper.skew_problems() == {}
+
+
+@pytest.mark.parametrize("is_right", [False, True])
+async def test_a_corrected_standby_judges_tokens_as_the_active_node_does(is_right):
+    system = FakeClock()
+    clock, before = ServerClock(system), system.now
+    system.step(-7200)
+    timekeeper, leader_time = Timekeeper(clock), AsyncMock(return_value=system.now if is_right else before)
+    timekeeper.start_on_standby(leader_time)
+    await eventually(lambda: leader_time.await_count)
+    assert clock.expired_until == (0 if is_right else before)
+    await timekeeper.stop()

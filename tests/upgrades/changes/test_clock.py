@@ -68,22 +68,12 @@ def test_a_token_survives_a_small_correction(release, api, clock):
 
 
 @compared_with(V0_3)
-def test_a_token_from_a_clock_that_was_ahead_is_not_renewed_beyond_its_max_ttl(release, api, clock):
-    clock.set_error(YEAR)
-    token = api.token("default", explicit_max_ttl="5m")
-    clock.set_error(0)
-    renewal = api.call("POST", "auth/token/renew-self", {"increment": "3h"}, token)
-    with release.fixed():
-        assert not renewal.ok
-
-
-@compared_with(V0_3)
-def test_a_periodic_token_or_one_from_a_small_error_is_renewed(release, api, clock):
+def test_a_token_from_a_clock_that_was_ahead_is_renewed(release, api, clock):
     clock.set_error(YEAR)
     periodic = api.token("default", period="1h")
     clock.set_error(0)
     api.write("auth/token/renew-self", token=periodic)
-    clock.set_error(HOUR / 2)
+    clock.set_error(2 * HOUR)
     limited = api.token("default", explicit_max_ttl="2h")
     clock.set_error(0)
     api.write("auth/token/renew-self", token=limited)

@@ -90,7 +90,3 @@ def test_duration_text(number, text):
 def test_the_limits_of_a_period(arguments, ttl, warned):
     life = calculate_ttl(wanted=0, default=600, system_max=3600, start=1000.0, now=1100.0, **arguments)
     assert (life.ttl, bool(life.warnings)) == (ttl, warned)
-
-
-def test_a_lease_from_a_clock_that_was_ahead_cannot_be_extended():
-    assert calculate_ttl(wanted=60, default=60, system_max=600, start=86400.0, now=0.0).ttl == 0

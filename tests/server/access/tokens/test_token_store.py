@@ -45,7 +45,7 @@ async def test_the_stored_form_of_a_token(bare, namespace):
     assert bare.stored() == before | {
         f"{namespace.prefix}sys/token/id/{key}": entry.dump(),
         f"{namespace.prefix}sys/token/parent/{parent.key}/{key}": b"",
-        f"{namespace.prefix}sys/expire/{int((now + 60) * 1000):012x}.token.{key}": b"%012x" % int(now * 1000),
+        f"{namespace.prefix}sys/expire/{int((now + 60) * 1000):012x}.token.{key}": b"",
         f"{namespace.prefix}sys/lease/id/auth/token/create/h{int(now * 1000):012x}{key}": b"",
     }
     assert bare.stored()[bare.tokens.storage_key(key)] == entry.dump()
