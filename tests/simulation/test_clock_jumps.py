@@ -28,6 +28,22 @@ async def test_a_wrong_clock_leaves_no_damage(tmp_path):
     assert await search(tmp_path, rounds=1) == []
 
 
+@pytest.mark.slow
+async def test_a_standby_reports_its_skew_until_it_is_corrected(tmp_path):
+    async with servers.three_servers(tmp_path) as three:
+        leader = await three.leader()
+        standby = next(node for name, node in three.nodes.items() if name != leader)
+        for error in (60, 0):
+            standby.machine.clock.error = error
+
+            async def is_reported(error=error):
+                skew = (await standby.get("sys/health"))[1]["clock_skew_ms"]
+                problems = (await standby.get("sys/problems"))[1]["data"]["problems"]
+                return abs(skew / 1000 - error) < 2 and any(p["kind"] == "clock_skew" for p in problems) == bool(error)
+
+            await servers.poll(is_reported, seconds=30)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("run", range(8))
 async def test_a_wrong_clock_leaves_no_damage_in_a_long_search(tmp_path, run):

@@ -128,9 +128,7 @@ class Expiry:
         in the background. Raises Unavailable or StoreError if storage is unreachable or the server is being sealed.
         """
         async with self._dispatch_lock:
-            attempted = await self._dispatch_due(now, limit)
-            if self._expiry_index.clock.doubt():
-                attempted += await self._dispatch_despite_doubt()
+            attempted = await self._dispatch_due(now, limit) + await self._dispatch_despite_doubt()
         if wait:
             while self._tasks:
                 await asyncio.wait(set(self._tasks.values()))

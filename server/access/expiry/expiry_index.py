@@ -85,7 +85,7 @@ class ExpiryIndex:
         """Yield the names of the entries that were written while the time is in doubt, and have just become due."""
         root, now, trusted = expiry_prefix(prefix), self.clock.time(), _stamp(self.clock.earliest())
         after, end = f"{_ms(now - _RECENT_SECONDS):012x}", f"{_ms(now) + 1:012x}"
-        while names := [name for name in await store.list(root, after, _PAGE_SIZE) if name < end]:
+        while self.clock.doubt() and (names := [n for n in await store.list(root, after, _PAGE_SIZE) if n < end]):
             for after in names:
                 if (await get_intact(store, root + after) or b"") > trusted:
                     yield after

@@ -51,6 +51,15 @@ async def test_less_than_a_millisecond_before_it_is_due_nothing_happens(server):
     assert await _latest_version(server) == 2
 
 
+async def test_work_is_not_lost_if_the_clock_is_set_back_just_before_it_starts(server):
+    await server.call("update", _KEY, {"auto_rotate_period": "1h"})
+    assert await server.tenant.expiry.reap(server.clock.time() + 3601) >= 1
+    assert await _latest_version(server) == 1
+    server.clock.advance(3601)
+    await server.core.namespaces.reaper.reap()
+    assert await _latest_version(server) == 2
+
+
 async def test_scheduled_work_survives_a_seal_and_a_move_of_the_mount(server):
     await server.call("update", _KEY, {"auto_rotate_period": "1h"})
     await server.call("update", "sys/remount", {"from": "transit", "to": "moved"})

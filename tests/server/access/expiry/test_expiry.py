@@ -8,11 +8,13 @@ import logging
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import PermissionDenied, StorageDamaged, StoreError
-from caveau.server.access.expiry.expiry import Expiry
+from caveau.server.access.expiry.expiry import MAX_LANE_WORKERS, Expiry
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
+from caveau.server.clock.server_clock import ServerClock
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
 from caveau.tests.storage.doubles import PlainCipher
+from caveau.tests.support.waiting import eventually
 
 
 @pytest.fixture
@@ -278,3 +280,24 @@ async def test_a_backlog_that_does_not_fit_into_memory_expires_in_parts(expiry, 
     remaining = await schedule_backlog(expiry)
     await expiry.reap(1000.0)
     assert await remaining() == []
+
+
+async def test_a_blocked_lane_is_skipped_while_the_time_is_in_doubt(monkeypatch):
+    monkeypatch.setattr("caveau.server.access.expiry.expiry._SLOW_SECONDS", 0.0)
+    system, unblocked = FakeClock(), asyncio.Event()
+    clock, store = ServerClock(system), Store(InmemStore(), PlainCipher())
+    index = Expiry(store, "namespaces/root/", ExpiryIndex(clock))
+    index.store = store
+
+    async def blocked(due):
+        await unblocked.wait()
+        await store.remove(due.key)
+
+    index.register("blocked", job=blocked)
+    system.step(86400)
+    for number in range(MAX_LANE_WORKERS + 1):
+        await schedule(index, system.now, "blocked", str(number))
+    assert await index.reap(clock.earliest(), wait=False) == MAX_LANE_WORKERS
+    unblocked.set()
+    await eventually(lambda: index.is_idle)
+    assert await index.reap(clock.earliest()) == 1

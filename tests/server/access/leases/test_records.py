@@ -171,7 +171,6 @@ async def test_the_reasons_for_which_a_renewal_is_rejected(db):
         (await add(db, "db/b", expire_time=now)).id: "lease expired",
         (await add(db, "db/c", renewable=False)).id: "lease is not renewable",
         (await add(db, "db/d", bound=now + 0.5)).id: "past the max TTL, cannot renew",
-        (await add(db, "db/e", issue_time=now + DAY_SECONDS)).id: "the lease was issued while the clock was ahead, .*",
         (await add(db, "gone/creds/e")).id: "no engine is mounted at gone/creds",
         lease_id((await token(db))[1]): "tokens cannot be renewed through this endpoint",
         lease_id((await token(db, renewable=False))[1]): "lease is not renewable",

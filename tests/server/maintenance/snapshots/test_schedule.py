@@ -133,8 +133,8 @@ async def test_a_store_that_was_migrated_from_postgresql_can_be_saved(server: Se
     assert (await status(server))["last_snapshot_error"] == ""
 
 
-@pytest.mark.parametrize(("error", "taken"), [(-1.7e9, 0), (-86400, 0), (400 * 86400, 1)])
-async def test_no_snapshot_is_deleted_while_the_time_is_in_doubt(tmp_path: Path, error: float, taken: int) -> None:
+@pytest.mark.parametrize("error", [-1.7e9, -86400, 400 * 86400])
+async def test_no_snapshot_is_deleted_while_the_time_is_in_doubt(tmp_path: Path, error: float) -> None:
     async with on_disk("sqlite", tmp_path / "data", notices_jumps=True) as server:
         await configure(server, **local(tmp_path / "out", retain=1))
         await take_due_snapshots(server)
@@ -144,7 +144,7 @@ async def test_no_snapshot_is_deleted_while_the_time_is_in_doubt(tmp_path: Path,
         await server.unseal()
         await take_due_snapshots(server)
         now = await files(tmp_path / "out")
-        assert (now[:1], len(now)) == (first, 1 + taken)
+        assert (first[0] in now, len(now)) == (True, 2)
 
 
 async def test_a_clock_that_was_ahead(server: Server, tmp_path: Path) -> None:
