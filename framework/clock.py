@@ -33,8 +33,8 @@ class Moment(NamedTuple):
 class Clock:
     """Base class of clocks. One that defines only ``time`` is never in doubt."""
 
-    expired_until = 0.0
-    """The time from which the clock was set back. A token that had expired by then stays expired."""
+    setbacks: tuple[float, ...] = ()
+    """The times from which the clock was set back. A token that had expired by one of them stays expired."""
 
     def time(self) -> float:
         """Return the seconds since the Unix epoch."""
@@ -46,6 +46,10 @@ class Clock:
 
     def earliest(self) -> float:
         """Return a time that has certainly come: while the time is in doubt, the earlier of the old and the new one."""
+        return self.time()
+
+    def latest(self) -> float:
+        """Return a time that may have come: while the time is in doubt, the later of the old and the new one."""
         return self.time()
 
     def doubt(self) -> float:

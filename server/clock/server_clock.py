@@ -2,7 +2,7 @@
 
 The *course* of a clock is the difference between its time and the monotonic time. It changes only if someone sets the
 clock. After a large change, nothing tells whether the old course or the new one is right, so the time is *in doubt*.
-That has two effects: ``earliest`` postpones cleanup, and ``expired_until`` keeps expired tokens expired.
+That has two effects: ``earliest`` postpones cleanup, and ``setbacks`` keeps expired tokens expired.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class ClockRecord(StoredRecord):
     uptime: float = 0.0
     ahead_since: float = later_field(0.0, ignorable=True)
     behind_since: float = later_field(0.0, ignorable=True)
-    expired_until: float = later_field(0.0, ignorable=True)
+    setbacks: tuple[float, ...] = later_field((), ignorable=True)
 
 
 class ServerClock(Clock):
@@ -46,7 +46,7 @@ class ServerClock(Clock):
         self._system = system or SystemClock()
         self._course = self._system.time() - self._system.monotonic()
         self._ahead_since = self._behind_since = 0.0
-        self._set_back_from = 0.0  # the latest trusted time from which the clock was set back
+        self._trusted_setbacks: tuple[float, ...] = ()
         self._has_record = False
 
     def time(self) -> float:
@@ -57,6 +57,9 @@ class ServerClock(Clock):
 
     def earliest(self) -> float:
         return min(self._read())
+
+    def latest(self) -> float:
+        return max(self._read())
 
     def doubt(self) -> float:
         now, trusted = self._read()
@@ -76,32 +79,32 @@ class ServerClock(Clock):
         """Return the state to store, or with ``confirmed``, the state that ``confirm`` would leave."""
         now, trusted = self._read()
         if confirmed:
-            return ClockRecord(now, expired_until=self._set_back_from)
+            return ClockRecord(now, setbacks=self._trusted_setbacks)
         return ClockRecord(
             trusted,
             ahead=max(now - trusted, 0.0),
             ahead_since=self._ahead_since,
             behind_since=self._behind_since,
-            expired_until=self._set_back_from,
+            setbacks=self._trusted_setbacks,
         )
 
     def continue_from(self, record: ClockRecord) -> None:
         """Compare the system time with the stored ``record``, after an unseal or a change of role."""
         now, trusted = self._read()
         # A jump before the first unseal has not affected any token.
-        self._set_back_from = max(record.expired_until, self._set_back_from if self._has_record else 0.0)
+        own = self._trusted_setbacks if self._has_record else ()
+        self.setbacks = self._trusted_setbacks = tuple(sorted({*record.setbacks, *own}, reverse=True))
         # An idle server does not update the record, so an old one is suspicious only after a start.
         if not self._has_record or trusted < record.time - JUMP_SECONDS:
             self._course = (now if 0 <= now - record.time < _MAX_DOWNTIME_SECONDS else record.time) - self.monotonic()
             self._ahead_since = record.ahead_since or (record.time + record.ahead if record.ahead else 0.0)
             self._behind_since = record.behind_since
         self._has_record = True
-        self.expired_until = self._set_back_from
 
-    def adopt_setback(self, record: ClockRecord) -> None:
+    def adopt_setbacks(self, record: ClockRecord) -> None:
         """Judge tokens as the active node does. Call this only if that node has the same system time."""
         self._read()
-        self.expired_until = self._set_back_from = record.expired_until
+        self.setbacks = self._trusted_setbacks = record.setbacks
 
     def _read(self) -> tuple[float, float]:
         """Begin or end the doubt if necessary, and return the system time and the time on the trusted course."""
@@ -121,12 +124,13 @@ class ServerClock(Clock):
         else:
             previous = self._behind_since
             since = self._behind_since = min(previous or now, now)
-            self._set_back_from = max(self._set_back_from, 0.0 if previous else trusted)
+            if not previous:  # this setback covers the tokens of all those from an earlier time
+                self._trusted_setbacks = *(time for time in self._trusted_setbacks if time > trusted), trusted
         if now >= since + SETTLE_SECONDS:
             self._trust(now - ticks, "has advanced by an hour")
             return now, now
         # A time that was ahead may have been right, so what expired by it is not valid while the clock is behind.
-        self.expired_until = max(self._set_back_from, self._ahead_since if now < trusted else 0.0)
+        self.setbacks = (*self._trusted_setbacks, self._ahead_since if now < trusted else 0.0)
         if not previous:
             _log.warning(
                 "the time is in doubt: the system time is %s, but the last trusted time is %s. Purges and rotations "
@@ -137,5 +141,5 @@ class ServerClock(Clock):
 
     def _trust(self, course: float, reason: str) -> None:
         self._course, self._ahead_since, self._behind_since = course, 0.0, 0.0
-        self.expired_until = self._set_back_from
+        self.setbacks = self._trusted_setbacks
         _log.info("the system time is trusted, because it %s", reason)

@@ -64,7 +64,7 @@ class Timekeeper:
             before, self._record = self._record, await _load(view)
             if self._record != before and abs(self._clock.time() - self._record.time) < JUMP_SECONDS:
                 self._clock.confirm()
-                self._clock.adopt_setback(self._record)
+                self._clock.adopt_setbacks(self._record)
         return self
 
     def start(self, store: Store) -> None:
@@ -125,7 +125,7 @@ class Timekeeper:
             self.skew = 0.0 if time is None else clock.time() - time
             # If only this node's clock was ahead and has been corrected, it must accept the cluster's tokens again.
             if time is not None and abs(self.skew) < _MAX_SKEW_SECONDS:
-                clock.adopt_setback(self._record)
+                clock.adopt_setbacks(self._record)
             await asyncio.sleep(_SKEW_INTERVAL_SECONDS)
 
     def _add_record(self, clock: ServerClock, txn: Transaction) -> None:
@@ -142,7 +142,7 @@ class Timekeeper:
 
 
 def _jumps(record: ClockRecord) -> tuple[float, ...]:
-    return record.ahead_since, record.behind_since, record.expired_until
+    return record.ahead_since, record.behind_since, *record.setbacks
 
 
 async def _load(view: ReadView) -> ClockRecord:

@@ -245,24 +245,25 @@ class TokenStore:
 
     def _has_expired(self, entry: TokenEntry, now: float) -> bool:
         """Return whether a token has expired by ``now``, or had expired before the clock was set back."""
-        expired_until = self._clock.expired_until
         if 0 < entry.expire_time <= now:
             return True
-        if 0 < entry.expire_time <= expired_until:
-            # Its times do not tell a token from before the setback from a new one, so a new one says so. The nodes of
-            # a cluster notice the same setback at slightly different times.
+        if entry.expire_time and self._clock.setbacks and (setback := self._setback_past(entry)):
+            # Its times do not tell a token from before the setback from a new one, so a new one names the setback. The
+            # nodes of a cluster notice the same setback at slightly different times.
             noted: float = entry.extensions.get(AFTER_SETBACK, 0.0)
-            return noted < expired_until - JUMP_SECONDS
+            if abs(noted - setback) >= JUMP_SECONDS:
+                return True
         # A batch token cannot be revoked, so one from a clock that was ahead must not last until its wrong date.
-        if entry.type == "batch" and is_from_future(entry.creation_time, now):
-            return not self._clock.is_in_doubt or is_from_future(entry.creation_time, expired_until)
-        return False
+        return entry.type == "batch" and is_from_future(entry.creation_time, self._clock.latest())
+
+    def _setback_past(self, entry: TokenEntry) -> float:
+        """Return the time from which the clock was last set back past a token's expiration time, or 0."""
+        return min((time for time in self._clock.setbacks if time >= entry.expire_time), default=0.0)
 
     def _note_setback(self, entry: TokenEntry) -> TokenEntry:
         """Return a token whose new expiration time counts, even if the clock has shown that time before."""
-        if entry.expire_time > (expired_until := self._clock.expired_until):
-            return entry
-        return entry._replace(extensions={**entry.extensions, AFTER_SETBACK: expired_until})
+        setback = self._setback_past(entry)
+        return entry._replace(extensions={**entry.extensions, AFTER_SETBACK: setback}) if setback else entry
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
         folder, migrated = _storage_prefix(namespace.prefix, "accessor"), dict[str, str]()

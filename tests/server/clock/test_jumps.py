@@ -289,6 +289,17 @@ async def test_a_setback_revives_no_token_and_blocks_no_new_one(machine, kind, t
     assert not await machine.alive(new)
 
 
+async def test_a_second_setback_revives_no_token_from_after_the_first(machine):
+    await machine.jump(YEAR, settle=True)
+    await machine.jump(-YEAR, settle=True)
+    expired, valid = [await machine.token(["default"], type="batch", ttl=ttl) for ttl in ("1h", "5h")]
+    await machine.run_for(2 * HOUR)
+    await machine.jump(-2 * HOUR)
+    await machine.reboot()
+    new = await machine.token(["default"], type="batch", ttl="1m")
+    assert [await machine.alive(token) for token in (expired, valid, new)] == [False, True, True]
+
+
 @pytest.mark.parametrize("is_first_login", [False, True])
 async def test_logins_and_renewals_work_after_a_setback(machine, is_first_login):
     async def log_in():

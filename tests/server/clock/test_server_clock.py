@@ -72,7 +72,7 @@ def test_a_correction_before_the_first_unseal_expires_no_token(system, clock):
     system.step(-DAY)
     assert clock.is_in_doubt
     clock.continue_from(ClockRecord(system.now - 60))
-    assert (clock.is_in_doubt, clock.expired_until) == (False, 0)
+    assert (clock.is_in_doubt, clock.setbacks) == (False, ())
 
 
 @pytest.mark.parametrize(("age", "is_in_doubt"), [(YEAR, False), (-DAY, True)])

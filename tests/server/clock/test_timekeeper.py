@@ -48,5 +48,5 @@ async def test_a_corrected_standby_judges_tokens_as_the_active_node_does(is_righ
     timekeeper, leader_time = Timekeeper(clock), AsyncMock(return_value=system.now if is_right else before)
     timekeeper.start_on_standby(leader_time)
     await eventually(lambda: leader_time.await_count)
-    assert clock.expired_until == (0 if is_right else before)
+    assert (before in clock.setbacks) is not is_right
     await timekeeper.stop()
