@@ -344,8 +344,9 @@ def enable_request_bodies(entry: MountEntry) -> list[dict[str, Any]]:
 def default_config(table: str, type_: str = "") -> MountConfig:
     if table != "auth":
         return MountConfig()
-    alias_case = NOT_CHOSEN if type_ in CASE_SENSITIVE_TYPES else None
-    return MountConfig(token_type="default-service", case_sensitive_alias=alias_case)
+    return MountConfig(
+        token_type="default-service", case_sensitive_alias=NOT_CHOSEN if type_ in CASE_SENSITIVE_TYPES else None
+    )
 
 
 def _check_kv_version(entry: MountEntry, options: Mapping[str, str]) -> list[str]:
