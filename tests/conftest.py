@@ -23,6 +23,7 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
 _PR_SET_DUMPABLE = 4
+_PEER_FIXTURES = {"chromium", "kubernetes", "ldap", "postgresql", "rabbitmq", "radius"}
 
 # No deadline, because the machine may be busy. Every run tries the same examples, unless it is given a seed.
 settings.register_profile("busy", deadline=None, derandomize="--hypothesis-seed" not in " ".join(sys.argv))
@@ -43,6 +44,8 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 def pytest_configure(config: pytest.Config) -> None:
     for name in ("simulation.plugin", "support.openbao", "support.reports", "support.tools"):
         config.pluginmanager.import_plugin(f"caveau.tests.{name}")
+    if os.environ.get("CAVEAU_COVERAGE"):
+        config.pluginmanager.import_plugin("caveau.tests.support.branch_coverage")
 
 
 def pytest_collection() -> None:
@@ -63,6 +66,13 @@ def pytest_runtest_setup() -> None:
     ``/proc/self`` only as root."""
     if sys.platform == "linux":
         ctypes.CDLL(None).prctl(_PR_SET_DUMPABLE, 1, 0, 0, 0)
+
+
+@pytest.hookimpl(tryfirst=True)  # before pytest evaluates -m
+def pytest_collection_modifyitems(items: list[pytest.Function]) -> None:
+    for item in items:
+        if not _PEER_FIXTURES.isdisjoint(item.fixturenames):
+            item.add_marker("peer")
 
 
 @pytest.hookimpl(wrapper=True)

@@ -11,7 +11,7 @@ import pytest
 from caveau.tests.support import postgresql
 from caveau.tests.support.containers import Composition
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 
 @pytest.fixture

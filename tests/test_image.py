@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from caveau.tests.support.containers import ROOT, Composition
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 CONFIG = """
 storage "file" {

@@ -101,6 +101,7 @@ def test_an_import_brings_no_more_than_it_needs(what, absent):
     assert not absent & set(loaded)
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_server_starts_with_few_libraries():
     command = "-X importtime -m caveau server -dev -dev-listen-address=127.0.0.1:0 -dev-no-store-token"
@@ -204,6 +205,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     return Release(source, source / "dist" / f"caveau-{version}", version, run.stdout)
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_the_wheel_has_the_packages_and_nothing_else(release):
     with zipfile.ZipFile(release.files / f"caveau-{release.version}-py3-none-any.whl") as archive:
@@ -221,6 +223,7 @@ def test_the_wheel_has_the_packages_and_nothing_else(release):
     assert any(name.endswith("licenses/LICENSE") for name in names)
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_release_has_checksums_and_an_sbom(release):
     lines = (release.files / "SHA256SUMS").read_text().splitlines()
@@ -239,6 +242,7 @@ def test_a_release_has_checksums_and_an_sbom(release):
     assert "](" not in re.sub(r"\]\(https?:", "", (release.files / "upgrading.md").read_text())
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_release_has_the_documentation_site(release):
     name = f"caveau-{release.version}-docs"
@@ -247,6 +251,7 @@ def test_a_release_has_the_documentation_site(release):
     assert {f"{name}/index.html", f"{name}/search/search_index.js", f"{name}/reference/cli/kv.html"} <= files
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
     image = release.files / f"caveau-{release.version}-image.tar"
@@ -260,6 +265,7 @@ def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
         assert config["Healthcheck"]
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_no_two_releases_have_the_same_number(release, tmp_path):
     git = ["git", "-C", tmp_path, "-c", "user.name=a", "-c", "user.email=a@a"]
@@ -271,6 +277,7 @@ def test_no_two_releases_have_the_same_number(release, tmp_path):
     assert "raise RELEASE" in run.stderr
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 @pytest.mark.parametrize("package", ["caveau-{version}-py3-none-any.whl", "caveau-{version}.tar.gz", "git"])
 def test_a_package_installed_elsewhere_runs_a_server_for_tests(release, package, tmp_path):

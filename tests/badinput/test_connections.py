@@ -56,6 +56,7 @@ def send_slowly(connection: socket.socket, first: bytes) -> float:
     return time.monotonic() - start
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_slow_headers_time_out(short_timeout_server: Server) -> None:
     with connect(short_timeout_server) as connection:
@@ -64,6 +65,7 @@ def test_slow_headers_time_out(short_timeout_server: Server) -> None:
         assert read_response(connection).status in (CLOSED, 400, 408)
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_slow_body_times_out(short_timeout_server: Server, product: str) -> None:
     with connect(short_timeout_server) as connection:
@@ -74,12 +76,14 @@ def test_slow_body_times_out(short_timeout_server: Server, product: str) -> None
         assert read_response(connection).status in TRUNCATED_BODY_STATUSES[product]
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_silent_client_times_out(short_timeout_server: Server) -> None:
     with connect(short_timeout_server, timeout=MAX_WAIT_SECONDS) as connection:
         assert connection.recv(1) == b""
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_a_connection_that_stays_idle_after_a_request_is_closed(short_timeout_server: Server) -> None:
     with connect(short_timeout_server, timeout=MAX_WAIT_SECONDS) as connection:

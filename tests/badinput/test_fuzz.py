@@ -22,6 +22,8 @@ from .mutations import Encoded, as_bytes, mutated, nodes, render, replaced
 from .seed_parts import certificate, http_request, pem
 from .seeds import SEEDS
 
+pytestmark = pytest.mark.timing
+
 effort = pytest.mark.parametrize("mutations", [
     pytest.param(3, id="quick"),
     pytest.param(int(os.environ.get("CAVEAU_FUZZ_MUTATIONS", "500")), id="long", marks=pytest.mark.long),

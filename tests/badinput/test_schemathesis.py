@@ -18,6 +18,8 @@ from schemathesis import GenerationMode
 from schemathesis.core.control import SkipTest
 from schemathesis.schemas import APIOperation
 
+pytestmark = pytest.mark.timing
+
 EXAMPLES = int(os.environ.get("CAVEAU_FUZZ_EXAMPLES", "2"))
 
 EXCLUDED_PATHS = {

@@ -15,6 +15,8 @@ import pytest
 from caveau.tests.support.tools import find, require
 from caveau.tests.support.waiting import until
 
+pytestmark = pytest.mark.timing
+
 BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 
 

@@ -28,6 +28,7 @@ def proxy():
             yield f"127.0.0.1:{port}/caveau"
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 @pytest.mark.parametrize("source", ["address", "variable", "flag"])
 def test_commands_get_through_the_proxy(caveau, proxy, monkeypatch, source):
@@ -43,6 +44,7 @@ def test_commands_get_through_the_proxy(caveau, proxy, monkeypatch, source):
     assert f"URL: PUT http://{proxy}/v1/nowhere\n" in caveau("write", *flags, "nowhere", "a=1").err  # no password
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_the_agent_and_its_clients_get_through_the_proxy(proxy, tmp_path):
     port = free_port()

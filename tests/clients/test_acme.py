@@ -19,7 +19,7 @@ from caveau.tests.support.peers import caveau_server, caveau_server_sealed, clea
 from caveau.tests.support.waiting import until
 from cryptography import x509
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 HOOK = """#!/bin/sh
 # certbot gives name and text in its environment, lego as arguments

@@ -12,6 +12,8 @@ import pytest
 from caveau.tests.support.three import Node, three_node_cluster
 from caveau.tests.support.waiting import until
 
+pytestmark = pytest.mark.timing
+
 SEAL = """
 seal "static" {
   current_key_id = "a"

@@ -11,7 +11,7 @@ from caveau.tests.support.tools import require, require_success
 
 from .conftest import run
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 Shell = Callable[..., str]
 

@@ -10,7 +10,7 @@ import pytest
 from caveau.tests.support.peers import caveau_server_sealed
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 CONFIG = """
 storage "raft" {

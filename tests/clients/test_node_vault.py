@@ -8,6 +8,8 @@ from pathlib import Path
 import pytest
 from caveau.tests.support.peers import Server, clean_environment
 
+pytestmark = pytest.mark.peer
+
 
 @pytest.mark.slow
 def test_server_lifecycle(node: Path, new_server: Server, tmp_path: Path) -> None:

@@ -19,7 +19,7 @@ from caveau.tests.support.peers import clean_environment, free_port
 from caveau.tests.support.tools import find, require
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 
 @pytest.fixture(scope="module")

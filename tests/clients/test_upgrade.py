@@ -17,7 +17,11 @@ from caveau.tests.support.released import unpack
 from caveau.tests.support.three import ThreeNodeCluster
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]  # a busy machine needs minutes for two releases
+pytestmark = [
+    pytest.mark.timing,
+    pytest.mark.slow,
+    pytest.mark.timeout(1800),
+]  # a busy machine needs minutes for two releases
 
 T = TypeVar("T")
 

@@ -14,7 +14,7 @@ from .deployment import Deployment
 from .faults import DROPPED_FLUSHES, FLIPPED_BIT, MISSING, TRUNCATED, UNREADABLE, ZEROED_PAGE
 from .run import SETUPS, seeds_of
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 ONE, THREE, SQLITE = SETUPS
 LOG, STATE, DATABASE_WAL = ".wal", "state-.sqlite3", "caveau.sqlite3-wal"

@@ -14,7 +14,7 @@ from caveau.tests.support.waiting import until
 from .deployment import TOKEN, Deployment
 from .faults import PAGE_BYTES
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 HEALED = {"storage_replaced"}
 

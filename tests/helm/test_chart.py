@@ -27,6 +27,8 @@ from cryptography import x509
 
 from .rendered import CHART, ROOT, HelmError, Objects, config, environment, helm, lint, notes, pod, render
 
+pytestmark = pytest.mark.peer
+
 DATA, PORT = "/var/lib/caveau", 8200
 NONE: dict[str, Any] = {}
 TLS = {"tls": {"secretName": "caveau-tls"}}

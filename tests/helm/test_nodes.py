@@ -24,7 +24,7 @@ from caveau.tests.support.waiting import until
 
 from .rendered import Objects, pod, render
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 # The image's entry point, patched to read the pod's service account files from another directory.
 ENTRY_POINT = """

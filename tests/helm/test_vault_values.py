@@ -14,6 +14,8 @@ from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 
 from .rendered import CHART, HelmError, config, environment, lint, notes, pod, render
 
+pytestmark = pytest.mark.peer
+
 CUSTOM_API_VERSIONS = ("monitoring.coreos.com/v1", "gateway.networking.k8s.io/v1", "route.openshift.io/v1")
 
 # Three nodes with TLS, whose addresses are in the file. Some of its values have no effect in Vault's chart either.

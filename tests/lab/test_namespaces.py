@@ -63,6 +63,7 @@ def own_network():
         assert not has_moved or libc.setns(original.fileno(), CLONE_NEWNET) == 0
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 async def test_nodes_reach_each_other_and_nothing_is_left(own_network):
     if unsupported_reason(Link()):

@@ -5,7 +5,7 @@ condition that is always false. It is killed if a test fails or hangs, and survi
 survivor that would harm a user. Survivors do not affect the exit status, because some change nothing that matters.
 
 The tests are the files that mirror a changed module, the test files that have changed, and the mirrored directories,
-without the tests marked slow, long, peer or machine. They first run in this order without a mutant, for at most half
+without the tests marked slow, long, peer or timing. They first run in this order without a mutant, for at most half
 of the time. The mutants are then tried in random order until the time is up, each with the tests that execute it.
 Code that a test runs in another process is not mutated.
 

@@ -27,7 +27,7 @@ from caveau.tests.kernel.declaration import module_name
 from caveau.tests.mutation.mutants import Mutant
 
 _FORK = multiprocessing.get_context("fork")
-_EXCLUDED_MARKERS = {"slow", "long", "peer", "machine"}
+_EXCLUDED_MARKERS = {"slow", "long", "peer", "timing"}
 _HANG_SECONDS, _HANG_FACTOR = 5, 5  # A test hangs if it takes these seconds, plus this multiple of its usual time.
 
 

@@ -20,7 +20,7 @@ from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server, enable
 
 # The plugin takes half a second to start, so the tests share it.
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.peer, pytest.mark.asyncio(loop_scope="module")]
 
 
 @pytest.fixture(scope="module")

@@ -28,6 +28,8 @@ from caveau.tests.server.harness import Server, enable
 from caveau.tests.support.problems import appears, clears
 from caveau.tests.support.waiting import eventually
 
+pytestmark = pytest.mark.peer
+
 HANDSHAKE = "1|5|unix|/tmp/plugin|grpc|"
 
 

@@ -28,7 +28,7 @@ from caveau.tests.server.garbage import COMMAND, collect_cycles
 from caveau.tests.support.peers import Server, caveau_server, free_port
 from caveau.tests.support.three import ThreeNodeCluster
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(1800)]
+pytestmark = [pytest.mark.timing, pytest.mark.slow, pytest.mark.timeout(1800)]
 
 TENANT_CLASS = "caveau.server.namespaces.tenant.Tenant"
 """The parts of a namespace refer to each other. When it is deleted, the collector may take its time to find them."""

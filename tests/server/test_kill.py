@@ -17,6 +17,8 @@ from typing import Any
 import pytest
 from caveau.tests.server.running import ServerProcess, port_of
 
+pytestmark = pytest.mark.timing
+
 ROUNDS = int(os.environ.get("CAVEAU_KILL_ROUNDS", "5"))
 WRITERS = 5
 MOUNTS = 2

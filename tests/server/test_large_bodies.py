@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from caveau.tests.server.running import ServerProcess, port_of
 
+pytestmark = pytest.mark.timing
+
 _MEMORY_LIMIT_KIB = "400000"  # KiB
 _BODY = b'{"data":{%b}}' % b",".join(b'"%d":"%b"' % (number, b"A" * 1_000_000) for number in range(31))
 

@@ -15,6 +15,8 @@ import pytest
 from caveau.tests.support.peers import CAVEAU, server_at
 from caveau.tests.support.waiting import until
 
+pytestmark = pytest.mark.timing
+
 SECRET_COUNT = int(os.environ.get("CAVEAU_LARGE_SECRETS", "120"))
 SECRET_SIZE_BYTES = 1_000_000  # bytes
 MEMORY_LIMIT_KIB = 180 << 10  # KiB of writable memory

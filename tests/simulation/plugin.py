@@ -12,9 +12,11 @@ import pytest
 
 from .simulation import Simulation
 
-also_real = pytest.mark.parametrize("simulation", ["simulated", "real"], indirect=True)
+_REAL = pytest.param("real", marks=pytest.mark.timing)
+
+also_real = pytest.mark.parametrize("simulation", ["simulated", _REAL], indirect=True)
 """Runs a simulated test on real time, sockets and threads too, to show that the simulation hides nothing."""
-only_real = pytest.mark.parametrize("simulation", ["real"], indirect=True)
+only_real = pytest.mark.parametrize("simulation", [_REAL], indirect=True)
 """Exempts one test of a simulated module."""
 
 

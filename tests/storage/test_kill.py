@@ -11,6 +11,8 @@ import pytest
 from caveau.tests.storage.writing import KEYS_PER_BATCH, open_store, padding, write
 from caveau.tests.support.forked import forked
 
+pytestmark = pytest.mark.timing
+
 ROUNDS = int(os.environ.get("CAVEAU_KILL_ROUNDS", "25"))
 WRITERS = 8
 

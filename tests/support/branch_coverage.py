@@ -1,6 +1,6 @@
 """Checks that deterministic tests cover every branch of the kernel, which server/kernel.toml declares.
 
-As a pytest plugin (``-p caveau.tests.support.branch_coverage``), this module measures. As a program, it reports.
+As a pytest plugin (``CAVEAU_COVERAGE=1``), this module measures. As a program, it reports.
 
 Only some tests count. Tracing all of them would slow CI down, and a branch that only a race in a cluster test or a
 random example reaches would be covered in some runs and not in others. For the same reason, the result must not depend
@@ -9,7 +9,6 @@ on what a worker has run before: shared fixtures do not count, and each test sta
 
 from __future__ import annotations
 
-import shutil
 import sys
 from collections.abc import Callable, Iterator
 from functools import cache
@@ -59,10 +58,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items[:] = filter(_is_measured, items)
 
 
-def pytest_sessionstart() -> None:
-    shutil.rmtree(Path(Coverage().config.data_file).parent, ignore_errors=True)
-
-
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item, nextitem: object) -> Iterator[None]:
     """Trace a test that counts. Each worker process writes its own data file."""
@@ -108,7 +103,7 @@ def main() -> int:
     combined.combine()
     combined.save()
     if combined.report() < 100:
-        print("The kernel has branches that no test covers. See 'Branch coverage' in tests/README.md.")
+        print("The kernel has branches that no test covers. See 'Branch coverage' in docs/maintaining.md.")
         return 1
     return 0
 

@@ -15,7 +15,7 @@ import pytest
 from caveau.tests.support import released
 from caveau.tests.support.tools import require
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 ROOT = Path(caveau.__file__).parent
 UV = [sys.executable, "-m", "uv", "--quiet"]

@@ -13,6 +13,8 @@ import caveau
 import pytest
 from caveau.tests.docs.page import File, parse_steps
 
+pytestmark = pytest.mark.peer
+
 PAGE = Path(caveau.__file__).parent / "docs" / "testing.md"
 
 

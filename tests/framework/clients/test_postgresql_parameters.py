@@ -18,7 +18,7 @@ from caveau.tests.support.silent_peers import KINDS, host_with_silent_first_addr
 from caveau.tests.support.tools import require
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 SESSION = (
     "SELECT concat_ws(' ', current_user, current_database(), CASE WHEN ssl THEN 'tls' ELSE 'plain' END,"

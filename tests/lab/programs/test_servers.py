@@ -147,6 +147,7 @@ def test_a_server_that_cannot_start(monkeypatch, tmp_path):
         asyncio.run(start())
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_servers_are_run_alternately_and_compared(capsys, tmp_path):
     require("etcd")
@@ -161,6 +162,7 @@ def test_servers_are_run_alternately_and_compared(capsys, tmp_path):
     assert rows == [["program", "run"], ["caveau", "1"], ["caveau", "2"], ["etcd", "1"], ["etcd", "2"]]
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 @pytest.mark.parametrize("program", ["caveau", "etcd"])
 def test_a_real_cluster(capsys, tmp_path, program):

@@ -23,7 +23,7 @@ from caveau.server.telemetry.logs.logs import rotated_files
 from caveau.tests.server.running import ServerProcess, port_of
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 
 @dataclass

@@ -18,7 +18,7 @@ from caveau.tests.support.peers import CAVEAU, free_port
 from caveau.tests.support.three import Node, ThreeNodeCluster, three_node_cluster
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 MAX_FILE_BYTES = 2 << 20  # bytes: less than what a test writes, and more than the log file of a server
 

@@ -10,6 +10,8 @@ import pytest
 from caveau.tests.server.cluster.rounds import NODES, three_servers
 from caveau.tests.support.waiting import eventually
 
+pytestmark = pytest.mark.timing
+
 SECRET = "lab/secret"
 _PATIENT = aiohttp.ClientTimeout(total=60)
 _IMPATIENT = aiohttp.ClientTimeout(total=1)

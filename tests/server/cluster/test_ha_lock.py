@@ -6,7 +6,7 @@ import pytest
 from caveau.tests.server.cluster.postgresql_servers import Servers, api_address
 from caveau.tests.server.running import ServerProcess
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 PLUGIN = """
 import asyncio, fcntl

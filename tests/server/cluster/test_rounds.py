@@ -10,6 +10,8 @@ import pytest
 from caveau.tests.server.cluster.linearizable import Kind, Operation
 from caveau.tests.server.cluster.rounds import KINDS, Round, format_summary, servers
 
+pytestmark = pytest.mark.timing
+
 ROUNDS = int(os.environ.get("CAVEAU_ROUNDS", "4"))
 TODAY = int(time.time() / 86400)
 

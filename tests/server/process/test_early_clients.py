@@ -8,7 +8,7 @@ from http.client import HTTPConnection
 
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 # Runs the command, but stops before the core is imported. It prints the ports that it listens on, and waits for a line.
 PAUSED_SERVER = """

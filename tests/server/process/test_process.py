@@ -158,6 +158,7 @@ def test_dev_tls_in_a_temporary_directory_is_cleaned_up(start):
     assert not directory.exists()
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 @pytest.mark.parametrize("wait_for", ["dev-init-begun", "caveau.db", "caveau.db-wal", "dev-keys.json"])
 def test_dev_persist_survives_a_kill_at_its_first_start(start, tmp_path, wait_for):
@@ -178,6 +179,7 @@ def test_dev_persist_survives_a_kill_at_its_first_start(start, tmp_path, wait_fo
     assert get(port_of(run), "/v1/sys/mounts/secret/tune", token)[0] == 200
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_dev_server_with_auto_unseal(start, tmp_path):
     (tmp_path / "seal.hcl").write_text(STATIC_SEAL)
@@ -206,6 +208,7 @@ def test_dev_server_with_auto_unseal(start, tmp_path):
     assert run.end() == 0
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_dev_server_rejects_initialize_blocks(start, tmp_path):
     block = 'initialize "a" {\n request "b" {\n operation = "read"\n path = "sys/mounts"\n }\n}'
@@ -215,6 +218,7 @@ def test_dev_server_rejects_initialize_blocks(start, tmp_path):
     assert "-dev and the initialize blocks both initialize the server" in run.log
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
     flags = ("-dev-persist=" + str(tmp_path / "kept"), "-dev-listen-address=127.0.0.1:0", "-dev-cluster-json=c.json")
@@ -240,6 +244,7 @@ def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
     assert "contains data but no dev-keys.json" in lost.log
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_dev_persist_auto_unseals_after_a_rekey_and_after_a_restore(start, tmp_path):
     flags = (f"-dev-persist={tmp_path}/kept", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token")
@@ -268,6 +273,7 @@ def test_dev_persist_auto_unseals_after_a_rekey_and_after_a_restore(start, tmp_p
     assert run.end() == 0
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_dev_persist_keeps_the_key_of_a_restored_server(start, tmp_path):
     flags = (f"-dev-persist={tmp_path}/kept", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token")

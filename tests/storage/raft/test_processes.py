@@ -16,6 +16,8 @@ from caveau.tests.support.waiting import eventually
 
 from .cluster import Cluster
 
+pytestmark = pytest.mark.timing
+
 ROUNDS = int(os.environ.get("CAVEAU_KILL_ROUNDS", "8"))
 NAMES = "abc"
 

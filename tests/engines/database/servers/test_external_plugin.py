@@ -23,7 +23,7 @@ from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.waiting import eventually
 
 # The plugin takes half a second to start, so the tests share it.
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.peer, pytest.mark.asyncio(loop_scope="module")]
 
 _numbers = count()
 

@@ -41,6 +41,7 @@ def create():
     return list(InfluxDb.creation_statements)
 
 
+@pytest.mark.peer
 class TestInfluxDb(ConformanceWithStatements):
     plugin, change = "influxdb-database-plugin", rb"SET\+PASSWORD"
     harmless = "SHOW DATABASES"
@@ -50,6 +51,7 @@ class TestInfluxDb(ConformanceWithStatements):
         await super().test_special_characters_are_escaped(server, create, text)
 
 
+@pytest.mark.peer
 async def test_user_has_the_role_permissions_until_revoked(database):
     server = await Server().start(("database",))
 
@@ -79,6 +81,7 @@ async def test_user_has_the_role_permissions_until_revoked(database):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_the_root_user_keeps_working_with_a_new_password(database, server):
     make_root = """CREATE USER {{name}} WITH PASSWORD '{{password}}' WITH ALL PRIVILEGES"""
     await server.create([make_root], "second", Credential("first"), 0)
@@ -88,6 +91,7 @@ async def test_the_root_user_keeps_working_with_a_new_password(database, server)
     await second.close()
 
 
+@pytest.mark.peer
 async def test_root_user_needs_admin_privilege(database, server, create):
     await server.create(create, "reader", Credential("pass"), 0)
     reader = InfluxDb({**database.settings, "username": "reader", "password": "pass"})
@@ -96,6 +100,7 @@ async def test_root_user_needs_admin_privilege(database, server, create):
     await reader.close()
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 async def test_a_server_with_very_many_users(server, create):
     """The list of users has more than a megabyte. A few long names have the same effect as many short ones."""

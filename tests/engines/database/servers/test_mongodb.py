@@ -123,6 +123,7 @@ def database():
         yield server
 
 
+@pytest.mark.peer
 class TestMongoDb(Conformance):
     plugin, change = "mongodb-database-plugin", rb"updateUser"
 
@@ -137,6 +138,7 @@ class TestMongoDb(Conformance):
         await server.close()
 
 
+@pytest.mark.peer
 async def test_a_root_user_of_one_database(database):
     admin = MongoDb(database.settings)
     await admin.create(['{"db": "shop", "roles": ["userAdmin"]}'], "keeper", Credential("first"), 0)

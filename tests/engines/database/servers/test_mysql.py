@@ -47,10 +47,12 @@ def create():
     return [CREATE]
 
 
+@pytest.mark.peer
 class TestMySql(ConformanceWithStatements):
     plugin, change = "mysql-database-plugin", rb"ALTER USER"
 
 
+@pytest.mark.peer
 async def test_revocation_and_password_rotation(database):
     server = await Server().start(("database",))
     settings = {"plugin_name": "mysql-database-plugin", "allowed_roles": "*", **database.settings}
@@ -69,12 +71,14 @@ async def test_revocation_and_password_rotation(database):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_a_lease_is_renewed_although_its_statements_are_for_another_database(server, caplog):
     """Vault never runs these statements, so existing roles can have this mistake unnoticed."""
     await server.extend(["""ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'"""], "someone", time.time() + HOUR)
     assert "someone is renewed, but its renew_statements have failed: MySQL at 127.0.0.1" in caplog.text
 
 
+@pytest.mark.peer
 async def test_root_user_that_cannot_list_users(database):
     """Vault's documentation creates such a root user. MariaDB shows it no users at all, and MySQL only their hosts."""
     await MySql(database.settings)._run([
@@ -112,6 +116,7 @@ async def test_root_user_that_cannot_list_users(database):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_users_are_removed_for_all_hosts(server):
     local = CREATE.replace("%", "localhost")
     for statements in ([local], [CREATE, local]):
@@ -120,6 +125,7 @@ async def test_users_are_removed_for_all_hosts(server):
         assert not await server.exists("hosts")
 
 
+@pytest.mark.peer
 async def test_the_root_user_changes_the_account_with_which_it_logs_in(server, database):
     await server._run(["CREATE USER near@'%' IDENTIFIED BY 'far'", "CREATE USER near@'127.0.0.1' IDENTIFIED BY 'first'",
                        "GRANT CREATE USER ON *.* TO near@'127.0.0.1'"])  # fmt: skip
@@ -129,6 +135,7 @@ async def test_the_root_user_changes_the_account_with_which_it_logs_in(server, d
     await server.drop((), "near")
 
 
+@pytest.mark.peer
 async def test_statement_is_retried_after_a_deadlock(server, monkeypatch):
     execute, victims = pymysql.cursors.Cursor.execute, []
 
@@ -145,12 +152,14 @@ async def test_statement_is_retried_after_a_deadlock(server, monkeypatch):
     await server.drop((), "victim")
 
 
+@pytest.mark.peer
 async def test_expiration_format(server):
     keep = "CREATE DATABASE ends; CREATE TABLE ends.times AS SELECT '{{expiration}}' AS moment"
     await server.create([CREATE, keep], "short", Credential("pass"), 1_800_000_000)
     assert await server._run(["SELECT moment FROM ends.times"]) == (("2027-01-15 08:00:00+0000",),)
 
 
+@pytest.mark.peer
 async def test_a_root_user_without_a_password_gets_one(database, monkeypatch):
     await MySql(database.settings)._run(["CREATE USER open@'%'; GRANT CREATE USER ON *.* TO open@'%'"])
     server = await Server().start(("database",))
@@ -172,6 +181,7 @@ async def test_a_root_user_without_a_password_gets_one(database, monkeypatch):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_a_statement_that_takes_too_long_has_no_effect_later(database, server, monkeypatch):
     execute = mysql._execute
 
@@ -197,6 +207,7 @@ async def test_a_statement_that_takes_too_long_has_no_effect_later(database, ser
     await server.drop((), "slow")
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 async def test_users_can_be_created_while_the_root_password_changes(database):
     await MySql(database.settings)._run(
@@ -213,6 +224,7 @@ async def test_users_can_be_created_while_the_root_password_changes(database):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_password_is_not_sent_if_required_tls_is_missing(database):
     async def strip(reader, writer):
         """Relay the server's greeting without the TLS flag, as a man in the middle could."""
@@ -236,6 +248,7 @@ async def test_password_is_not_sent_if_required_tls_is_missing(database):
         assert await received == b""
 
 
+@pytest.mark.peer
 async def test_a_user_logs_in_with_a_certificate(database, tmp_path):
     server = Server()
     server.clock.now = time.time()  # the database checks the certificate's validity period
@@ -255,6 +268,7 @@ async def test_a_user_logs_in_with_a_certificate(database, tmp_path):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_a_connection_needs_a_root_user(database):
     server = await Server().start(("database",))
     settings = {"plugin_name": "mysql-database-plugin", "connection_url": database.settings["connection_url"]}
@@ -263,6 +277,7 @@ async def test_a_connection_needs_a_root_user(database):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_every_form_of_an_address(database):
     port, user, password = database.port, database.settings["username"], database.settings["password"]
     socket = database.authority.folder / "socket"
@@ -277,6 +292,7 @@ async def test_every_form_of_an_address(database):
     assert await MySql({"connection_url": url})._run(["SELECT @@wait_timeout, @@lock_wait_timeout"]) == ((7, 3),)
 
 
+@pytest.mark.peer
 async def test_the_root_user_logs_in_with_a_certificate(database):
     subject = "/CN=certified root"
     await MySql(database.settings)._run([f"CREATE USER certified@'%' REQUIRE SUBJECT '{subject}'"])
@@ -294,6 +310,7 @@ async def test_the_root_user_logs_in_with_a_certificate(database):
         await asyncio.to_thread(MySql, {**settings, "tls_certificate_key": trusted})
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("plugin", ["mysql-legacy-database-plugin", "mysql-rds-database-plugin"])
 async def test_names_for_old_servers_are_short(database, plugin):
     server = await Server().start(("database",))
@@ -324,6 +341,7 @@ def test_invalid_addresses_are_rejected(url, message):
         MySql({"connection_url": url})
 
 
+@pytest.mark.peer
 async def test_documented_privileges_are_sufficient(database):
     grants = re.search(r"## MySQL.*?```sql\n(.*?)```", DOCS, re.DOTALL)[1].replace("caveau@", "documented@")
     await MySql(database.settings)._run(["CREATE DATABASE shop", grants])

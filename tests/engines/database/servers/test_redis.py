@@ -45,11 +45,13 @@ def create():
     return [RULES]
 
 
+@pytest.mark.peer
 class TestRedis(Conformance):
     plugin, change = "redis-database-plugin", rb"SETUSER"
     impossible = frozenset({"a b"})
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("permissions", [["+acl"], ["+acl|setuser", "+acl|deluser"]])
 async def test_root_user_with_minimal_permissions(database, server, create, permissions):
     await server.create([json.dumps(permissions)], "keeper", Credential("first"), 0)
@@ -65,6 +67,7 @@ async def test_root_user_with_minimal_permissions(database, server, create, perm
     await server.drop((), "keeper")
 
 
+@pytest.mark.peer
 async def test_users_and_their_permissions_last_as_long_as_the_lease(database):
     server = await Server().start(("database",))
 
@@ -102,6 +105,7 @@ async def test_users_and_their_permissions_last_as_long_as_the_lease(database):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_the_root_password_can_be_changed(database):
     root = Redis(database.settings)
     await root.create(['["+acl"]'], "caveau", Credential("first"), 0)
@@ -115,6 +119,7 @@ async def test_the_root_password_can_be_changed(database):
     await server.seal()
 
 
+@pytest.mark.peer
 async def test_rules_cannot_add_another_password(server):
     await server.create(['["nopass", ">other", "+@read"]'], "someone", Credential("pass"), 0)
     assert await server.can_log_in("someone", "pass")
@@ -122,6 +127,7 @@ async def test_rules_cannot_add_another_password(server):
     await server.drop((), "someone")
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("statement", ['{"a": 1}', "[1]", "[", "[" * 9999, '["+@nonsense"]', "~* +@read"])
 async def test_wrong_rules_create_nobody(server, statement):
     with pytest.raises((InvalidRequest, DatabaseFailed)):
@@ -144,6 +150,7 @@ def replica(database):
         yield replica_server
 
 
+@pytest.mark.peer
 async def test_a_user_is_removed_from_all_nodes(database, replica):
     ports = [node.settings["port"] for node in (database, replica)]
     server = await Server().start(("database",))
@@ -176,6 +183,7 @@ def members(database):
         yield ports
 
 
+@pytest.mark.peer
 async def test_a_cluster(database, members):
     one = Redis({**database.settings, "port": members[0]})
     await one.verify()
@@ -185,6 +193,7 @@ async def test_a_cluster(database, members):
     assert not both.warnings
 
 
+@pytest.mark.peer
 async def test_unreachable_node(database, server):
     partly_down = Redis({**database.settings, "host": f"{REFUSING_ADDRESS},127.0.0.1"})
     await partly_down.create([RULES], "someone", Credential("password"), 0)
@@ -197,6 +206,7 @@ async def test_unreachable_node(database, server):
     assert not await server.exists("someone")
 
 
+@pytest.mark.peer
 async def test_a_root_password_that_only_some_nodes_have(database, replica, server):
     both = {**database.settings, "host": f"127.0.0.1,127.0.0.1:{replica.settings['port']}"}
     await Redis(both).create(['["+acl"]'], "half", Credential("first"), 0)
@@ -208,6 +218,7 @@ async def test_a_root_password_that_only_some_nodes_have(database, replica, serv
     await Redis(both).drop((), "half")
 
 
+@pytest.mark.peer
 async def test_error_names_the_unreachable_server(database):
     host, _, port = REFUSING_ADDRESS.partition(":")
     with pytest.raises(DatabaseFailed, match=f"Redis at {REFUSING_ADDRESS}") as failed:
@@ -215,6 +226,7 @@ async def test_error_names_the_unreachable_server(database):
     assert database.settings["password"] not in str(failed.value)
 
 
+@pytest.mark.peer
 async def test_tls_trusts_only_the_configured_ca(database):
     settings = {**database.settings, "port": database.settings["port"] + 1}
     ca_cert = await asyncio.to_thread((database.home / "ca.pem").read_text)

@@ -14,7 +14,7 @@ from caveau.tests.server.cluster.postgresql_servers import Servers
 from caveau.tests.server.running import ServerProcess, port_of
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
 
 
 class Node:

@@ -17,6 +17,8 @@ import pytest
 from caveau.tests.server.cluster.linearizable import Kind, Operation, is_linearizable
 from caveau.tests.server.running import ServerProcess
 
+pytestmark = pytest.mark.timing
+
 CLIENTS, REQUESTS, KEYS = 8, 250, 12
 VALUES = itertools.count()
 

@@ -10,6 +10,8 @@ import pytest
 from caveau.tests.support.three import ThreeNodeCluster
 from caveau.tests.support.waiting import until
 
+pytestmark = pytest.mark.timing
+
 CLIENTS = 9  # Enough for every process to get some.
 
 
