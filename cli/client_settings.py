@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from .connections import ConnectionPool
 
 DEFAULT_TIMEOUT_SECONDS = 60.0
+_ADVICE_SECONDS = 15.0  # well above the time for which the server tries a setting
 
 
 class Settings(NamedTuple):
@@ -56,6 +57,11 @@ class Settings(NamedTuple):
             "X-Vault-Policy-Override": "true" if flags.get_bool("policy-override") else "",
         }
         namespace = flags.get_string("namespace").strip("/")
+        timeout = _env_seconds("CLIENT_TIMEOUT", DEFAULT_TIMEOUT_SECONDS)
+        # Advice turns an empty response into one with warnings, which would change what a script reads.
+        is_for_a_reader = flags.get_string("format").lower() in ("", "table") and not (
+            flags.get_string("field") or flags.get_int("wrap-ttl")
+        )
         return cls(
             address=address,
             tls=transport.TLS(
@@ -71,9 +77,9 @@ class Settings(NamedTuple):
             namespace=f"{namespace}/" if namespace else "",
             headers=headers | {name: value for name, value in flag_headers.items() if value},
             follow_redirects=not flags.get_bool("disable-redirects"),
-            timeout=_env_seconds("CLIENT_TIMEOUT", DEFAULT_TIMEOUT_SECONDS),
+            timeout=timeout,
             retries=_env_int("MAX_RETRIES"),
-            wants_advice=True,
+            wants_advice=is_for_a_reader and not 0 < timeout < _ADVICE_SECONDS,
             dry_run_format="curl"
             if flags.get_bool("output-curl-string")
             else "policy"

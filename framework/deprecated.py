@@ -68,7 +68,7 @@ def _adapt(cls: type) -> None:
     ]
     defined = {name for name, member in own if not hasattr(member, "_routes")}  # a route handler can have any name
     used = {name for _, member in own if isinstance(member, FunctionType) for name in member.__code__.co_names}
-    has_new_names = not (defined | used).isdisjoint(renames.values())
+    has_new_names = not used.union(dict(own)).isdisjoint(renames.values())
     for old, new in renames.items():
         if has_new_names:
             if old in defined:

@@ -32,6 +32,7 @@ class Wire:
 
 _GO_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _GO_PART = re.compile(r"([0-9]+(?:\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)")
+_AMBIGUOUS_NUMBER = re.compile(r"-?[0-9]{1,20}(\.[0-9]{0,20}0|(\.[0-9]{1,20})?[eE][-+]?[0-9]{1,2})")
 _MAX_SECONDS = (2**63 - 1) // 10**9  # Go's time.Duration, about 292 years
 _INT64 = 2**63
 
@@ -43,16 +44,16 @@ def parse_duration(raw: Any) -> float:
     """
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise ValueError(f'expected a duration such as 30 or "1h", got {type_name(raw)}')
-    seconds = _parse_duration_text(_without_zero_fraction(raw)) if isinstance(raw, str) else raw
+    raw = _as_written_in_yaml(raw)
+    seconds = _parse_duration_text(raw.strip()) if isinstance(raw, str) else raw
     if not abs(seconds) <= _MAX_SECONDS:
         raise ValueError("duration is out of range: at most 292 years")
     return float(seconds)
 
 
-def _without_zero_fraction(text: str) -> str:
-    """Strip a whole number such as ``3600.00``, which ``apply`` sends as text because it could be a password."""
-    whole, _, fraction = text.strip().partition(".")
-    return whole if fraction and not fraction.strip("0") and whole.removeprefix("-").isdigit() else text.strip()
+def _as_written_in_yaml(raw: Any) -> Any:
+    """Convert text such as ``3600.00`` or ``100e3``, which ``apply`` sends because it could be a password."""
+    return float(raw) if isinstance(raw, str) and _AMBIGUOUS_NUMBER.fullmatch(raw) else raw
 
 
 def format_duration(seconds: int) -> str:
@@ -97,6 +98,10 @@ def _parse_string(raw: Any) -> str:
         return raw
     if isinstance(raw, bool):
         return "1" if raw else "0"
+    if isinstance(raw, float) and 1e-20 < abs(raw) < 1e-5:  # JSON would turn the text 0.000004 into 4e-6
+        from decimal import Decimal
+
+        return f"{Decimal(repr(raw)):f}"
     if isinstance(raw, int | float):
         return dumps(raw).decode()
     raise ValueError(f"expected type 'string', got {type_name(raw)}")
@@ -159,10 +164,11 @@ def _parse_int(raw: Any) -> int:
     """
     if isinstance(raw, bool):
         return int(raw)
+    raw = _as_written_in_yaml(raw)
     if isinstance(raw, float) and raw.is_integer():
         raw = int(raw)
     elif isinstance(raw, str):
-        text = _without_zero_fraction(raw)
+        text = raw.strip()
         if not re.fullmatch(r"[+-]?(0[xX][0-9a-fA-F]{1,16}|[0-9]{1,20})|", text):
             raise ValueError(f"cannot parse {text[:64]!r} as int")
         raw = int(text, 16 if "x" in text.lower() else 10) if text else 0

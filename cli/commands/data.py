@@ -87,7 +87,7 @@ def _write(run: Invocation, method: str) -> int:
     field = run.flags.get_string("field")
     if field and sys.stderr.isatty():  # a script may capture both streams as the value
         run.print_warnings(secret)
-    if secret is not None and (any(secret.get(part) for part in _RESPONSE_PARTS) or not (field or run.is_table)):
+    if secret is not None and (field or not run.is_table or any(secret.get(part) for part in _RESPONSE_PARTS)):
         return run.print_secret(secret, field)
     if field:
         return 0  # print nothing, because a script would treat any output as the value

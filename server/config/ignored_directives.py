@@ -1,9 +1,9 @@
 """Directives of Vault and OpenBao that this server ignores, with the reason.
 
-A configuration that works with Vault therefore also works here. ``debug`` and ``warn`` are the levels at which the
-reason is logged. ``debug`` is only for a directive whose absence changes nothing that a client or operator relies on.
-At the level ``error``, the server does not start unless the directive is disabled, because it would accept other
-clients than the file intends.
+A configuration that works with Vault therefore also works here. The reason is logged at the directive's level.
+``debug`` is only for a directive whose absence changes nothing that a client or operator relies on. ``warn`` also
+changes the exit status of ``operator diagnose``, so do not raise a directive to it. At the level ``error``, the server
+does not start unless the directive is disabled, because it would accept other clients than the file intends.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import Final, Literal, TypeAlias
 
 from ...framework.formats.hcl import Value
 
-Level: TypeAlias = Literal["debug", "warn", "error"]
+Level: TypeAlias = Literal["debug", "info", "warn", "error"]
 IgnoredDirectives: TypeAlias = "dict[str, tuple[Level, str]]"
 
 
@@ -45,7 +45,7 @@ SERVER: Final = _build_table(
         "plugin_oci_auth": "plugins are registered binaries or Python packages, and do not run in containers",
         "experiments feature_flags": "Caveau has no feature flags",
     },
-    warn={
+    info={
         "remove_irrevocable_lease_after": "irrevocable leases are kept until they can be revoked",
         "sentinel disable_sentinel_trace": "Sentinel is not supported",
         "disable_printable_check": "paths with non-printable characters are always rejected",
@@ -55,6 +55,8 @@ SERVER: Final = _build_table(
         "replication": "replication between clusters is not supported",
         "disable_performance_standby": "to make standbys forward all requests, set disable_standby_reads",
         "plugin_auto_download plugin_auto_register": 'register external plugins with "caveau plugin register"',
+    },
+    warn={
         "administrative_namespace_path": ("privileged system paths are available only in the root namespace"),
         "observations": "use the audit log and sys/metrics instead",
         "cloud": "linking to HCP is not supported",
@@ -71,12 +73,14 @@ LISTENER: Final = _build_table(
     debug={
         "tls_prefer_server_cipher_suites": "the server's cipher suite order is always preferred",
     },
-    warn={
+    info={
         "tls_acme_key_type": "ACME certificates always use EC keys",
         "tls_acme_test_ca_directory": "certificates are always requested from tls_acme_ca_directory",
         "purpose enable_quit agent_api proxy_api disable_request_limiter": (
             "only the role setting restricts what a listener serves"
         ),
+    },
+    warn={
         "profiling.unauthenticated_in_flight_request_access": (
             "as in Vault, this has no effect: set unauthenticated_in_flight_requests_access in "
             "inflight_requests_logging"

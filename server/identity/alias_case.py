@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Collection
 
 from ...framework import Auth
 from ...framework.errors import InvalidRequest
@@ -25,24 +26,31 @@ async def check_case(identity: IdentityStore, view: ReadView, mount: MountEntry,
     setting = mount.config.case_sensitive_alias
     if not (setting or (setting is None and mount.type in CASE_SENSITIVE_TYPES)):
         return []
-    matches = [await _check_name(identity.entities, view, mount, auth.alias_name)]
-    matches += [await _check_name(identity.groups, view, mount, name) for name in auth.group_aliases or ()]
+    groups = dict.fromkeys(auth.group_aliases or ())
+    matches = [await _check_name(identity.entities, view, mount, auth.alias_name, ())]
+    matches += [await _check_name(identity.groups, view, mount, name, groups) for name in groups]
     if setting or not any(matches):  # A user must not learn about the aliases of others.
         return []
     return [f"This login matches an alias only if case is ignored. Tune case_sensitive_alias of {mount.point}."]
 
 
-async def _check_name(directory: Directory[T], view: ReadView, mount: MountEntry, name: str) -> bool:
-    """Log a name that differs from an alias only in case, and return whether the login matches that alias."""
+async def _check_name(
+    directory: Directory[T], view: ReadView, mount: MountEntry, name: str, others: Collection[str]
+) -> bool:
+    """Log a name that differs from an alias only in case, and return whether the login matches that alias.
+
+    Case does not matter if the login also has the exact name among ``others``.
+    """
     record = await directory.by_alias(view, mount.accessor, name)
-    if record is None or name in (stored := alias_names(record, mount.accessor)):
+    stored = () if record is None else alias_names(record, mount.accessor)
+    if record is None or name in stored or any(each in others for each in stored):
         return False
     matches = mount.canonical_alias(name) in map(mount.canonical_alias, stored)
     _log.warning(
         "the name %a of a login at %s differs only in case from the alias of %s %s, which it %s (case_sensitive_alias)",
         name[:_MAX_LOGGED_LENGTH], mount.point, directory.kind, record.id, "matches" if matches else "does not match",
     )  # fmt: skip
-    if mount.config.case_sensitive_alias == NOT_CHOSEN:
+    if matches and mount.config.case_sensitive_alias == NOT_CHOSEN:
         raise InvalidRequest(
             f"a name in this login differs only in case from an existing {directory.kind} alias. An administrator must "
             f"tune case_sensitive_alias of {mount.point}: false if both names mean the same, and true if they do not"

@@ -189,19 +189,24 @@ class Sessions:
         All but the first follow the commit, so that a user with many sessions cannot delay their revocation.
         """
         subrequests, yielder = Subrequests(req), CooperativeYield()
-        for number, accessor in enumerate(accessors):
-            if number == 0 or not subrequests.may("update", _REVOKE_PATH, {"accessor": accessor}):
+        for accessor in accessors:
+            if not subrequests.may("update", _REVOKE_PATH, {"accessor": accessor}):
                 await _send_revocation(req, accessor)
             await yielder.maybe_yield()
+        for accessor in accessors[:1]:
+            await _send_revocation(req, accessor)
 
         async def audit_others() -> None:
+            if (connection := req.logical_request.connection) is not None:
+                connection.has_no_limit = True  # The work is bounded, and the response may hold the only invitation.
             committed = with_root_view(req, self._store, after_commit=[])
             for accessor in accessors[1:]:
                 with suppress(PermissionDenied):  # The caller has lost access meanwhile, which is logged too.
                     await _send_revocation(committed, accessor)
                 await yielder.maybe_yield()
 
-        req.after_commit.append(audit_others)
+        if len(accessors) > 1:
+            req.after_commit.append(audit_others)
 
     def _mount_points(self, mounts: Collection[str] | None) -> Mapping[str, str]:
         """Return the points of the auth mounts with these accessors, by accessor. None stands for all mounts."""

@@ -199,7 +199,7 @@ class MountEntry:
 
     def canonical_alias(self, name: str) -> tuple[str, ...]:
         """Return a value that is equal for the names that mean the same alias on this mount."""
-        if self.config.case_sensitive_alias and self.type != "userpass":  # whose logins have their name in lower case
+        if self.config.case_sensitive_alias is True and self.type != "userpass":  # whose logins are in lower case
             return (name,)
         # The Kelvin sign has the lower case of a K, but not its upper case. An LDAP server treats it as one anyway.
         return (name.lower(), name.upper()) if self.type in CASE_SENSITIVE_TYPES else (name.lower(),)

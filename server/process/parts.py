@@ -69,9 +69,7 @@ def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
     """Create the configured auto-unseal seals as one group, or return None if there are none."""
     seals, variants = {}, {}
     for name, create in _seal_factories(configs).items():
-        seals[name], variant = with_stripped_variant(create)
-        if variant:
-            variants[name] = variant
+        seals[name], variants[name] = with_stripped_variant(create)
     return SealGroup(seals, variants) if seals else None
 
 

@@ -48,7 +48,9 @@ class SealGroup:
     ``variants`` create the seals that are tried if those of the same name fail: see ``with_stripped_variant``.
     """
 
-    def __init__(self, seals: Mapping[str, Seal], variants: Mapping[str, Callable[[], Seal]] | None = None) -> None:
+    def __init__(
+        self, seals: Mapping[str, Seal], variants: Mapping[str, Callable[[], Seal | None]] | None = None
+    ) -> None:
         self._seals, self._variants = dict(seals), dict(variants or {})
 
     @property
@@ -108,9 +110,8 @@ class SealGroup:
         try:
             return await seal.unwrap(wrapped)
         except Exception:  # A plugin may pass on the error of its library.
-            if name in self._variants:
-                with suppress(Exception):
-                    variant = self._variants[name]()
+            with suppress(Exception):
+                if name in self._variants and (variant := self._variants[name]()) is not None:
                     plaintext = await variant.unwrap(wrapped)
                     self._seals[name], self._variants[name] = variant, lambda: seal
                     return plaintext

@@ -32,7 +32,7 @@ class Settings:
     """The settings in a block of the configuration. Read each once: ``finish`` reports settings that were not read."""
 
     def __init__(self, seal: str, block: Mapping[str, object]) -> None:
-        self._seal = seal
+        self._seal, self._clean = seal, _clean.get()
         self._block = {name: str(value) for name, value in block.items()}
 
     def text(self, name: str, *variables: str, environment_first: bool = False) -> str:
@@ -47,7 +47,7 @@ class Settings:
         return value if name in _VERBATIM_SETTINGS else self._cleaned(value)
 
     def _cleaned(self, value: str) -> str:
-        return _clean.get()(value)
+        return self._clean(value)
 
     def required(self, name: str, *variables: str, environment_first: bool = False) -> str:
         """Return a setting like ``text``, but raise InvalidRequest if it has no value."""
@@ -69,9 +69,9 @@ class PastedSettings(Settings):
         return strip_pasted(value)
 
 
-def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T] | None]:
-    """Create a seal. If a plugin reads a setting with white space around it, also return a function that creates the
-    seal without that. 0.4.0 removed it, so its data can need the other variant."""
+def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T | None]]:
+    """Create a seal, and a function that returns its variant without white space around a plugin's settings, or None if
+    they have none. 0.4.0 removed it, so its data can need that variant."""
     values: list[str] = []
 
     def record(value: str) -> str:
@@ -88,12 +88,13 @@ def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T
     def is_padded() -> bool:
         return any(value != strip_pasted(value) for value in values)
 
+    stripped = cache(partial(create_with, strip_pasted))
     try:
-        return create_with(record), cache(partial(create_with, strip_pasted)) if is_padded() else None
+        return create_with(record), lambda: stripped() if is_padded() else None
     except Exception:
         if not is_padded():
             raise
-        return create_with(strip_pasted), None
+        return stripped(), lambda: None
 
 
 def _getenv(name: str) -> str:

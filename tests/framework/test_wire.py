@@ -69,7 +69,7 @@ def test_durations(raw, seconds):
 
 @pytest.mark.parametrize(
     "raw", ["x", "1x", "1h x", "h", "--1s", "1 h", "1.2.3s", "١s", True, None, [], {}, "293y", 10**400, float("nan"),
-            float("inf"), "9300000000", "9" * 500, "1e3", "1.5d", "3000000h",
+            float("inf"), "9300000000", "9" * 500, "1e99", "1.5d", "3000000h",
             "1" * 1_000_000 + "x"]
 )  # fmt: skip
 def test_invalid_durations_are_rejected(raw):
@@ -88,6 +88,7 @@ def test_seconds_are_not_negative_unless_signed():
     ("name", "raw", "value"),
     [
         ("STRING", 5, "5"), ("STRING", True, "1"), ("STRING", False, "0"), ("STRING", 1.5, "1.5"),
+        ("STRING", 0.000004815, "0.000004815"),
         ("STRING", 2**70, str(2**70)),
         ("INT", "5", 5), ("INT", "-5", -5), ("INT", "0x1f", 31), ("INT", " 7 ", 7), ("INT", "", 0), ("INT", 5.0, 5),
         ("INT", True, 1), ("INT", -(2**63), -(2**63)),

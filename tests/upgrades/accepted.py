@@ -202,8 +202,10 @@ LISTED = {
         "test_a_revoked_root_is_not_in_its_own_crl",
     ),
     # 0.4.0: aliases and second factors
-    "New `jwt`, `oidc`, `cert` and `approle` mounts have case-sensitive aliases": Change(
-        "test_alias_case", "test_another_spelling_gets_another_entity", "test_a_user_keeps_their_entity"
+    "New `jwt`, `oidc`, `cert` and `approle` mounts reject a login that matches an alias only by case": Change(
+        "test_alias_case",
+        "test_a_disabled_user_cannot_log_in_with_another_spelling",
+        "test_users_log_in_with_the_spelling_of_their_aliases",
     ),
     "Offboarding covers all aliases on a mount": Change(
         "test_several_aliases", "test_offboarding_deletes_both_users", "test_offboarding_keeps_other_users"

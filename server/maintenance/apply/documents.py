@@ -113,6 +113,7 @@ def _represent_list(dumper: Dumper, values: list[Any]) -> yaml.Node:
 
 
 Dumper.add_representer(str, _represent_string)
+Dumper.add_multi_representer(float, Dumper.represent_float)  # The CLI reads numbers as a subclass.
 Dumper.add_representer(list, _represent_list)
 
 

@@ -34,6 +34,18 @@ def test_advice_is_not_a_missing_field(caveau: Runner) -> None:
     assert caveau("write", "-field=id", *SETTINGS) == (0, "", "")
 
 
+def test_a_script_gets_no_advice(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert caveau("write", "-format=json", *SETTINGS) == (0, "", "")
+    success = 0, "Success! Data written to: auth/ldap/config\n", ""
+    assert caveau("write", "-wrap-ttl=1m", *SETTINGS) == success
+    monkeypatch.setenv("VAULT_CLIENT_TIMEOUT", "14s")
+    assert caveau("write", *SETTINGS) == success
+
+
+def test_a_missing_field_fails_even_with_a_warning(caveau: Runner) -> None:
+    assert caveau("write", "-field=id", "auth/token/roles/r", "unknown=1").code == 1
+
+
 def test_a_curl_command_does_not_ask_for_advice(caveau: Runner) -> None:
     command = caveau("write", "-output-curl-string", *SETTINGS).out
     assert command.startswith("curl")

@@ -17,7 +17,6 @@ def with_listener(directory, text):
     ("unauthenticated_metrics_access = true", "put it in a telemetry"),
     ("unauthenticated_pprof_access = true", "put it in a profiling"),
     ("tls_autoreload = true", 'did you mean "tls_auto_reload"'),
-    ('tls_acme_key_type = "rsa2048"', "always use EC keys"),
     (PUBLIC_CA + "tls_disable = true", "because tls_disable is set"),
     (PUBLIC_CA + 'tls_acme_domains = ["192.168.1.2"]', "no certificate for 192.168.1.2"),
     (PUBLIC_CA + 'tls_acme_domains = ["nas.local"]', "no certificate for nas.local"),
@@ -36,3 +35,9 @@ def test_a_reload_names_the_changes_that_it_does_not_apply(tmp_path):
     running = with_listener(tmp_path, 'tls_cert_file = "a"')
     reloaded = with_listener(tmp_path, 'tls_cert_file = "b"\ntls_min_version = "tls13"')
     assert changes_that_need_a_restart(running, reloaded) == ["tls_min_version"]
+
+
+def test_an_ignored_setting_is_logged_without_failing_the_diagnosis(tmp_path):
+    ((level, message),) = with_listener(tmp_path, 'tls_acme_key_type = "rsa2048"').notices
+    assert level == "info"
+    assert "always use EC keys" in message

@@ -65,7 +65,7 @@ async def test_each_spelling_has_its_own_entity_and_group(server, caplog):
 
 
 @pytest.mark.advisory("GHSA-fgmw-h9wp-wc7g")
-@pytest.mark.parametrize("login", [["KATE"], [KELVIN], ["kate", "users", "Guests"], ["ann", "Guests"]])
+@pytest.mark.parametrize("login", [["KATE"], ["kate", "users", "Guests"], ["ann", "Guests"]])
 async def test_a_new_mount_rejects_another_spelling_until_an_operator_chooses(server, login):
     accessor = await add_mount(server)
     await server.write("group-alias", name="guests", mount_accessor=accessor)
@@ -76,6 +76,23 @@ async def test_a_new_mount_rejects_another_spelling_until_an_operator_chooses(se
     assert (await server.call("list", "identity/entity/id")).data["keys"] == [kate]
     await tune(server, False)
     assert (await log_in(server, *login)).auth["client_token"]
+
+
+async def test_a_new_mount_has_one_alias_for_all_spellings(server):
+    accessor = await add_mount(server)
+    (kate,) = await entities(server, "Kate")
+    former = (await server.write("entity", name="former", disabled=True))["id"]
+    assert (await server.write("lookup/entity", alias_name="kate", alias_mount_accessor=accessor))["id"] == kate
+    await server.write("entity-alias", name="kate", mount_accessor=accessor, canonical_id=former)
+    with pytest.raises((InvalidRequest, PermissionDenied)):
+        await log_in(server, "Kate")
+
+
+async def test_a_login_may_have_both_spellings_of_a_group(server):
+    accessor = await add_mount(server)
+    group = await server.group("ops", type="external", policies="ops")
+    await server.write("group-alias", name="ops", mount_accessor=accessor, canonical_id=group)
+    assert list((await log_in(server, "kate", "Ops", "ops")).auth["identity_policies"]) == ["ops"]
 
 
 @pytest.mark.parametrize(("is_new", "shown"), [(True, None), (False, False)])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
@@ -259,6 +260,27 @@ async def test_a_warning_says_that_not_all_sessions_were_counted(server, monkeyp
     assert (response.data["revoked_sessions"], len(response.warnings)) == (2, count - 2)
 
 
+async def test_a_denied_revocation_logs_no_session_as_revoked(server, tmp_path):
+    ann, log = await add_user(server, "ann"), tmp_path / "log"
+    tokens = [await log_in(server, "ann") for _ in range(2)]
+    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
+    for allowed in tokens:
+        administrator = await limited_administrator(server, allowed)
+        with pytest.raises(PermissionDenied):
+            await server.call("update", f"identity/entity/id/{ann}/sessions/revoke", {"all": True}, administrator)
+    entries = map(json.loads, (await asyncio.to_thread(log.read_text)).splitlines())
+    subrequests = [entry for entry in entries if entry["request"]["path"] == "auth/token/revoke-accessor"]
+    assert [bool(entry.get("error")) for entry in subrequests if entry["type"] == "response"] == [True, True]
+
+
+async def test_logging_many_sessions_does_not_cost_the_response(server):
+    ann, connection = await add_user(server, "ann"), SimpleNamespace(has_no_limit=False, disconnected=False)
+    for _ in range(2):
+        await log_in(server, "ann")
+    await server.call("update", f"identity/entity/id/{ann}/sessions/revoke", {"all": True}, connection=connection)
+    assert connection.has_no_limit
+
+
 @pytest.mark.parametrize("kind", ["counted", "uncounted", "batch"])
 async def test_the_audit_log_has_a_subrequest_for_each_session(server, monkeypatch, tmp_path, kind):
     monkeypatch.setattr(sessions, "MAX_EXAMINED_TOKENS", 0 if kind == "uncounted" else 2)
@@ -320,7 +342,7 @@ async def test_a_spared_batch_token_in_a_namespace_needs_the_permission_for_any_
 
 @pytest.mark.parametrize(("role_id", "error"), [("job", InvalidRequest), ("JOB", PermissionDenied)])
 async def test_deleting_an_approle_discards_only_the_pending_logins_with_its_exact_role_id(server, role_id, error):
-    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    await server.call("update", "sys/auth/approle", {"type": "approle", "config": {"case_sensitive_alias": True}})
     for number, name in enumerate(("job", "JOB")):
         await server.call("update", f"auth/approle/role/{number}", {"role_id": name})
     login = (await server.call("update", "auth/approle/role/0/secret-id")).data | {"role_id": "job"}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from functools import cached_property
 
 import pytest
 from caveau.server.config import ConfigError, ServerConfig
@@ -18,11 +19,15 @@ class Box(KmsSeal):
 
     @classmethod
     def from_config(cls, config):
-        settings, seal = Settings(cls.type, config), cls()
-        seal.cipher = AESGCM(hashlib.sha256(settings.required("passphrase").encode()).digest())
-        if not settings.text("slot").isalnum():
+        seal = cls()
+        seal.settings = Settings(cls.type, config)
+        if not seal.settings.text("slot").isalnum():
             raise InvalidRequest("invalid slot")
         return seal
+
+    @cached_property
+    def cipher(self):
+        return AESGCM(hashlib.sha256(self.settings.required("passphrase").encode()).digest())
 
     def encrypt(self, plaintext):
         return "1", self.cipher.encrypt(bytes(12), plaintext, None)

@@ -52,7 +52,7 @@ def test_a_disabled_user_cannot_log_in_with_another_spelling(api, release):
 
 
 @compared_with(V0_4)
-def test_a_user_logs_in_with_their_own_alias_next_to_a_similar_one(api):
+def test_users_log_in_with_the_spelling_of_their_aliases(api):
     disable_user(api, "Kate")
-    alias = {"name": "kate", "mount_accessor": api.read("sys/auth/approle")["accessor"]}
-    assert api.write("identity/entity-alias", alias).data["canonical_id"] == entity_of(api, "a", "kate")
+    alias = {"name": "Katie", "mount_accessor": api.read("sys/auth/approle")["accessor"]}
+    assert api.write("identity/entity-alias", alias).data["canonical_id"] == entity_of(api, "a", "Katie")

@@ -1,6 +1,7 @@
 """A password that looks like a number is never rewritten silently."""
 
 import pytest
+from caveau.cli import values
 from caveau.server.maintenance.apply.documents import as_yaml, parse
 
 
@@ -22,6 +23,10 @@ def test_an_exported_value_keeps_its_type(value):
     assert repr(next(parse("a.yaml", as_yaml({"a": value}))).value) == repr(value)
 
 
+def test_a_fraction_that_the_cli_has_read_can_be_exported():
+    assert as_yaml(values.loads('{"rate": 190.5}')) == "rate: 190.5\n"
+
+
 @pytest.mark.parametrize(("name", "text", "count"), [
     ("a.hcl", "a = 48151e62\nb = 0123", 2), ("a.json", '{"a": 2412.1980}', 1), ("a.hcl", "a = [1, 1.5, 1e6]", 0),
 ])  # fmt: skip
@@ -33,9 +38,10 @@ def test_formats_that_require_quotes_warn(name, text, count):
 
 async def test_a_parameter_follows_its_declared_type(home):
     home.file("a.yaml", "sys/auth/up: {type: userpass, description: 1.00, config: {max_lease_ttl: 3600.00}}\n"
-                        "auth/up/users/ann: {password: a, token_num_uses: 5.00}")  # fmt: skip
+                        "auth/up/users/ann: {password: a, token_num_uses: 10e1, token_ttl: 90.50}")  # fmt: skip
     await home.apply()
     tuning = await home.read("sys/auth/up/tune")
     assert (tuning["description"], tuning["max_lease_ttl"]) == ("1.00", 3600)
-    assert (await home.read("auth/up/users/ann"))["token_num_uses"] == 5
+    user = await home.read("auth/up/users/ann")
+    assert (user["token_num_uses"], user["token_ttl"]) == (100, 90)
     assert await home.plan() == []
