@@ -133,7 +133,10 @@ class Leadership(Role):
             await self._after_draining(partial(self._hand_over, self._cluster), waiting_requests)
 
     async def _hand_over(self, cluster: ClusterNode) -> None:
-        self._late_writes.on_handover()
+        # A leader that was paused while it drained may have been replaced without knowing it yet. That is no handover.
+        with suppress(Unavailable):
+            if self._engine.has_lease or await self.is_current():
+                self._late_writes.on_handover()
         try:
             await cluster.step_down()
         finally:

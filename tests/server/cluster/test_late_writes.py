@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.framework.clock import SystemClock
-from caveau.storage.raft.interface import MembershipRefused
+from caveau.storage.raft.interface import MembershipRefused, NotLeader
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.simulation.plugin import also_real
 from caveau.tests.support.waiting import eventually
@@ -156,6 +156,27 @@ async def test_a_leader_is_still_protected_after_a_failed_handover(three, monkey
     pause(1)
     three.set_leader(1)
     assert (await write(a, "late")).status == 503
+
+
+@pytest.mark.parametrize(("peers", "status"), [("replaced it", 503), ("unreachable", 503), ("follow it", 200)])
+async def test_a_leader_that_is_paused_during_a_step_down_hands_over_only_if_it_still_leads(
+    three, monkeypatch, pause, peers, status
+):
+    a, _, _ = three.nodes
+
+    async def ask_peers():
+        if peers == "unreachable":
+            raise NotLeader(None)
+        if peers == "replaced it":
+            three.set_leader(1)
+        return a.engine.last_applied
+
+    pause(1)
+    with monkeypatch.context() as woken:
+        woken.setattr(type(a.engine), "has_lease", False)
+        woken.setattr(a.engine, "fetch_read_index", ask_peers)
+        await a.core.role.step_down()
+    assert (await write(a, "waited")).status == status
 
 
 async def test_a_leader_that_was_replaced_while_it_was_sealed_rejects_nothing(three, pause):
