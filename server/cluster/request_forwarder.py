@@ -201,9 +201,8 @@ class RequestForwarder:
             status, headers = _parse_response_head(raw)
             if headers.get("transfer-encoding") == "chunked":
                 keep_open = True  # until the stream ends
-                return Response(
-                    status=status, stream=self._read_chunks(connection), headers=_end_to_end_headers(headers)
-                )
+                await anext(chunks := self._read_chunks(connection))
+                return Response(status=status, stream=chunks, headers=_end_to_end_headers(headers))
             length = int(headers.get("content-length", 0))
             content = await reader.readexactly(length) if expect_body else bytes(length)  # HEAD only reports the length
             if headers.get("connection") != "close" and sending is None:
@@ -240,6 +239,7 @@ class RequestForwarder:
         """
         reader = connection.reader
         try:
+            yield b""  # for ``_exchange``: from here on, closing the generator drops the connection
             while True:
                 reading = asyncio.ensure_future(reader.readline())
                 try:

@@ -142,6 +142,7 @@ class StreamingResponse(HttpResponse):
     """A response with a streamed, chunked body (RFC 9112 section 7.1). The connection closes after it.
 
     While there is no data, ``pieces`` must periodically yield empty bytes, so that a disconnected client is detected.
+    If it holds a resource, it must have been started, because closing an unstarted generator runs no ``finally``.
     """
 
     __slots__ = ("_pieces",)
@@ -156,6 +157,10 @@ class StreamingResponse(HttpResponse):
         return False
 
     async def send(self, request: HttpRequest) -> None:
+        async with contextlib.aclosing(self._pieces):  # type: ignore[type-var]  # generators, all of them
+            await self._stream(request)
+
+    async def _stream(self, request: HttpRequest) -> None:
         """Send the headers, and then stream the body with flow control, in chunks unless the client uses HTTP/1.0.
         Raises ConnectionResetError if the client disconnects.
         """
@@ -163,14 +168,13 @@ class StreamingResponse(HttpResponse):
         chunked = request.version != HTTP_1_0
         request.protocol.outbox.flush()
         transport.write(self._serialize_head(request, "Transfer-Encoding: chunked\r\n" if chunked else ""))
-        async with contextlib.aclosing(self._pieces) as pieces:  # type: ignore[type-var]  # generators, all of them
-            async for piece in pieces:
-                if transport.is_closing() or (request.protocol.half_closed and not piece):
-                    raise ConnectionResetError("the client has closed the connection")
-                if piece:
-                    transport.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
-                    if request.protocol.writing_paused:
-                        await self._wait_for_drain(request, transport)
+        async for piece in self._pieces:
+            if transport.is_closing() or (request.protocol.half_closed and not piece):
+                raise ConnectionResetError("the client has closed the connection")
+            if piece:
+                transport.write(b"%x\r\n%b\r\n" % (len(piece), piece) if chunked else piece)
+                if request.protocol.writing_paused:
+                    await self._wait_for_drain(request, transport)
         if chunked and not transport.is_closing():
             transport.write(b"0\r\n\r\n")
 

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import contextlib
 import hashlib
 from collections.abc import AsyncIterator, Mapping
 from typing import TYPE_CHECKING, Final
@@ -49,7 +48,7 @@ class WebSocket(StreamingResponse):
     def __init__(self, accepted: str, pieces: AsyncIterator[bytes], headers: Mapping[str, str]) -> None:
         super().__init__(101, pieces, {**headers, "Sec-WebSocket-Accept": accepted})
 
-    async def send(self, request: HttpRequest) -> None:
+    async def _stream(self, request: HttpRequest) -> None:
         """Complete the upgrade, then send messages and keep-alive pings until the stream ends or the client
         disconnects.
         """
@@ -77,20 +76,19 @@ class WebSocket(StreamingResponse):
         self.keep_alive = False
         connection.switch_protocol(receive)
         last_sent_at = connection.loop.time()
-        async with contextlib.aclosing(self._pieces) as pieces:  # type: ignore[type-var]  # as in Stream
-            async for piece in pieces:
-                if transport.is_closing() or connection.half_closed:
-                    return
-                if piece:
-                    websocket.send_text(piece)
-                elif connection.loop.time() - last_sent_at > _PING_SECONDS:
-                    websocket.send_ping(b"")
-                else:
-                    continue
-                last_sent_at = connection.loop.time()
-                transmit()
-                if connection.writing_paused:
-                    await self._wait_for_drain(request, transport)
+        async for piece in self._pieces:
+            if transport.is_closing() or connection.half_closed:
+                return
+            if piece:
+                websocket.send_text(piece)
+            elif connection.loop.time() - last_sent_at > _PING_SECONDS:
+                websocket.send_ping(b"")
+            else:
+                continue
+            last_sent_at = connection.loop.time()
+            transmit()
+            if connection.writing_paused:
+                await self._wait_for_drain(request, transport)
         if not transport.is_closing():
             websocket.send_close(_GOING_AWAY)
             transmit()

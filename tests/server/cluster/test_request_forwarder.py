@@ -15,6 +15,7 @@ from caveau.server.process.edge.edge import Edge
 from caveau.storage.raft.interface import NotLeader
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.simulation.plugin import only_real
+from caveau.tests.support.waiting import eventually
 
 pytestmark = pytest.mark.simulated
 
@@ -200,6 +201,36 @@ async def test_chunked_responses(two):
         assert (response.partition(b"\r\n\r\n")[2] == chunks + b"0\r\n\r\n") == complete
         assert not forwarder._busy
         writer.close()
+
+
+@pytest.mark.parametrize(
+    "upgrade",
+    [
+        "",
+        "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n"
+        "Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n",
+    ],
+    ids=["chunked", "websocket"],
+)
+async def test_a_stream_ends_on_the_active_node_if_its_client_leaves_before_the_headers(two, monkeypatch, upgrade):
+    active, standby = two.nodes
+    handle, forwarded = active.link.handle_forwarded, asyncio.get_running_loop().create_future()
+
+    async def disconnect_the_client(request, request_id):
+        (client,) = (each for each in standby.client.listener._server.connections if each.is_handling)
+        client.transport.abort()
+        await eventually(lambda: client.transport is None)
+        forwarded.set_result(request.protocol)
+        return await handle(request, request_id)
+
+    monkeypatch.setattr(active.link, "handle_forwarded", disconnect_the_client)
+    host, port = standby.client.listener.address.rsplit(":", 1)
+    _, writer = await asyncio.open_connection(host, int(port))
+    head = f"GET /v1/sys/events/subscribe/*?json=true HTTP/1.1\r\nHost: h\r\nX-Vault-Token: {standby.root}\r\n"
+    writer.write(f"{head}{upgrade}\r\n".encode())
+    connection = await forwarded
+    await eventually(lambda: connection.transport is None)
+    writer.close()
 
 
 async def test_no_active_node():
