@@ -291,8 +291,9 @@ class Proxy:
             new_headers["X-Vault-Namespace"] = self._namespace + headers.get("X-Vault-Namespace", "").strip("/")
             headers = CIMultiDictProxy(new_headers)
         upstream_request: UpstreamRequest = (request.method, request.raw_path, headers, token, body)
+        send = partial(self._upstream.send, *upstream_request, is_abandoned=lambda: request.protocol.disconnected)
         if self._cache is None:
-            return await self._upstream.send(*upstream_request)
+            return await send()
         key, exact_key = static_cache_key(*upstream_request), lease_cache_key(*upstream_request)
         # an identical request is in flight; share its lease
         if (in_flight := self._in_flight.get(exact_key)) is not None:
@@ -306,9 +307,7 @@ class Proxy:
         try:
             static_reply = self._static_cache.get(key)
             reply = await (
-                self._upstream.send(*upstream_request)
-                if static_reply is None
-                else self._fetch_with_fallback(static_reply, upstream_request)
+                send() if static_reply is None else self._fetch_with_fallback(static_reply, upstream_request)
             )
             if reply is static_reply:
                 self._counts["cache.hit"].add()

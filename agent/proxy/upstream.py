@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import json
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from multidict import CIMultiDict
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 _MAX_BUFFERED_BYTES = 1 << 20  # larger responses are streamed
 _BACKOFF = Backoff(1.0, 1.5)  # short, because a client is waiting
+_MAX_RETRY_AFTER_SECONDS = 10.0  # as in the CLI
 _CONNECT_TIMEOUT_SECONDS = 10.0
 _LOG_STREAM_PATH = "/sys/monitor"
 _SAFE_METHODS = frozenset({"GET", "HEAD", "LIST", "SCAN", "OPTIONS"})
@@ -179,12 +180,19 @@ class Upstream:
             await self._session.close()
 
     async def send(
-        self, method: str, target: str, headers: Mapping[str, str], token: str, body: bytes, attempts: int = 0
+        self,
+        method: str,
+        target: str,
+        headers: Mapping[str, str],
+        token: str,
+        body: bytes,
+        attempts: int = 0,
+        is_abandoned: Callable[[], bool] = lambda: False,
     ) -> Reply:
         """Send a request, and retry it after transient errors. Raises Unreachable if there is no response.
 
         ``target`` is the encoded path with its query. ``attempts`` overrides the configured number of attempts. A write
-        is not retried if it may have taken effect.
+        is not retried if it may have taken effect, or once it ``is_abandoned`` by its client.
         """
         attempts = attempts or self._attempts
         # A header can have several lines, such as ``X-Vault-MFA`` with two factors.
@@ -209,12 +217,14 @@ class Upstream:
                     raise
                 delay = _BACKOFF.delay(attempt + 1)
             else:
-                delay = _BACKOFF.capped_delay(attempt + 1, reply.headers.get("Retry-After", ""))
+                delay = min(_BACKOFF.delay(attempt + 1, reply.headers.get("Retry-After", "")), _MAX_RETRY_AFTER_SECONDS)
                 has_done_nothing = reply.status in (412, 503) and not reply.is_outcome_unknown
                 is_retryable = has_done_nothing or (reply.status in (500, 502, 503, 504) and method in _SAFE_METHODS)
                 if is_last or not is_retryable:
                     return reply
             await asyncio.sleep(delay)
+            if method not in _SAFE_METHODS and is_abandoned():  # the client may have stored a newer value since
+                raise Unreachable("the write failed, and was not retried because the client has closed the connection")
         raise AssertionError("unreachable")
 
     async def _send_once(
@@ -272,7 +282,8 @@ class Upstream:
         if is_complete:
             response.release()
             return Reply(response.status, response_headers, prefix)
-        return Reply(response.status, response_headers, b"", _stream_body(response, prefix))
+        await anext(rest := _stream_body(response, prefix))
+        return Reply(response.status, response_headers, b"", rest)
 
 
 async def _send_write_once(request: ClientRequest, send: ClientHandlerType) -> ClientResponse:
@@ -302,8 +313,9 @@ async def _stream_body(response: ClientResponse, prefix: bytes) -> AsyncIterator
     """Yield ``prefix`` and then the rest of the response body, with an empty chunk for each idle second."""
     import aiohttp
 
-    yield prefix
     try:
+        yield b""  # for ``_send_once``: from here on, closing the generator closes the response
+        yield prefix
         while True:
             try:
                 async with asyncio.timeout(1.0):

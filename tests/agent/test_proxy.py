@@ -6,6 +6,7 @@ import contextlib
 import http.client
 import json
 import signal
+import socket
 import subprocess
 import sys
 import time
@@ -16,11 +17,13 @@ from typing import Any
 
 import hvac
 import pytest
+from caveau.agent.proxy.upstream import Reply, Upstream
+from caveau.framework.backoff import Backoff
 from caveau.framework.totp import Totp, parse_url
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token, run_process
 from caveau.tests.support.peers import clean_environment
-from caveau.tests.support.waiting import until
+from caveau.tests.support.waiting import eventually, until
 from hvac.exceptions import Forbidden, InvalidRequest
 
 CONFIG = """
@@ -103,6 +106,31 @@ def test_hvac_works_through_the_agent_with_its_token(caveau: Server, home: Home)
             stranger.read("secret/data/app")
         with pytest.raises(InvalidRequest):
             app.sys.enable_secrets_engine("kv", path="secret")
+
+
+@pytest.mark.parametrize("block", ["api_proxy {}", "cache {}"])
+@pytest.mark.parametrize(("method", "leaves", "attempts"), [("PUT", True, 1), ("PUT", False, 3), ("GET", True, 3)])
+def test_a_write_is_retried_only_while_its_client_waits(caveau, home, monkeypatch, block, method, leaves, attempts):
+    sent, listeners = [], []
+
+    async def unavailable(_upstream, method, *_request):
+        sent.append(method)
+        if leaves:
+            await eventually(lambda: all(each.disconnected for each in listeners[0]._server.connections))
+        return Reply(503, {}, b"")
+
+    monkeypatch.setattr(Upstream, "_send_once", unavailable)
+    monkeypatch.setattr("caveau.agent.proxy.upstream._BACKOFF", Backoff(0, 0))
+    home.write("token", caveau.write("auth/token/create", {})["auth"]["client_token"])
+    with home.agent(CONFIG.format(address=caveau.address, token=block, listener="", retries=2, vault="")) as agent:
+        listeners += agent.proxy.listeners
+        host, port = listeners[0].address.rsplit(":", 1)
+        with socket.create_connection((host, int(port))) as app:
+            app.sendall(f"{method} /v1/secret/data/a HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+            if leaves:
+                app.shutdown(socket.SHUT_WR)  # the proxy cannot distinguish this from closing
+            assert app.recv(4096).startswith(b"HTTP/1.1 50")
+    assert sent == [method] * attempts
 
 
 def test_tokens_and_leases_are_cached_and_evicted_on_revocation(caveau: Server, home: Home) -> None:

@@ -7,7 +7,9 @@ import contextlib
 import ssl
 from collections.abc import AsyncIterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from caveau.agent.proxy.upstream import Unreachable, Upstream
@@ -27,12 +29,14 @@ class StubServer:
         self.response = response
         self.requests: list[str] = []
         self.address = ""
+        self.has_lost_connection = False
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.closing(writer), contextlib.suppress(asyncio.IncompleteReadError, ConnectionError):
             while True:
                 self.requests.append((await reader.readuntil(b"\r\n\r\n")).decode())
                 writer.write(self.response.encode())
+        self.has_lost_connection = True
 
 
 @contextlib.asynccontextmanager
@@ -88,12 +92,23 @@ async def test_only_a_read_is_retried_after_an_unknown_outcome(monkeypatch, meth
     assert len(server.requests) == attempts
 
 
-async def test_a_long_retry_after_does_not_stop_the_retries(monkeypatch):
-    monkeypatch.setattr("caveau.agent.proxy.upstream._BACKOFF", Backoff(0, 0))
-    maintenance = "HTTP/1.1 503 Service Unavailable\r\nRetry-After: 3600\r\nContent-Length: 0\r\n\r\n"
+@pytest.mark.parametrize(("header", "seconds"), [("5", 5), ("3600", 10)])
+async def test_a_retry_waits_for_retry_after_for_up_to_ten_seconds(monkeypatch, header, seconds):
+    sleep = AsyncMock()
+    monkeypatch.setattr("caveau.agent.proxy.upstream.asyncio", SimpleNamespace(sleep=sleep))
+    maintenance = f"HTTP/1.1 503 Service Unavailable\r\nRetry-After: {header}\r\nContent-Length: 0\r\n\r\n"
     async with serve_response(maintenance) as server, open_upstream(server, attempts=2) as sender:
         assert (await sender.send("GET", "/v1/a", {}, "", b"")).status == 503
     assert len(server.requests) == 2
+    sleep.assert_awaited_once_with(seconds)
+
+
+async def test_closing_an_unread_stream_closes_its_connection() -> None:
+    endless = "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+    async with serve_response(endless) as server, open_upstream(server) as sender:
+        reply = await sender.send("GET", "/v1/sys/monitor", {}, "", b"")
+        await reply.rest.aclose()
+        await eventually(lambda: server.has_lost_connection)
 
 
 async def test_the_http_proxy_of_the_environment_is_used(monkeypatch: pytest.MonkeyPatch) -> None:
