@@ -1,4 +1,4 @@
-"""Overrides under old names take effect in plugins that also use new names."""
+"""Overrides under old names take effect, unless the plugin has a new name."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ import asyncio
 
 import pytest
 from caveau.auth.sdk import Auth, NoParams, PermissionDenied, Request, StoredRole, StoredRoles, read
-from caveau.engines.database.servers.blocking import BlockingServer
 
 ROLE = StoredRole()
 
@@ -28,7 +27,7 @@ def plugin(*bases, **members):
 
 async def restricted(self, view, role_name):
     self.calls.append(role_name)
-    role = await self.get_role(view, role_name)
+    role = await Roles.role(self, view, role_name)
     if role_name == "lost":
         raise PermissionDenied
     return role
@@ -42,13 +41,10 @@ async def get_role(self, storage, name):
     "cls",
     [
         plugin(role=restricted),
-        plugin(role=restricted, get_role=get_role),
-        plugin(role=restricted, get_role=restricted),
         plugin(plugin(role=restricted)),
-        plugin(plugin(get_role=get_role), role=restricted),
         plugin(plugin(object, role=restricted), Roles),
     ],
-    ids=["alone", "both names", "alias", "inherited", "newer base class", "mixin"],
+    ids=["alone", "inherited", "mixin"],
 )
 async def test_a_restriction_under_an_old_name_runs_once_for_each_call(cls):
     engine = cls()
@@ -64,42 +60,23 @@ async def handler(self, r: Request, p: NoParams) -> None:
     """Return nothing."""
 
 
-@pytest.mark.parametrize(
-    "member", ["admin", property(lambda self: "admin"), lambda self, name: None, lambda self, req, name: None, handler]
-)
+@pytest.mark.parametrize("member", ["admin", property(lambda self: "admin"), handler])
 async def test_an_unrelated_member_with_an_old_name_overrides_nothing(member):
     cls = plugin(role=member)
     assert cls.role is member
     assert await cls().get_role(None, "ann") is ROLE
 
 
-@pytest.mark.parametrize("member", [StoredRole, dict, staticmethod(lambda claims: ""), classmethod(lambda cls: "")])
-async def test_a_class_or_static_helper_with_an_old_name_overrides_nothing(member):
-    assert await plugin(role=member)().get_role(None, "ann") is ROLE
+@pytest.mark.parametrize("member", [restricted, StoredRole, staticmethod(lambda claims: ""), lambda self, name: None])
+@pytest.mark.parametrize("name", ["get_role", "helper"])
+async def test_a_plugin_that_defines_or_uses_a_new_name_keeps_its_helpers(member, name, caplog):
+    assert await plugin(role=member, **{name: get_role})().get_role(None, "lost") is ROLE
+    assert "Plugin.role does not override get_role" in caplog.text
 
 
-async def test_a_static_method_with_the_same_arguments_is_an_override():
+async def test_a_static_method_is_an_override():
     async def deny(storage, name):
         raise PermissionDenied
 
     with pytest.raises(PermissionDenied):
         await plugin(role=staticmethod(deny))().get_role(None, "ann")
-
-
-def test_a_helper_that_lacks_the_optional_arguments_overrides_nothing():
-    class Database(BlockingServer):
-        __module__ = BlockingServer.__module__  # like a built-in plugin
-
-        def format_error(self, error, secret=""):
-            return str(error)
-
-    class Plugin(Database):
-        __module__ = "shop"
-
-        def explain(self, query):
-            return f"EXPLAIN {query}"
-
-        async def as_root(self, statement):
-            return statement
-
-    assert (Plugin.format_error, Plugin.run_as_root) == (Database.format_error, Database.run_as_root)

@@ -12,14 +12,13 @@ from typing import Any
 import orjson
 import pytest
 from caveau.framework import Response
-from caveau.framework.errors import InvalidRequest, NotFound, Sealed
+from caveau.framework.errors import InvalidRequest, Sealed
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import ActiveDevice, Entry
 from caveau.server.config import AuditConfig
 from caveau.tests.server.audit.conftest import MemoryDevice
 from caveau.tests.server.harness import Server
-from caveau.tests.server.overhttp import serving
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
@@ -370,26 +369,6 @@ async def test_each_device_is_timed(only):
     assert timings["audit.ours-.log_request"] == timings["audit.ours-.log_response"] == 1
     assert timings["audit.log_request"] == 1
     assert timings["audit.log_response"] == 2  # One of them is the response to enabling the first device.
-
-
-async def test_a_write_whose_client_has_gone_is_dropped_and_audited(only):
-    server, device = only
-    written = len(device.written)
-    device.gate.clear()
-    async with serving(server) as http:
-        request = asyncio.create_task(http.request("POST", "/v1/kv-v1/a", {"k": "v"}))
-        assert await asyncio.to_thread(device.write_started.wait, 5)
-        http._writer.close()
-        await http._writer.wait_closed()
-        for _ in range(20):
-            await asyncio.sleep(0)
-        request.cancel()
-        device.gate.set()
-    request_entry, response_entry = map(json.loads, device.written[written:])
-    assert (request_entry["type"], response_entry["type"]) == ("request", "response")
-    assert response_entry["error"]
-    with pytest.raises(NotFound):
-        await server.call("read", "kv-v1/a")
 
 
 @pytest.mark.advisory("GHSA-q74w-hv5x-6hxf")

@@ -120,6 +120,7 @@ async def test_a_limit_that_is_changed_while_its_mount_moves(server, monkeypatch
     assert (quota["path"], quota["rate"]) == ("moved/", 7)
 
 
+@pytest.mark.simulated  # The second request waits for the first until a timeout.
 @pytest.mark.parametrize(("owner", "name"), [(quotas_module, "stored_quotas"), (Quotas, "delete_for_namespace")])
 async def test_a_quota_created_while_its_namespace_is_deleted_does_not_remain(server, monkeypatch, owner, name):
     """This holds whichever of the two requests starts first."""
