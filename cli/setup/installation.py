@@ -159,8 +159,9 @@ def _files_to_copy() -> Iterator[tuple[Path, Path]]:
     for file in _package_files(_PACKAGE):
         yield Path("caveau") / file.relative_to(_PACKAGE), file
     for distribution in _distributions():
+        is_caveau = distribution.name == "caveau"  # Each access parses the metadata again.
         for name in distribution.files or ():
-            is_package_file = distribution.name == "caveau" and ".dist-info" not in name.parts[0]
+            is_package_file = is_caveau and ".dist-info" not in name.parts[0]
             source = Path(str(distribution.locate_file(name)))
             if not is_package_file and ".." not in name.parts and is_file(source):
                 yield Path(name), source
