@@ -33,8 +33,8 @@ class Moment(NamedTuple):
 class Clock:
     """Base class of clocks. One that defines only ``time`` is never in doubt."""
 
-    setbacks: tuple[float, ...] = ()
-    """The times from which the clock was set back. A token that had expired by one of them stays expired."""
+    behind_since = 0.0
+    """The first time after a setback that was still in doubt at the last reading, or 0."""
 
     def time(self) -> float:
         """Return the seconds since the Unix epoch."""
@@ -48,8 +48,8 @@ class Clock:
         """Return a time that has certainly come: while the time is in doubt, the earlier of the old and the new one."""
         return self.time()
 
-    def latest(self) -> float:
-        """Return a time that may have come: while the time is in doubt, the later of the old and the new one."""
+    def latest(self, *, trusted: bool = False) -> float:
+        """Return the latest time that may have come. ``trusted`` ignores a jump ahead before a setback."""
         return self.time()
 
     def doubt(self) -> float:

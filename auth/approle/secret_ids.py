@@ -16,7 +16,7 @@ from typing import Annotated, Any
 import orjson
 
 from ...framework import Field, Request, Response, View, delete, list_, update
-from ...framework.clock import rfc3339
+from ...framework.clock import is_from_future, rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ...framework.formats.cidr import check_cidrs, within
 from ...framework.memo import Memo
@@ -234,7 +234,8 @@ class SecretIds(Roles):
         if raw is None:
             return None
         entry = self._secret_id_cache(hashed, raw)
-        return None if entry.ends and entry.ends <= self.clock.time() else entry
+        has_expired = entry.ends <= self.clock.time() or is_from_future(entry.created, self.clock.latest())
+        return None if entry.ends and has_expired else entry
 
     async def remove_secret_id(self, storage: View, uid: str, hashed: str) -> None:
         """Delete a secret ID of the role with this uid, including its accessor and its expiry index entry."""

@@ -106,7 +106,7 @@ class RevocationRoutes(CrlStore):
 
     async def _revoke_and_respond(self, req: Request, certificate: x509.Certificate) -> Response:
         """Revoke ``certificate`` and build the response. An expired one is skipped unless the CRL settings allow it."""
-        expired = certificate.not_valid_after_utc.timestamp() < self.clock.time()
+        expired = certificate.not_valid_after_utc.timestamp() < self.clock.earliest()
         if expired and not (await self.crl_settings(req.storage))["allow_expired_cert_revocation"]:
             return Response(
                 warnings=[

@@ -2,7 +2,7 @@
 
 The *course* of a clock is the difference between its time and the monotonic time. It changes only if someone sets the
 clock. After a large change, nothing tells whether the old course or the new one is right, so the time is *in doubt*.
-That has two effects: ``earliest`` postpones cleanup, and ``setbacks`` keeps expired tokens expired.
+That has two effects: ``earliest`` postpones cleanup, and ``latest`` keeps expired tokens expired.
 """
 
 from __future__ import annotations
@@ -19,6 +19,7 @@ _log = logging.getLogger("caveau.server.clock")
 CONFIRM_COMMAND: Final = "caveau write -f sys/clock/confirm"
 SETTLE_SECONDS: Final = 3600.0
 """How far the system time must advance after a jump before it is trusted."""
+_MAX_DOUBT_SECONDS: Final = 3 * SETTLE_SECONDS  # of running time, for a machine that is suspended often
 _MAX_DOWNTIME_SECONDS: Final = 86400.0  # After a longer one, the clock may as well be wrong.
 
 
@@ -26,8 +27,8 @@ _MAX_DOWNTIME_SECONDS: Final = 86400.0  # After a longer one, the clock may as w
 class ClockRecord(StoredRecord):
     """What a clock needs to know after a restart.
 
-    ``time`` is the time on the trusted course. ``ahead_since`` and ``behind_since`` are the earliest times in doubt on
-    either side of that course, or 0.
+    ``time`` is the time on the trusted course. ``ahead_since`` and ``behind_since`` are the times from which the hour
+    of doubt counts on either side of that course, or 0.
     """
 
     time: float = 0.0
@@ -36,7 +37,6 @@ class ClockRecord(StoredRecord):
     uptime: float = 0.0
     ahead_since: float = later_field(0.0, ignorable=True)
     behind_since: float = later_field(0.0, ignorable=True)
-    setbacks: tuple[float, ...] = later_field((), ignorable=True)
 
 
 class ServerClock(Clock):
@@ -44,10 +44,9 @@ class ServerClock(Clock):
 
     def __init__(self, system: Clock | None = None) -> None:
         self._system = system or SystemClock()
-        self._course = self._system.time() - self._system.monotonic()
-        self._ahead_since = self._behind_since = 0.0
-        self._trusted_setbacks: tuple[float, ...] = ()
-        self._has_record = False
+        self._course = self._system_course = self._system.time() - self._system.monotonic()
+        self._ahead_since = self._doubt_deadline = 0.0
+        self._has_record = self._expects_time_sync = False
 
     def time(self) -> float:
         return self._read()[0]
@@ -58,8 +57,8 @@ class ServerClock(Clock):
     def earliest(self) -> float:
         return min(self._read())
 
-    def latest(self) -> float:
-        return max(self._read())
+    def latest(self, *, trusted: bool = False) -> float:
+        return max(*self._read(), 0.0 if trusted else self._ahead_since)
 
     def doubt(self) -> float:
         now, trusted = self._read()
@@ -75,62 +74,50 @@ class ServerClock(Clock):
         if self.is_in_doubt:
             self._trust(self._system.time() - self.monotonic(), "has been confirmed")
 
-    def record(self, *, confirmed: bool = False) -> ClockRecord:
-        """Return the state to store, or with ``confirmed``, the state that ``confirm`` would leave."""
+    def record(self) -> ClockRecord:
         now, trusted = self._read()
-        if confirmed:
-            return ClockRecord(now, setbacks=self._trusted_setbacks)
         return ClockRecord(
-            trusted,
-            ahead=max(now - trusted, 0.0),
-            ahead_since=self._ahead_since,
-            behind_since=self._behind_since,
-            setbacks=self._trusted_setbacks,
+            trusted, max(now - trusted, 0.0), ahead_since=self._ahead_since, behind_since=self.behind_since
         )
 
     def continue_from(self, record: ClockRecord) -> None:
-        """Compare the system time with the stored ``record``, after an unseal or a change of role."""
+        """Compare the system time with the stored ``record``, after an unseal, a restore or a change of role."""
         now, trusted = self._read()
-        # A jump before the first unseal has not affected any token.
-        own = self._trusted_setbacks if self._has_record else ()
-        self.setbacks = self._trusted_setbacks = tuple(sorted({*record.setbacks, *own}, reverse=True))
         # An idle server does not update the record, so an old one is suspicious only after a start.
         if not self._has_record or trusted < record.time - JUMP_SECONDS:
             self._course = (now if 0 <= now - record.time < _MAX_DOWNTIME_SECONDS else record.time) - self.monotonic()
             self._ahead_since = record.ahead_since or (record.time + record.ahead if record.ahead else 0.0)
-            self._behind_since = record.behind_since
+            self.behind_since, self._doubt_deadline = record.behind_since, 0.0
+            self._expects_time_sync = bool(self._ahead_since) and not self._has_record
+        elif record.behind_since and now < trusted:
+            self.behind_since = record.behind_since  # the active node may have noticed the setback first
+        elif record.time - JUMP_SECONDS < now < max(trusted, record.time + JUMP_SECONDS):
+            self.confirm()  # the data has never seen this node's old course
         self._has_record = True
-
-    def adopt_setbacks(self, record: ClockRecord) -> None:
-        """Judge tokens as the active node does. Call this only if that node has the same system time."""
-        self._read()
-        self.setbacks = self._trusted_setbacks = record.setbacks
 
     def _read(self) -> tuple[float, float]:
         """Begin or end the doubt if necessary, and return the system time and the time on the trusted course."""
         now, ticks = self._system.time(), self._system.monotonic()
         trusted = self._course + ticks
+        step, self._system_course = now - ticks - self._system_course, now - ticks
         if -JUMP_SECONDS < now - trusted < JUMP_SECONDS:
-            if self._ahead_since or self._behind_since:
+            if self._ahead_since or self.behind_since:
                 self._trust(now - ticks, "has returned to its old course")
             self._course = now - ticks
             return now, now
-        # The hour is measured by the system time, and no later jump or restart begins it again. So the doubt also ends
-        # on a machine that is never on for long, or that is suspended often. Each side has its own hour, because a
-        # machine without a real-time clock starts behind each time, and only then jumps ahead.
-        if now > trusted:
-            previous = self._ahead_since
-            since = self._ahead_since = min(previous or now, now)
-        else:
-            previous = self._behind_since
-            since = self._behind_since = min(previous or now, now)
-            if not previous:  # this setback covers the tokens of all those from an earlier time
-                self._trusted_setbacks = *(time for time in self._trusted_setbacks if time > trusted), trusted
-        if now >= since + SETTLE_SECONDS:
+        # The system time measures the hour, so that downtime counts, but a jump begins the hour again. The exception is
+        # the first jump ahead after a start in an older doubt: that is how a machine without a real-time clock learns
+        # of its downtime. Such a machine may start behind each time, so a setback keeps the hour of the other side.
+        previous = self._ahead_since if now > trusted else self.behind_since
+        if abs(step) >= JUMP_SECONDS:
+            previous = previous if now > trusted and self._expects_time_sync else 0.0
+            self._expects_time_sync &= now < trusted
+        since = min(previous or now, now)
+        self._ahead_since, self.behind_since = (since, 0.0) if now > trusted else (self._ahead_since, since)
+        self._doubt_deadline = self._doubt_deadline or ticks + _MAX_DOUBT_SECONDS
+        if now >= since + SETTLE_SECONDS or ticks >= self._doubt_deadline:
             self._trust(now - ticks, "has advanced by an hour")
             return now, now
-        # A time that was ahead may have been right, so what expired by it is not valid while the clock is behind.
-        self.setbacks = (*self._trusted_setbacks, self._ahead_since if now < trusted else 0.0)
         if not previous:
             _log.warning(
                 "the time is in doubt: the system time is %s, but the last trusted time is %s. Purges and rotations "
@@ -140,6 +127,6 @@ class ServerClock(Clock):
         return now, trusted
 
     def _trust(self, course: float, reason: str) -> None:
-        self._course, self._ahead_since, self._behind_since = course, 0.0, 0.0
-        self.setbacks = self._trusted_setbacks
+        self._course, self._expects_time_sync = course, False
+        self._ahead_since = self.behind_since = self._doubt_deadline = 0.0
         _log.info("the system time is trusted, because it %s", reason)

@@ -59,12 +59,12 @@ class Timekeeper:
             store.before_commit = partial(self._add_record, self._clock)
 
     async def follow(self, view: ReadView) -> Self:
-        """Read the record again, and trust the system time if the active node has just stored it as trusted."""
+        """Read the record again, and adopt a setback, or a system time that the active node has stored as trusted."""
         if self._clock is not None:
             before, self._record = self._record, await _load(view)
-            if self._record != before and abs(self._clock.time() - self._record.time) < JUMP_SECONDS:
-                self._clock.confirm()
-                self._clock.adopt_setbacks(self._record)
+            agrees = abs(self._clock.time() - self._record.time) < JUMP_SECONDS
+            if self._record != before and (agrees or self._record.behind_since):
+                self._clock.continue_from(self._record)
         return self
 
     def start(self, store: Store) -> None:
@@ -90,7 +90,7 @@ class Timekeeper:
     def confirm(self, view: View) -> float:
         """Trust the system time after the commit, on all nodes and workers that agree with it. Return that time."""
         if self._clock is not None:
-            self._put(view, self._clock.record(confirmed=True))
+            self._put(view, ClockRecord(self._clock.time()))
             on_commit(view, self._clock.confirm)
         return self._any_clock.time()
 
@@ -102,8 +102,8 @@ class Timekeeper:
         async def save(txn: Transaction) -> None:
             self._put(txn, clock.record())
 
-        current = clock.record()
-        if _jumps(current) != _jumps(self._record) or current.time - self._record.time > max_age:
+        new, old = clock.record(), self._record
+        if (new.ahead_since, new.behind_since) != (old.ahead_since, old.behind_since) or new.time - old.time > max_age:
             await self._store.run(save)
 
     def skew_problems(self) -> dict[str, str]:
@@ -125,7 +125,7 @@ class Timekeeper:
             self.skew = 0.0 if time is None else clock.time() - time
             # If only this node's clock was ahead and has been corrected, it must accept the cluster's tokens again.
             if time is not None and abs(self.skew) < _MAX_SKEW_SECONDS:
-                clock.adopt_setbacks(self._record)
+                clock.continue_from(self._record)
             await asyncio.sleep(_SKEW_INTERVAL_SECONDS)
 
     def _add_record(self, clock: ServerClock, txn: Transaction) -> None:
@@ -139,10 +139,6 @@ class Timekeeper:
     def _put(self, view: View, record: ClockRecord) -> None:
         view.put(CLOCK_KEY, record.dump())
         on_commit(view, partial(setattr, self, "_record", record))
-
-
-def _jumps(record: ClockRecord) -> tuple[float, ...]:
-    return record.ahead_since, record.behind_since, *record.setbacks
 
 
 async def _load(view: ReadView) -> ClockRecord:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
 
 from ...framework.clock import Clock
 from ...framework.concurrency.cooperative_yield import CooperativeYield
@@ -11,6 +12,7 @@ from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import NotFound, StoreError, Unavailable
 from ...storage.store import Store
 from ..access.expiry.expiry_index import ExpiryIndex
+from ..access.tokens.tokens import EXPIRY_KIND
 from ..mounts.layout import ROOT, Namespace
 from .tenant import Tenant
 
@@ -33,6 +35,7 @@ class Reaper:
         self._store, self._clock, self._expiry_index = store, clock, expiry_index
         self._namespaces, self._open_tenant = namespaces, open_tenant
         self._job = store.problems.job("expiry")
+        self._handled_setback = 0.0
         self.task: asyncio.Task[None] | None = None
 
     async def run(self) -> None:
@@ -49,7 +52,7 @@ class Reaper:
         Without ``wait``, slow ones continue in the background.
         """
         clock, started, yielder = self._clock, 0, CooperativeYield()
-        now, has_caught_up = clock.time(), True
+        now, setback, has_caught_up = clock.latest(trusted=True), clock.behind_since, True
         due = [
             candidate
             for candidate in self._namespaces.values()
@@ -62,6 +65,11 @@ class Reaper:
                     continue
                 tenant = await self._open_tenant(namespace)
                 started += await tenant.expiry.reap(clock.earliest(), _BATCH_SIZE, wait=wait)
+                if setback and setback != self._handled_setback:
+                    # Tokens that had expired at a setback would be valid again once the new time is trusted.
+                    async for entry in self._expiry_index.entries_before(self._store, namespace.prefix, now):
+                        if entry.kind == EXPIRY_KIND:
+                            await self._store.run(partial(tenant.tokens.expire, key=entry.id))
                 has_caught_up &= tenant.expiry.is_idle
             except NotFound:  # deleted in the meantime
                 pass
@@ -73,5 +81,6 @@ class Reaper:
                     severe=not isinstance(error, StoreError | Unavailable),
                 )
         if has_caught_up:
+            self._handled_setback = setback
             self._job.clear()
         return started

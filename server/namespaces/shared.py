@@ -10,7 +10,7 @@ from ...framework.clock import Clock
 from ...framework.metrics import Metrics
 from ...storage.barrier import Barrier
 from ...storage.store import Store
-from ..access.expiry.expiry_index import ExpiryIndex
+from ..access.expiry.expiry_index import DueEntry, ExpiryIndex
 from ..access.expiry.lease_index import LeaseIndexes
 from ..access.leases.leases import LEASE_KIND
 from ..access.requests.namespace_tree import NamespaceTree
@@ -84,9 +84,9 @@ class SharedServices:
         descendants = self.tree.children(namespace, deep=True) if quota.inheritable else []
         return index.total + sum(self.leases[descendant.prefix].total for descendant in descendants)
 
-    async def expirations(self, end: float) -> AsyncIterator[tuple[Namespace, float]]:
-        """Yield the namespace and expiry time of each lease and token that expires before ``end``."""
+    async def expirations(self, end: float) -> AsyncIterator[tuple[Namespace, DueEntry]]:
+        """Yield the namespace and index entry of each lease and token that expires before ``end``."""
         for namespace in (ROOT, *self.tree.live.values()):
-            async for when, kind in self.expiry_index.entries_before(self.store, namespace.prefix, end):
-                if kind in (LEASE_KIND, EXPIRY_KIND):
-                    yield namespace, when
+            async for due in self.expiry_index.entries_before(self.store, namespace.prefix, end):
+                if due.kind in (LEASE_KIND, EXPIRY_KIND):
+                    yield namespace, due

@@ -146,7 +146,7 @@ class Tenant:
         )
         self.quota_enforcer = QuotaEnforcer(
             namespace, lambda: self.current.quotas, self.store, self.tokens, self.leases, namespaces.lease_count,
-            self.clock,
+            namespaces.expirations, self.clock,
         )  # fmt: skip
         self.lockout_site = LockoutSite(namespace, self.store, self.router)
         self.logins = Logins(

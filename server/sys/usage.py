@@ -68,8 +68,8 @@ async def _expiration_gauges(namespaces: Namespaces) -> list[Value]:
     if not horizon:
         return []
     counts = Counter[tuple[float, str]]()
-    async for namespace, when in namespaces.expirations(namespaces.clock.time() + horizon):
-        counts[(when + step / 2) // step * step, namespace.path or "root" if labelled else ""] += 1
+    async for namespace, due in namespaces.expirations(namespaces.clock.time() + horizon):
+        counts[(due.when + step / 2) // step * step, namespace.path or "root" if labelled else ""] += 1
     values = []
     for (when, path), number in counts.most_common(telemetry.maximum_gauge_cardinality):
         labels = {

@@ -113,15 +113,14 @@ class ExpiryIndex:
             self._lower_first_expiry(prefix, round(DueEntry.parse("", names[0]).when * 1000))
         return self.may_have_due(prefix, now)
 
-    async def entries_before(self, store: Store, prefix: str, end: float) -> AsyncIterator[tuple[float, str]]:
-        """Yield the time and kind of each entry of a namespace before ``end``, in chronological order."""
+    async def entries_before(self, store: Store, prefix: str, end: float) -> AsyncIterator[DueEntry]:
+        """Yield the entries of a namespace before ``end``, in chronological order."""
         after, limit = "", f"{_ms(end):012x}"
         while names := await store.list(expiry_prefix(prefix), after, _PAGE_SIZE):
             for after in names:
                 if after >= limit:
                     return
-                timestamp, kind, _ = after.split(".", 2)
-                yield int(timestamp, 16) / 1000, kind
+                yield DueEntry.parse(expiry_prefix(prefix), after)
             await asyncio.sleep(0)  # let requests run
 
     def invalidate(self, prefix: str) -> None:

@@ -7,7 +7,7 @@ counted against a *reserve* of the same size. See ``reserve_owner`` for who shar
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 from ....framework import Request
 from ....framework.clock import Clock
@@ -18,9 +18,11 @@ from ....storage.store import Store
 from ...mounts.canonical import ResolvedPath
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
+from ..expiry.expiry_index import DueEntry
+from ..expiry.lease_index import QuotaWatch, unescape
 from ..leases.leases import Leases
-from ..tokens.entry import ORIGIN, TokenEntry
-from ..tokens.tokens import TokenStore
+from ..tokens.entry import ORIGIN, TokenEntry, lease_id
+from ..tokens.tokens import EXPIRY_KIND, TokenStore
 from .quotas import LeaseCount, Quotas, RateLimit
 from .request import CoreRequest, LogicalRequest
 
@@ -33,6 +35,7 @@ class QuotaEnforcer:
     _tokens: TokenStore
     _leases: Leases
     _lease_count: Callable[[LeaseCount], int]
+    _expirations: Callable[[float], AsyncIterator[tuple[Namespace, DueEntry]]]
     _clock: Clock
 
     async def enforce_rate_limit(
@@ -92,18 +95,29 @@ class QuotaEnforcer:
         quota = quotas.leases.find(namespace, point, req.path, role, req.path_names)
         if quota is None:
             return role
+        suffix = quota.canonical_suffix(req.path, req.path_names)
         if quota.is_watched:
-            suffix = quota.canonical_suffix(req.path, req.path_names)
             count = await self._leases.index.watch(quota, quota.mount, suffix, quota.role)
         else:
             count = self._lease_count(quota)
-        # After a long downtime, the count includes expired leases, which are kept while the time is in doubt.
-        if count < quota.max_leases or self._clock.doubt():
+        excess = count - quota.max_leases
+        if excess < 0 or (self._clock.doubt() and await self._has_more_expired(quota, suffix, excess)):
             return role
         quotas.rejected_leases[quota.name] += 1
         raise RateLimited(
             MultipleErrors(f'request path "{req.logical_request.path}": lease count quota exceeded').args[0]
         )
+
+    async def _has_more_expired(self, quota: LeaseCount, suffix: str, number: int) -> bool:
+        """Return whether a quota counts more than ``number`` expired leases, which are kept during a doubt."""
+        scope, is_deep = QuotaWatch(quota.mount, suffix or "*", quota.role), quota.inheritable and not quota.mount
+        async for namespace, due in self._expirations(self._clock.time()):
+            if namespace.path == quota.namespace or (is_deep and namespace.path.startswith(quota.namespace)):
+                token = await self._tokens.for_revocation(self._store, due.id) if due.kind == EXPIRY_KIND else None
+                id_, role = (lease_id(token), token.login_role) if token else (unescape(due.id), "")
+                if id_ and scope.covers(id_, role) and (number := number - 1) < 0:
+                    return True
+        return False
 
     async def _client_key(self, quota: RateLimit, request: LogicalRequest) -> tuple[str, bool]:
         """Return the key under which a request is counted, and whether the secondary rate applies because it has no

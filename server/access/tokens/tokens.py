@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
-from ....framework.clock import JUMP_SECONDS, Clock, is_from_future
+from ....framework.clock import Clock, is_from_future
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest
 from ....framework.formats.base64text import encode_urlsafe
@@ -40,16 +40,7 @@ from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH
 from .anchors import is_anchor, needs_anchor
 from .entity_index import EntityIndex
-from .entry import (
-    AFTER_SETBACK,
-    GENERATION,
-    ROOT_PATH,
-    ROOT_POLICY,
-    TokenEntry,
-    lease_id,
-    random_id,
-    token_key_of_lease,
-)
+from .entry import GENERATION, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, random_id, token_key_of_lease
 from .generations import FIRST, Generation, Generations
 from .token_trees import DisabledMounts, TokenTrees
 
@@ -59,6 +50,7 @@ SERVICE_PREFIX, BATCH_PREFIX = "hvs.", "hvb."
 EXPIRY_KIND = "token"
 # maximum number of descendants deleted with an expired token, since a transaction can contain several of these
 _MAX_DESCENDANTS_ON_EXPIRY = 8
+_NODE_SKEW_SECONDS = 1.0  # by which a token that another node has just issued may be ahead
 BACKDATING_DIVISOR = 1000  # maps the current time to January 1970
 _BATCH_KEY = "sys/token/batch"  # associated data for encrypting batch tokens
 BATCH_GENERATION_KEY = f"{ROOT.prefix}sys/token/batch-generation"
@@ -164,9 +156,9 @@ class TokenStore:
 
     async def _has_expired_ancestor(self, view: ReadView, entry: TokenEntry) -> bool:
         """While the time is in doubt, an expired token is kept, and so are its descendants."""
-        now, yielder = self._clock.time(), CooperativeYield()
+        yielder = CooperativeYield()
         while entry.parent and (parent := await self.by_key(view, entry.parent)) is not None:
-            if self._has_expired(parent, now):
+            if self._has_expired(parent):
                 return True
             entry = parent
             await yielder.maybe_yield()
@@ -239,31 +231,24 @@ class TokenStore:
         """Return ``entry``, or None if it is expired or used up."""
         if entry is None or entry.num_uses < 0:
             return None
-        if entry.expire_time and self._has_expired(entry, self._clock.earliest() if to_revoke else self._clock.time()):
-            return None
-        return entry
+        has_expired = 0 < entry.expire_time <= self._clock.earliest() if to_revoke else self._has_expired(entry)
+        return None if has_expired else entry
 
-    def _has_expired(self, entry: TokenEntry, now: float) -> bool:
-        """Return whether a token has expired by ``now``, or had expired before the clock was set back."""
-        if 0 < entry.expire_time <= now:
+    def _has_expired(self, entry: TokenEntry) -> bool:
+        if not entry.expire_time:
+            return False
+        if entry.expire_time <= self._clock.time() or self._expired_on_old_course(entry, trusted=False):
             return True
-        if entry.expire_time and self._clock.setbacks and (setback := self._setback_past(entry)):
-            # Its times do not tell a token from before the setback from a new one, so a new one names the setback. The
-            # nodes of a cluster notice the same setback at slightly different times.
-            noted: float = entry.extensions.get(AFTER_SETBACK, 0.0)
-            if abs(noted - setback) >= JUMP_SECONDS:
-                return True
         # A batch token cannot be revoked, so one from a clock that was ahead must not last until its wrong date.
         return entry.type == "batch" and is_from_future(entry.creation_time, self._clock.latest())
 
-    def _setback_past(self, entry: TokenEntry) -> float:
-        """Return the time from which the clock was last set back past a token's expiration time, or 0."""
-        return min((time for time in self._clock.setbacks if time >= entry.expire_time), default=0.0)
-
-    def _note_setback(self, entry: TokenEntry) -> TokenEntry:
-        """Return a token whose new expiration time counts, even if the clock has shown that time before."""
-        setback = self._setback_past(entry)
-        return entry._replace(extensions={**entry.extensions, AFTER_SETBACK: setback}) if setback else entry
+    def _expired_on_old_course(self, entry: TokenEntry, *, trusted: bool) -> bool:
+        """Return whether a token from before a setback that is in doubt would have expired without the setback."""
+        clock = self._clock
+        if not clock.behind_since or is_anchor(entry.key):  # an anchor serves tokens from both sides of the setback
+            return False
+        is_new = clock.behind_since <= (entry.last_renewal or entry.creation_time) <= clock.time() + _NODE_SKEW_SECONDS
+        return not is_new and entry.expire_time <= clock.latest(trusted=trusted)
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
         folder, migrated = _storage_prefix(namespace.prefix, "accessor"), dict[str, str]()
@@ -282,7 +267,7 @@ class TokenStore:
         """
         suffix = f".{entry.namespace}" if entry.namespace else ""
         if entry.creation_ttl:
-            entry = self._note_setback(entry._replace(expire_time=entry.creation_time + entry.creation_ttl))
+            entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
         if entry.entity_id:
             generation = (await self.generations.get(view, entry.namespace, entry.entity_id)).number
             if generation or entry.type == "batch":
@@ -330,10 +315,10 @@ class TokenStore:
         key = await view.get(pointer)
         anchor = await self.for_revocation(view, key.decode()) if key else None
         if anchor is None or anchor.num_uses < 0:  # the placeholder of a damaged one
-            anchor = self._note_setback(anchors.shared_anchor(token, generation))
+            anchor = anchors.shared_anchor(token, generation)
             self._add(view, anchor, prefix)
             view.put(pointer, anchor.key.encode())
-        elif anchor.expire_time < token.expire_time or self._if_valid(anchor) is None:
+        elif anchor.expire_time < token.expire_time:
             self.extend(view, anchor, anchors.MARGIN_SECONDS, token.expire_time)
         return anchor.key
 
@@ -363,7 +348,7 @@ class TokenStore:
         """Set a new expiration time, ``ttl`` seconds from ``now``."""
         prefix = token_namespace_prefix(entry.key)
         self._expiry_index.remove(view, prefix, entry.expire_time, EXPIRY_KIND, entry.key)
-        renewed = self._note_setback(entry._replace(expire_time=now + ttl, last_renewal=now))
+        renewed = entry._replace(expire_time=now + ttl, last_renewal=now)
         self._expiry_index.add(view, prefix, renewed.expire_time, EXPIRY_KIND, entry.key)
         self.put(view, renewed)
         return renewed
@@ -417,7 +402,8 @@ class TokenStore:
         return bool(id_) and await is_stored(view, self._leases[token_namespace_prefix(entry.key)].key(id_))
 
     def _is_due(self, entry: TokenEntry) -> bool:
-        return bool(entry.expire_time) and self._clock.is_due(entry.expire_time)
+        when = entry.expire_time
+        return bool(when) and (self._clock.is_due(when) or self._expired_on_old_course(entry, trusted=True))
 
     async def prepare_to_expire(self, view: View, key: str) -> None:
         """Delete the storage keys of an expired token that sort by time: its lease and its entry in the expiry index.

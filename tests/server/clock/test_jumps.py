@@ -5,8 +5,9 @@ from __future__ import annotations
 import orjson
 import pytest
 from caveau.framework.clock import FakeClock, parse_rfc3339
-from caveau.framework.errors import PermissionDenied, RateLimited
+from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.framework.totp import decode_key, hotp
+from caveau.server.access.tokens.entry import TokenEntry
 from caveau.server.clock.server_clock import SETTLE_SECONDS, ServerClock
 from caveau.server.clock.timekeeper import CLOCK_KEY, Timekeeper
 from caveau.server.core import Core
@@ -255,20 +256,117 @@ async def test_tokens_that_expired_during_a_downtime_do_not_fill_a_quota(machine
     await machine.token(["default"], ttl="1h")
     await machine.reboot(21 * DAY)
     await machine.token(["default"], ttl="2h")
-    await machine.run_for(SETTLE_SECONDS)
+    for seconds in (1, SETTLE_SECONDS):
+        await machine.run_for(seconds)
+        with pytest.raises(RateLimited):
+            await machine.token(["default"], ttl="2h")
+
+
+@pytest.mark.parametrize("path", ["db/", "db/creds/app"])
+async def test_only_its_own_expired_leases_make_room_in_a_quota(machine, path):
+    await mount(machine)
+    await machine.tenant.leases.index.count_all()
+    await machine.call("update", "sys/quotas/lease-count/db", {"path": path, "max_leases": 1})
+    await machine.call("update", "sys/namespaces/team")
+    await machine.call("update", "team/auth/token/create", {"policies": ["default"], "ttl": "1m"})
+    await machine.token(["default"], ttl="1m")
+    await machine.call("read", "db/creds/app", {"ttl": 60})
+    await machine.jump(600)
+    await machine.call("read", "db/creds/app", {"ttl": 60})
     with pytest.raises(RateLimited):
-        await machine.token(["default"], ttl="2h")
+        await machine.call("read", "db/creds/app", {"ttl": 60})
 
 
-@pytest.mark.parametrize("start", ["right", "unset", "last shutdown"])
+async def test_an_expired_token_of_a_child_namespace_makes_room_in_a_global_quota(machine):
+    await machine.call("update", "sys/namespaces/team")
+    await machine.call("read", "team/sys/mounts")
+    for index in machine.tenant.namespaces.leases.values():
+        await index.count_all()
+    await machine.call("update", "sys/quotas/lease-count/all", {"max_leases": 1})
+    await machine.call("update", "team/auth/token/create", {"policies": ["default"], "ttl": "1m"})
+    await machine.jump(600)
+    await machine.token(["default"], ttl="1m")
+    with pytest.raises(RateLimited):
+        await machine.token(["default"], ttl="1m")
+
+
+@pytest.mark.parametrize("reboot", [False, True])
+async def test_a_second_jump_ahead_purges_nothing(machine, reboot):
+    token = await machine.token(["default"], period="768h")
+    await (machine.reboot(2 * DAY) if reboot else machine.jump(360))
+    await machine.jump(YEAR)
+    await machine.jump(-YEAR)
+    assert await machine.alive(token)
+
+
+async def test_a_valid_certificate_is_revoked_while_the_clock_is_ahead(machine):
+    await mount_pki(machine)
+    issued = await machine.call("update", "pki/issue/web", {"common_name": "nas.lan", "ttl": "24h"})
+    await machine.jump(2 * DAY)
+    revoked = await machine.call("update", "pki/revoke", {"serial_number": issued.data["serial_number"]})
+    assert revoked.data["revocation_time"]
+
+
+async def test_a_token_that_is_rejected_after_a_setback_can_be_revoked(machine):
+    auth = (await machine.call("update", "auth/token/create", {"policies": ["default"], "ttl": "100h"})).auth
+    await machine.jump(YEAR)
+    await machine.reboot(-2 * YEAR)
+    await machine.call("update", "auth/token/revoke-accessor", {"accessor": auth["accessor"]})
+    await machine.jump(YEAR)
+    assert not await machine.alive(auth["client_token"])
+
+
+async def test_a_secret_id_from_a_clock_that_was_ahead_is_rejected(machine):
+    await machine.call("update", "sys/auth/approle", {"type": "approle"})
+    await machine.call("update", "auth/approle/role/a", {"secret_id_ttl": "10m", "role_id": "a"})
+    await machine.jump(YEAR)
+    login = {
+        "role_id": "a",
+        "secret_id": (await machine.call("update", "auth/approle/role/a/secret-id")).data["secret_id"],
+    }
+    await machine.call("update", "auth/approle/login", login, "")
+    await machine.jump(-YEAR)
+    with pytest.raises(InvalidRequest):
+        await machine.call("update", "auth/approle/login", login, "")
+
+
+@pytest.mark.parametrize("settle", [False, True])
+async def test_an_internal_token_works_after_a_correction(machine, settle):
+    """A webhook makes its subscription requests with such a token."""
+    await machine.jump(YEAR, settle=True)
+    await machine.jump(-YEAR, settle=settle)
+    now = machine.clock.now
+    entry = TokenEntry(policies=("default",), type="batch", creation_time=now, expire_time=now + 60)
+    assert await machine.alive(await machine.tenant.encode_batch_token(entry))
+
+
+async def test_restored_tokens_work_after_a_correction(machine):
+    token = await machine.token(["default"], period="768h")
+    keys = [key for key in await machine.keys_stored() if key == CLOCK_KEY or "/token/" in key]
+    snapshot = {key: await machine.tenant.store.get(key) for key in keys}
+    await machine.jump(YEAR, settle=True)
+    await machine.jump(-YEAR)
+    assert not await machine.alive(token)
+
+    async def restore(txn):
+        for key, value in snapshot.items():
+            txn.put(key, value)
+
+    await machine.tenant.store.run(restore)
+    await machine.core.timekeeper.open(machine.tenant.store, active=True)
+    await machine.run_for()
+    assert await machine.alive(token)
+
+
+@pytest.mark.parametrize("start", ["right", "unset", "build date", "last shutdown"])
 async def test_a_machine_that_is_never_on_for_long_cleans_up(machine, start):
     before = await machine.stored_tokens()
     await machine.token(["default"], ttl="1h")
     for expected in (1, 0):
         right = machine.clock.now + 3 * DAY
-        at_start = {"right": right, "unset": 100, "last shutdown": machine.clock.now}[start]
+        at_start = {"right": right, "unset": 100, "build date": 100, "last shutdown": machine.clock.now}[start]
         await machine.reboot(at_start - machine.clock.now)
-        await machine.run_for()
+        await machine.jump(1_760_000_000 if start == "build date" else 0)
         await machine.jump(right - machine.clock.now)
         assert (await machine.stored_tokens() - before, await machine.is_in_doubt()) == (expected, bool(expected))
 
@@ -284,20 +382,37 @@ async def test_a_setback_revives_no_token_and_blocks_no_new_one(machine, kind, t
     if then in ("confirmation", "restart"):
         await machine.reboot()
     new = await machine.token(["default"], type=kind, ttl="1m")
-    assert (await machine.alive(expired), await machine.alive(new)) == (False, True)
+    is_repeated = kind == "batch" and then in (
+        "an hour",
+        "confirmation",
+    )  # a trusted clock shows the lifetime of the token again
+    assert (await machine.alive(expired), await machine.alive(new)) == (is_repeated, True)
     await machine.run_for(60)
     assert not await machine.alive(new)
 
 
-async def test_a_second_setback_revives_no_token_from_after_the_first(machine):
-    await machine.jump(YEAR, settle=True)
-    await machine.jump(-YEAR, settle=True)
-    expired, valid = [await machine.token(["default"], type="batch", ttl=ttl) for ttl in ("1h", "5h")]
-    await machine.run_for(2 * HOUR)
-    await machine.jump(-2 * HOUR)
+async def test_a_setback_deletes_the_expired_tokens_of_a_namespace_and_nothing_else(machine):
+    await machine.call("update", "sys/namespaces/team")
+    await machine.call("update", "team/sys/policies/acl/guest", {"policy": "# nothing", "ttl": "1h"})
+    tokens = [
+        (await machine.call("update", "team/auth/token/create", {"policies": ["default"], "ttl": ttl})).auth
+        for ttl in ("1h", "5h")
+    ]
+    machine.clock.advance(2 * HOUR)
+    await machine.jump(-DAY, settle=True)
+    assert [await machine.alive(auth["client_token"]) for auth in tokens] == [False, True]
+    await machine.call("read", "team/sys/policies/acl/guest")
+
+
+@pytest.mark.parametrize("settle", [False, True])
+async def test_a_second_setback_revives_no_token_from_after_the_first(machine, settle):
+    await machine.jump(-DAY, settle=settle)
+    expired = await machine.token(["default"], type="batch", ttl="1m")
+    await machine.run_for(1800)
+    await machine.jump(-1770)
     await machine.reboot()
     new = await machine.token(["default"], type="batch", ttl="1m")
-    assert [await machine.alive(token) for token in (expired, valid, new)] == [False, True, True]
+    assert [await machine.alive(token) for token in (expired, new)] == [False, True]
 
 
 @pytest.mark.parametrize("is_first_login", [False, True])

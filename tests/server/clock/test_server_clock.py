@@ -48,12 +48,46 @@ def test_the_doubt_ends(system, clock, jump, end):
     assert (clock.is_in_doubt, clock.time(), clock.earliest()) == (False, system.now, system.now)
 
 
-def test_the_doubt_ends_although_the_clock_keeps_jumping(system, clock):
+@pytest.mark.parametrize("jump", [YEAR, -YEAR])
+def test_a_second_jump_begins_the_hour_again(system, clock, jump):
     doubts = []
-    for _ in range(4):
-        system.step(SETTLE_SECONDS / 3)
+    for step in (jump, jump / abs(jump) * DAY, 0):
+        system.step(step)
         doubts.append(clock.is_in_doubt)
-    assert doubts == [True, True, True, False]
+        system.advance(SETTLE_SECONDS - 1)
+    assert (doubts, clock.is_in_doubt) == ([True, True, True], False)
+
+
+def test_the_doubt_ends_although_the_machine_is_suspended_often(system, clock):
+    doubts = []
+    for _ in range(9):
+        system.step(DAY)
+        assert clock.is_in_doubt
+        system.advance(SETTLE_SECONDS / 3)
+        doubts.append(clock.is_in_doubt)
+    assert doubts == [True] * 8 + [False]
+
+
+def test_only_the_first_jump_after_a_start_counts_as_downtime(system, clock):
+    clock.continue_from(ClockRecord(system.now - 2 * DAY, ahead_since=system.now))
+    for step in (600, YEAR):
+        system.step(step)
+        assert clock.is_in_doubt
+
+
+@pytest.mark.parametrize("age", [0, 30 * DAY])
+def test_a_corrected_standby_trusts_its_time_when_it_becomes_active(system, clock, age):
+    clock.continue_from(ClockRecord(system.now))
+    system.step(-YEAR)
+    clock.continue_from(ClockRecord(system.now - age))
+    assert (clock.is_in_doubt, clock.latest()) == (False, system.now)
+
+
+def test_a_standby_adopts_a_setback_that_the_active_node_noticed_first(system, clock):
+    clock.continue_from(ClockRecord(before := system.now))
+    system.step(-DAY)
+    clock.continue_from(ClockRecord(before, behind_since=system.now - 5))
+    assert (clock.is_in_doubt, clock.behind_since) == (True, system.now - 5)
 
 
 @pytest.mark.parametrize("jump", [YEAR, -YEAR, 100 - 1_800_000_000.0])
@@ -72,7 +106,7 @@ def test_a_correction_before_the_first_unseal_expires_no_token(system, clock):
     system.step(-DAY)
     assert clock.is_in_doubt
     clock.continue_from(ClockRecord(system.now - 60))
-    assert (clock.is_in_doubt, clock.setbacks) == (False, ())
+    assert (clock.is_in_doubt, clock.latest()) == (False, system.now)
 
 
 @pytest.mark.parametrize(("age", "is_in_doubt"), [(YEAR, False), (-DAY, True)])

@@ -6,7 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 from caveau.framework.clock import FakeClock
-from caveau.server.clock.server_clock import ServerClock
+from caveau.server.clock.server_clock import ClockRecord, ServerClock
 from caveau.server.clock.timekeeper import Timekeeper
 from caveau.tests.support.waiting import eventually
 
@@ -44,9 +44,12 @@ async def test_a_standby_reports_its_skew(skew, cause):
 async def test_a_corrected_standby_judges_tokens_as_the_active_node_does(is_right):
     system = FakeClock()
     clock, before = ServerClock(system), system.now
+    record = ClockRecord(before - 7200 if is_right else before)
+    clock.continue_from(record)
     system.step(-7200)
     timekeeper, leader_time = Timekeeper(clock), AsyncMock(return_value=system.now if is_right else before)
+    timekeeper._record = record
     timekeeper.start_on_standby(leader_time)
     await eventually(lambda: leader_time.await_count)
-    assert (before in clock.setbacks) is not is_right
+    assert clock.latest() == (system.now if is_right else before)
     await timekeeper.stop()
