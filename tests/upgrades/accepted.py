@@ -133,7 +133,7 @@ LISTED = {
     "Nothing is purged or rotated for an hour after the clock jumps": Change(
         "test_clock", "test_a_jump_ahead_deletes_no_token", "test_a_token_is_deleted_after_a_year_has_passed"
     ),
-    "Setting the clock back revives no expired token": Change(
+    "Setting the clock back revives no expired service token": Change(
         "test_clock", "test_setting_the_clock_back_revives_no_token", "test_tokens_work_after_the_clock_is_set_back"
     ),
     "A batch token from a clock that was more than an hour ahead is rejected": Change(
