@@ -40,7 +40,7 @@ from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH
 from .anchors import is_anchor, needs_anchor
 from .entity_index import EntityIndex
-from .entry import GENERATION, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, random_id, token_key_of_lease
+from .entry import GENERATION, IN_DOUBT, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, random_id, token_key_of_lease
 from .generations import FIRST, Generation, Generations
 from .token_trees import DisabledMounts, TokenTrees
 
@@ -248,6 +248,8 @@ class TokenStore:
         if not clock.behind_since or is_anchor(entry.key):  # an anchor serves tokens from both sides of the setback
             return False
         is_new = clock.behind_since <= (entry.last_renewal or entry.creation_time) <= clock.time() + _NODE_SKEW_SECONDS
+        # Its time does not tell an expired batch token from a new one, and unlike others, it has not been deleted.
+        is_new &= entry.type != "batch" or IN_DOUBT in entry.extensions
         return not is_new and entry.expire_time <= clock.latest(trusted=trusted)
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
@@ -273,6 +275,8 @@ class TokenStore:
             if generation or entry.type == "batch":
                 entry = entry._replace(extensions={**entry.extensions, GENERATION: generation})
         if entry.type == "batch":
+            if self._clock.behind_since:
+                entry = entry._replace(extensions={**entry.extensions, IN_DOUBT: 1})
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
             encoded = entry._replace(parent=await self._shared_anchor(view, entry)) if needs_anchor(entry) else entry
             sealed = self._barrier.encrypt(await _batch_associated_data(view), encoded.dump())

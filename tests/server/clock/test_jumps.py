@@ -391,6 +391,15 @@ async def test_a_setback_revives_no_token_and_blocks_no_new_one(machine, kind, t
     assert not await machine.alive(new)
 
 
+async def test_a_batch_token_stays_expired_while_a_time_in_doubt_repeats_its_lifetime(machine):
+    expired = await machine.token(["default"], type="batch", ttl="5m")
+    await machine.run_for(600)
+    await machine.jump(-660)
+    await machine.run_for(120)
+    new = await machine.token(["default"], type="batch", ttl="1m")
+    assert [await machine.alive(token) for token in (expired, new)] == [False, True]
+
+
 async def test_a_setback_deletes_the_expired_tokens_of_a_namespace_and_nothing_else(machine):
     await machine.call("update", "sys/namespaces/team")
     await machine.call("update", "team/sys/policies/acl/guest", {"policy": "# nothing", "ttl": "1h"})
