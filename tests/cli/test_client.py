@@ -203,6 +203,7 @@ def test_a_404_of_another_web_server_does_not_mean_that_there_is_nothing(
     assert f"No Vault server found at {stub.address}. Check VAULT_ADDR." in result.err
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("words", REQUEST_COMMANDS, ids=" ".join)
 def test_an_address_that_ends_with_v1_is_explained(
     caveau: Runner, at_server: Server, monkeypatch: pytest.MonkeyPatch, words: tuple[str, ...]
@@ -213,6 +214,7 @@ def test_an_address_that_ends_with_v1_is_explained(
     assert f"No Vault server found at {at_server.address}/v1; try {at_server.address}. Check" in result.err
 
 
+@pytest.mark.peer
 def test_a_404_without_a_body_can_be_of_a_vault_server(caveau: Runner, at_server: Server) -> None:
     result = caveau("kv", "metadata", "patch", "-max-versions=2", "secret/none")
     assert result.code == 2

@@ -55,6 +55,7 @@ def test_other_failures_send_no_extra_request(caveau: Runner) -> None:
     assert len(stub.requests) == 1
 
 
+@pytest.mark.peer
 @pytest.mark.usefixtures("at_server")
 def test_paths_of_the_api_are_explained(caveau: Runner) -> None:
     hint = "caveau kv adds data/ and metadata/ automatically. For the API path {0}, use secret/hinted"
@@ -68,6 +69,7 @@ def test_paths_of_the_api_are_explained(caveau: Runner) -> None:
         assert caveau("kv", *command.split(), "secret/data/hinted")[::2] == (0, "")
 
 
+@pytest.mark.peer
 def test_dry_runs_show_the_request_itself(caveau: Runner, at_server: Server) -> None:
     output = caveau("kv", "delete", "-output-curl-string", "secret/data/hinted").out
     assert output.startswith("curl -X DELETE")

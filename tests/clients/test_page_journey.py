@@ -102,6 +102,7 @@ def behind_caddy(server, running, stack, tmp_path):
     return admin, root
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize(
     "set_up", [with_private_ca, *(pytest.param(other, marks=pytest.mark.long) for other in (with_lego, behind_caddy))]
 )

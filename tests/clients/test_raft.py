@@ -145,6 +145,7 @@ def test_a_machine_joins_with_a_token_from_a_file(nodes: Nodes, tmp_path: Path) 
     until(lambda: nodes.health(nodes.second) in (429, 473))
 
 
+@pytest.mark.peer
 def test_the_tutorial_for_a_first_server(tmp_path: Path, environment: dict[str, str]) -> None:
     """Run the tutorial in a shell in which ``vault`` is the ``caveau`` binary."""
     port = free_port()

@@ -14,7 +14,7 @@ from caveau.tests.support.peers import Server, bao_binary, free_port
 
 from .conftest import run
 
-pytestmark = [pytest.mark.slow, pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)]
+pytestmark = [pytest.mark.peer, pytest.mark.slow, pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)]
 
 Shell = Callable[..., str]
 

@@ -24,19 +24,20 @@ PAGES = sorted((ROOT / "docs").glob("*.md"))
 DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
 BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
+NEED_OTHER_SERVERS = ("databases", "ldap", "leases", "leaving", "moving", "postgresql-cluster", "rabbitmq", "storage")
 READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "ui")]
 TEXTS = [*READMES, ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PAGES]
 
 
+def page_parameter(page):
+    marks = [pytest.mark.long] if page.stem in BUILDS else [needs_cel] if page.stem == "pki" else []
+    if page.stem in NEED_OTHER_SERVERS:
+        marks.append(pytest.mark.peer)
+    return pytest.param(page, marks=marks, id=page.stem)
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize(
-    "page",
-    [
-        pytest.param(page, marks=pytest.mark.long if page.stem in BUILDS else needs_cel if page.stem == "pki" else ())
-        for page in (ROOT / "README.md", *PAGES)
-    ],
-    ids=lambda page: page.stem,
-)
+@pytest.mark.parametrize("page", [page_parameter(page) for page in (ROOT / "README.md", *PAGES)])
 def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
     text = re.sub(r"<!-- include: (.+) -->", lambda match: (ROOT / match[1]).read_text(), page.read_text())
     functions = Path(__file__).with_name(f"{page.stem}.sh")

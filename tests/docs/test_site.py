@@ -42,6 +42,7 @@ def section_text(page: Path, heading: str) -> str:
     return text
 
 
+@pytest.mark.peer
 def test_terms_from_vaults_documentation_find_the_right_page_among_the_first_three(site):
     require("node")
     lines = (HERE / "search_terms.txt").read_text().splitlines()

@@ -7,6 +7,8 @@ from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 
 from .rendered import HelmError, config, environment, lint, pod, render
 
+pytestmark = pytest.mark.peer
+
 POSTGRESQL = {"replicas": 3, "postgresql": {"secretName": "database", "secretKey": "url"}}
 
 

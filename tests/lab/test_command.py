@@ -64,6 +64,7 @@ def test_a_server_without_a_cluster(capsys):
     assert 'it does not use storage "raft"' in capsys.readouterr().err
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGHUP])
 def test_files_are_removed_on_a_signal(tmp_path, number):
@@ -78,6 +79,7 @@ def test_files_are_removed_on_a_signal(tmp_path, number):
     assert list(tmp_path.iterdir()) == []
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 def test_ctrl_c(tmp_path):
     """A terminal sends SIGINT to the whole foreground process group."""
@@ -216,6 +218,7 @@ def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
     assert [file.name for file in tmp_path.iterdir()] == [failover.name]
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 @pytest.mark.parametrize("fault", ["lose-disk", pytest.param("corrupt-disk", marks=pytest.mark.long)])
 def test_membership_changes_and_disk_faults_on_real_nodes(capsys, failover, tmp_path, fault):

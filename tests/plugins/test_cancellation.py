@@ -14,7 +14,7 @@ from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server, enable
 from caveau.tests.server.overhttp import serving
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.peer, pytest.mark.asyncio(loop_scope="module")]
 
 
 @pytest.fixture(scope="module")

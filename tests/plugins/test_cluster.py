@@ -14,6 +14,8 @@ from caveau.tests.plugins.building import rooms
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import enable
 
+pytestmark = pytest.mark.peer
+
 
 @pytest.fixture(scope="module")
 def spec():

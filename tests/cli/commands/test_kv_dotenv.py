@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+pytestmark = pytest.mark.peer
+
 
 @pytest.fixture(params=["1", "2"])
 def path(request, caveau, at_server):

@@ -18,6 +18,7 @@ def real_vault(tmp_path):
     return file
 
 
+@pytest.mark.peer
 def test_the_link_runs_caveau_and_can_be_created_twice(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("PATH", str(tmp_path / "new bin"))
     for _ in range(2):

@@ -139,6 +139,7 @@ def test_keys_and_passwords_of_another_caveau_are_copied(caveau, new_server, raw
     assert new.write("auth/userpass/login/ada", {"password": "pw"})["auth"]["client_token"]
 
 
+@pytest.mark.peer
 def test_versions_of_secrets_are_copied_once(copy, servers):
     old, new = servers
     old.write("sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
@@ -160,6 +161,7 @@ def test_versions_of_secrets_are_copied_once(copy, servers):
     assert read_data(new, "kv/data/a/b")["data"] == {"n": 3}
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("version", ["1", "2"])
 def test_a_secret_costs_the_new_server_a_single_request(copy, servers, monkeypatch, version):
     old, new = servers
@@ -180,6 +182,7 @@ def test_a_secret_costs_the_new_server_a_single_request(copy, servers, monkeypat
     assert read_data(new, "kv/data/folder/b")
 
 
+@pytest.mark.peer
 def test_connections_are_used_for_many_secrets(copy, servers, monkeypatch):
     """Each new connection would cost the new server a TLS handshake."""
     old, _ = servers
@@ -197,6 +200,7 @@ def test_connections_are_used_for_many_secrets(copy, servers, monkeypatch):
     assert len(ports) < 40
 
 
+@pytest.mark.peer
 def test_settings_of_secrets_are_copied(copy, servers):
     old, new = servers
     old.write("sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
@@ -215,6 +219,7 @@ def test_settings_of_secrets_are_copied(copy, servers):
     assert read_data(new, "kv/metadata/x")["max_versions"] == 4
 
 
+@pytest.mark.peer
 def test_a_recreated_secret_is_reported_as_a_conflict(copy, servers):
     old, new = servers
     old.write("sys/mounts/kv", {"type": "kv", "options": {"version": "2"}})
@@ -231,6 +236,7 @@ def test_a_recreated_secret_is_reported_as_a_conflict(copy, servers):
     assert read_data(new, "kv/data/x")["data"] == {"password": "second-password"}
 
 
+@pytest.mark.peer
 def test_a_key_that_was_rotated_is_copied_again(copy, servers):
     old, new = servers
     old.write("sys/mounts/transit", {"type": "transit"})
@@ -243,6 +249,7 @@ def test_a_key_that_was_rotated_is_copied_again(copy, servers):
     assert not read_data(new, "transit/keys/k")["exportable"]
 
 
+@pytest.mark.peer
 def test_pki_and_ssh_restrictions_are_copied(copy, servers):
     old, new = servers
     for engine in ("pki", "ssh"):
@@ -263,6 +270,7 @@ def test_pki_and_ssh_restrictions_are_copied(copy, servers):
     assert read_data(new, "ssh/config/zeroaddress")["roles"] == ["otp"]
 
 
+@pytest.mark.peer
 def test_objects_that_the_new_server_rejects_are_reported(copy, servers):
     old, new = servers
     old.write("sys/mounts/a/b", {"type": "kv"})
@@ -277,6 +285,7 @@ def test_objects_that_the_new_server_rejects_are_reported(copy, servers):
     assert copy("nothing").err == "Error copying: the old server has no mount at nothing\n"
 
 
+@pytest.mark.peer
 def test_manual_steps_are_reported_after_an_interruption(copy, servers, monkeypatch):
     """The next run could not tell that the application still needs its new client ID."""
 
@@ -292,6 +301,7 @@ def test_manual_steps_are_reported_after_an_interruption(copy, servers, monkeypa
     assert result.err.endswith("Error copying: the server has gone\n")
 
 
+@pytest.mark.peer
 def test_a_missing_permission_is_reported(copy, servers, monkeypatch):
     old, _ = servers
     old.write("sys/mounts/kv", {"type": "kv", "options": {"version": "1"}})
@@ -304,6 +314,7 @@ def test_a_missing_permission_is_reported(copy, servers, monkeypatch):
     assert "/kv/b: permission denied\n" in copy("kv").err
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_server_wide_settings_are_copied_and_the_rest_is_reported(caveau, monkeypatch, tmp_path):
     (tmp_path / "audit.hcl").write_text("unsafe_allow_api_audit_creation = true\n")
@@ -379,6 +390,7 @@ def test_nested_ldap_roles_are_copied(new_server, ldap, monkeypatch):
     new.write("ldap/static-role/team/app", {**account, "skip_import_rotation": True})  # which needs bindpass
 
 
+@pytest.mark.peer
 def test_roles_keep_settings_that_have_two_names(copy, servers):
     old, new = servers
     old.write("auth/token/roles/ci", {"period": "24h"})
@@ -386,6 +398,7 @@ def test_roles_keep_settings_that_have_two_names(copy, servers):
     assert read_data(new, "auth/token/roles/ci")["token_period"] == 86400
 
 
+@pytest.mark.peer
 def test_policies_that_need_their_version_are_copied(copy, servers):
     old, new = servers
     for cas, path in ((-1, "a"), (1, "b")):

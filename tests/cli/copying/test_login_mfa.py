@@ -65,6 +65,7 @@ def set_up_mfa(old: Client) -> Totp:
     return Totp(parse_qs(urlsplit(key["url"]).query)["secret"][0])
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("start", [bao_server, caveau_server])
 def test_users_log_in_with_their_existing_authenticator(
     start: Start, caveau: Runner, connect: Any, raw_storage_flag: str
@@ -93,6 +94,7 @@ def test_users_log_in_with_their_existing_authenticator(
         assert response_data(new.read(f"identity/group/id/{rule['identity_group_ids'][0]}"))["name"] == "admins"
 
 
+@pytest.mark.peer
 def test_an_auth_method_is_not_copied_without_its_login_enforcement(
     caveau: Runner, connect: Any, raw_storage_flag: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -115,6 +117,7 @@ def test_an_auth_method_is_not_copied_without_its_login_enforcement(
         assert new.read("auth/userpass/users/ann") is None
 
 
+@pytest.mark.peer
 def test_a_target_that_cannot_import_totp_keys_needs_new_ones(
     caveau: Runner, connect: Any, raw_storage_flag: str
 ) -> None:
@@ -128,6 +131,7 @@ def test_a_target_that_cannot_import_totp_keys_needs_new_ones(
         assert login["auth"]["mfa_requirement"]
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("start", [bao_server, caveau_server])
 def test_self_enrollment_is_copied_or_reported(start: Start, caveau: Runner, connect: Any) -> None:
     with caveau_server() as old_server, start() as new_server:

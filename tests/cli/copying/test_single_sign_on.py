@@ -25,6 +25,7 @@ def require_passkey(admin, address):
     ann.write(f"{OWN}/require", {"current_passkey": device.sign(write_data(ann, f"{OWN}/challenge", {}))})
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("start", [bao_server, caveau_server])
 def test_passkeys_are_reported_and_a_chosen_client_id_changes_nothing_else(start, caveau, connect, raw_storage_flag):  # noqa: F811
     with caveau_server(raw_storage_flag) as old_server, start() as new_server:

@@ -45,6 +45,7 @@ def machine(tmp_path_factory):
         yield booted
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
     assert machine.kept["Address"] == "https://192.0.2.5:8200/ui/"
@@ -58,6 +59,7 @@ def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
     assert machine.run(*PROCESS) != before
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_second_setup_changes_nothing(machine):
     before = machine.run(*PROCESS)
@@ -66,6 +68,7 @@ def test_a_second_setup_changes_nothing(machine):
     assert machine.run(*PROCESS) == before
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_the_administrator_may_choose_the_name_that_applications_learn(machine):
     assert (
@@ -78,6 +81,7 @@ def test_the_administrator_may_choose_the_name_that_applications_learn(machine):
     assert "Success" in machine.run("sh", "-lc", rename)
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_the_running_service_gets_a_new_name(machine):
     machine.run(CAVEAU, "setup", "-yes", "-new-name=caveau.home.arpa")
@@ -85,6 +89,7 @@ def test_the_running_service_gets_a_new_name(machine):
     assert "https://caveau.home.arpa:8200/" in machine.run("sh", "-lc", issuer)
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_forgotten_password_is_replaced(machine):
     guess = "caveau login -no-store -method=userpass username=admin password"
@@ -97,6 +102,7 @@ def test_a_forgotten_password_is_replaced(machine):
     assert machine.run("sh", "-lc", READ) == "hunter2"
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_an_administrator_who_has_lost_password_and_phone_gets_back_in(machine):
     key = machine.run("sh", "-lc", "caveau write -f -field=key identity/mfa/self/generate").strip()
@@ -113,6 +119,7 @@ def test_an_administrator_who_has_lost_password_and_phone_gets_back_in(machine):
     assert len(json.loads(accessors)) == 1, "the temporary root token is revoked"
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_setup_restores_a_deleted_admin_policy(machine):
     machine.run("sh", "-lc", "caveau policy delete admin")
@@ -121,6 +128,7 @@ def test_setup_restores_a_deleted_admin_policy(machine):
     assert machine.run("sh", "-lc", READ) == "hunter2"
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_disabled_administrator_gets_back_in(machine):
     machine.run("sh", "-lc", "caveau write identity/entity/id/$(caveau token lookup -field=entity_id) disabled=true")
@@ -129,6 +137,7 @@ def test_a_disabled_administrator_gets_back_in(machine):
     assert machine.run("sh", "-lc", READ) == "hunter2"
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_lost_key_file_is_replaced_with_what_the_owner_has_kept(machine):
     machine.run("rm", "/etc/caveau/unseal.key")
@@ -141,6 +150,7 @@ def test_a_lost_key_file_is_replaced_with_what_the_owner_has_kept(machine):
     assert machine.run("sh", "-lc", READ) == "hunter2"
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_a_new_machine_is_restored_from_a_snapshot(machine, tmp_path):
     """Only the snapshot and the credentials that the owner saved remain of the lost machine."""
@@ -160,6 +170,7 @@ def test_a_new_machine_is_restored_from_a_snapshot(machine, tmp_path):
         assert new.run("sh", "-lc", READ) == "hunter2"
 
 
+@pytest.mark.peer
 @pytest.mark.slow
 def test_undo_keeps_the_data_unless_delete_data_is_set(machine):
     """This must be the last test that uses this machine."""

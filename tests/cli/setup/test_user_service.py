@@ -11,6 +11,8 @@ import pytest
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.cli.setup.test_setup import CAVEAU, READ, parse_credentials
 
+pytestmark = pytest.mark.peer
+
 PROCESS = "systemctl --user show --property=MainPID --value caveau"
 FAST_RESTART = "[Service]\nRestartSec=100ms\n"  # instead of 5 seconds after a crash
 

@@ -12,6 +12,8 @@ from pathlib import Path
 import pytest
 from caveau.tests.support.tools import find
 
+pytestmark = pytest.mark.peer
+
 USER = getpass.getuser()
 
 

@@ -27,6 +27,7 @@ console.log(JSON.stringify(JSON.parse(require("fs").readFileSync(0, "utf8")).map
 """
 
 
+@pytest.mark.peer
 @pytest.mark.parametrize("is_allowed", [is_allowed_redirect, _is_allowed_redirect], ids=["provider", "auth method"])
 def test_a_browser_reads_every_accepted_uri_as_the_registered_one(is_allowed):
     require("node")

@@ -10,6 +10,8 @@ from caveau.server.mounts import catalog
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server
 
+pytestmark = pytest.mark.peer
+
 
 @pytest.fixture(scope="module")
 def program():

@@ -23,7 +23,8 @@ async def test_doubtful_options_cause_warnings_and_each_device_has_its_own_salt(
     path = await asyncio.to_thread(os.path.relpath, tmp_path / "audit")
     await server.call("update", "sys/audit/a", {"type": "file", "options": {"file_path": path}})
     options = {"file_path": path, "socket_type": "udp"}
-    response = await server.call("update", "sys/audit/b", {"type": "file", "options": options})
+    device = {"type": "file", "options": options}
+    response = await server.call("update", "sys/audit/b", device, headers={"X-Caveau-Advice": "true"})
     for text, warning in zip(("relative", "UDP", "same file", "unrecognized"), response.warnings, strict=True):
         assert text in warning
     a, again, b = [(await server.call("update", f"sys/audit-hash/{name}", {"input": "x"})).data for name in "aab"]

@@ -69,6 +69,7 @@ def helm_test_passes(release, request, tmp_path):
     return passes
 
 
+@pytest.mark.peer
 @compared_with(V0_2)
 def test_helm_test_fails_if_the_service_does_not_respond(release, api, helm_test_passes):
     passed = helm_test_passes(f"http://{REFUSING_ADDRESS}", api.server.address)
@@ -76,6 +77,7 @@ def test_helm_test_fails_if_the_service_does_not_respond(release, api, helm_test
         assert not passed
 
 
+@pytest.mark.peer
 @compared_with(V0_2)
 def test_helm_test_passes_if_a_pod_is_sealed(release, api, helm_test_passes):
     with caveau_server_sealed() as sealed:

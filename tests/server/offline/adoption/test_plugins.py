@@ -15,6 +15,8 @@ from .conftest import restart
 from .old_data import mount
 from .old_tokens import lease
 
+pytestmark = pytest.mark.peer
+
 LEASE = "rooms/key/a/" + "l" * 24
 
 

@@ -331,6 +331,7 @@ def test_the_owner_of_the_data_can_repeat_a_repair_of_root_that_was_killed(histo
 # A read-only file system
 
 
+@pytest.mark.timing
 @pytest.mark.slow
 @both_kinds
 def test_on_a_read_only_file_system_the_commands_advise_a_copy_that_has_all_data(history, files, kind, tmp_path):

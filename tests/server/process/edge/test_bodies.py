@@ -253,6 +253,7 @@ async def test_memory_is_released_however_a_request_ends(small_budget):
         await eventually(lambda: not budget._global_pool.used)
 
 
+@pytest.mark.timing
 async def test_waiting_for_memory_does_not_count_towards_the_read_timeout(small_budget):
     server = small_budget
     async with serving(server, http_read_timeout=1.5) as http:
