@@ -58,7 +58,10 @@ class ServerClock(Clock):
         return min(self._read())
 
     def latest(self, *, trusted: bool = False) -> float:
-        return max(*self._read(), 0.0 if trusted else self._ahead_since)
+        now, old = self._read()
+        # The old course stops at the setback. A token that expired by it later would be valid again after the doubt.
+        at_setback = old - (now - self.behind_since) if now < old else 0.0
+        return max(now, at_setback, 0.0 if trusted else self._ahead_since)
 
     def doubt(self) -> float:
         now, trusted = self._read()

@@ -50,7 +50,6 @@ SERVICE_PREFIX, BATCH_PREFIX = "hvs.", "hvb."
 EXPIRY_KIND = "token"
 # maximum number of descendants deleted with an expired token, since a transaction can contain several of these
 _MAX_DESCENDANTS_ON_EXPIRY = 8
-_NODE_SKEW_SECONDS = 1.0  # by which a token that another node has just issued may be ahead
 BACKDATING_DIVISOR = 1000  # maps the current time to January 1970
 _BATCH_KEY = "sys/token/batch"  # associated data for encrypting batch tokens
 BATCH_GENERATION_KEY = f"{ROOT.prefix}sys/token/batch-generation"
@@ -237,20 +236,21 @@ class TokenStore:
     def _has_expired(self, entry: TokenEntry) -> bool:
         if not entry.expire_time:
             return False
-        if entry.expire_time <= self._clock.time() or self._expired_on_old_course(entry, trusted=False):
+        if entry.expire_time <= self._clock.time() or self._had_expired_at_setback(entry, trusted=False):
             return True
         # A batch token cannot be revoked, so one from a clock that was ahead must not last until its wrong date.
         return entry.type == "batch" and is_from_future(entry.creation_time, self._clock.latest())
 
-    def _expired_on_old_course(self, entry: TokenEntry, *, trusted: bool) -> bool:
-        """Return whether a token from before a setback that is in doubt would have expired without the setback."""
-        clock = self._clock
-        if not clock.behind_since or is_anchor(entry.key):  # an anchor serves tokens from both sides of the setback
+    def _had_expired_at_setback(self, entry: TokenEntry, *, trusted: bool) -> bool:
+        """Return whether a token had expired when the clock was set back. Only valid while that is in doubt."""
+        if not self._clock.behind_since or IN_DOUBT in entry.extensions:
             return False
-        is_new = clock.behind_since <= (entry.last_renewal or entry.creation_time) <= clock.time() + _NODE_SKEW_SECONDS
-        # Its time does not tell an expired batch token from a new one, and unlike others, it has not been deleted.
-        is_new &= entry.type != "batch" or IN_DOUBT in entry.extensions
-        return not is_new and entry.expire_time <= clock.latest(trusted=trusted)
+        # An anchor serves tokens from both sides of the setback.
+        return entry.expire_time <= self._clock.latest(trusted=trusted) and not is_anchor(entry.key)
+
+    def _marked_if_in_doubt(self, entry: TokenEntry) -> TokenEntry:
+        """Mark a token that is issued or renewed after a setback, because its times do not tell it from an old one."""
+        return entry._replace(extensions={**entry.extensions, IN_DOUBT: 1}) if self._clock.behind_since else entry
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
         folder, migrated = _storage_prefix(namespace.prefix, "accessor"), dict[str, str]()
@@ -268,6 +268,7 @@ class TokenStore:
         InvalidRequest if ``text`` is already in use.
         """
         suffix = f".{entry.namespace}" if entry.namespace else ""
+        entry = self._marked_if_in_doubt(entry)
         if entry.creation_ttl:
             entry = entry._replace(expire_time=entry.creation_time + entry.creation_ttl)
         if entry.entity_id:
@@ -275,8 +276,6 @@ class TokenStore:
             if generation or entry.type == "batch":
                 entry = entry._replace(extensions={**entry.extensions, GENERATION: generation})
         if entry.type == "batch":
-            if self._clock.behind_since:
-                entry = entry._replace(extensions={**entry.extensions, IN_DOUBT: 1})
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
             encoded = entry._replace(parent=await self._shared_anchor(view, entry)) if needs_anchor(entry) else entry
             sealed = self._barrier.encrypt(await _batch_associated_data(view), encoded.dump())
@@ -352,7 +351,7 @@ class TokenStore:
         """Set a new expiration time, ``ttl`` seconds from ``now``."""
         prefix = token_namespace_prefix(entry.key)
         self._expiry_index.remove(view, prefix, entry.expire_time, EXPIRY_KIND, entry.key)
-        renewed = entry._replace(expire_time=now + ttl, last_renewal=now)
+        renewed = self._marked_if_in_doubt(entry._replace(expire_time=now + ttl, last_renewal=now))
         self._expiry_index.add(view, prefix, renewed.expire_time, EXPIRY_KIND, entry.key)
         self.put(view, renewed)
         return renewed
@@ -407,7 +406,7 @@ class TokenStore:
 
     def _is_due(self, entry: TokenEntry) -> bool:
         when = entry.expire_time
-        return bool(when) and (self._clock.is_due(when) or self._expired_on_old_course(entry, trusted=True))
+        return bool(when) and (self._clock.is_due(when) or self._had_expired_at_setback(entry, trusted=True))
 
     async def prepare_to_expire(self, view: View, key: str) -> None:
         """Delete the storage keys of an expired token that sort by time: its lease and its entry in the expiry index.

@@ -70,8 +70,7 @@ class ProviderTokens:
         meta = {"entity_id": entity_id, "generation": generation}
         entry = TokenEntry(type="batch", parent=caller.key, extensions=creators, meta=meta)
         if caller.type == "batch" or caller.num_uses < 0:
-            issued = caller.last_renewal or caller.creation_time  # after a setback, this decides when it expires
-            entry = entry._replace(parent=caller.parent, expire_time=caller.expire_time, last_renewal=issued)
+            entry = entry._replace(parent=caller.parent, expire_time=caller.expire_time)
         _, text = await self._tokens.create(root_view(req), entry)
         return text
 

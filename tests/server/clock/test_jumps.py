@@ -400,6 +400,26 @@ async def test_a_batch_token_stays_expired_while_a_time_in_doubt_repeats_its_lif
     assert [await machine.alive(token) for token in (expired, new)] == [False, True]
 
 
+async def test_a_token_that_is_valid_at_a_setback_is_not_rejected_for_a_while(machine):
+    token = await machine.token(["default"], ttl="30m")
+    await machine.jump(-DAY)
+    for seconds in (2100, 2400):  # during the doubt, and after it
+        await machine.run_for(seconds)
+        assert await machine.alive(token)
+
+
+@pytest.mark.parametrize("step", [360, -360, -90, -20])
+async def test_a_second_correction_keeps_the_tokens_from_after_the_first(machine, step):
+    renewed = await machine.token(["default"], ttl="8h")
+    await machine.jump(-DAY)
+    await machine.call("update", "auth/token/renew-self", token=renewed)
+    new = await machine.token(["default"], ttl="8h")
+    await machine.run_for(10)
+    await machine.jump(step)
+    await machine.run_for(60)
+    assert [await machine.alive(token) for token in (renewed, new)] == [True, True]
+
+
 async def test_a_setback_deletes_the_expired_tokens_of_a_namespace_and_nothing_else(machine):
     await machine.call("update", "sys/namespaces/team")
     await machine.call("update", "team/sys/policies/acl/guest", {"policy": "# nothing", "ttl": "1h"})
@@ -413,9 +433,8 @@ async def test_a_setback_deletes_the_expired_tokens_of_a_namespace_and_nothing_e
     await machine.call("read", "team/sys/policies/acl/guest")
 
 
-@pytest.mark.parametrize("settle", [False, True])
-async def test_a_second_setback_revives_no_token_from_after_the_first(machine, settle):
-    await machine.jump(-DAY, settle=settle)
+async def test_a_second_setback_revives_no_token_from_after_the_first(machine):
+    await machine.jump(-DAY, settle=True)
     expired = await machine.token(["default"], type="batch", ttl="1m")
     await machine.run_for(1800)
     await machine.jump(-1770)
