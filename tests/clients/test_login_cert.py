@@ -1,7 +1,8 @@
-"""``login -method=cert`` with ``bao`` and ``caveau``, over a listener that requests client certificates."""
+"""Certificate logins with hvac, ``bao`` and ``caveau``, over a listener that requests client certificates."""
 
 from __future__ import annotations
 
+import contextlib
 import ipaddress
 import json
 import subprocess
@@ -58,6 +59,12 @@ def address(home):
         root.auth.cert.create_ca_certificate_role("web", certificate=CA.pem, token_policies=["p"])
         root.adapter.close()
         yield f"https://127.0.0.1:{port}"
+
+
+def test_login_with_hvac(home, address):
+    client = hvac.Client(address, token="", cert=(f"{home}/web.pem", f"{home}/web-key.pem"), verify=f"{home}/ca.pem")
+    with contextlib.closing(client.adapter):
+        assert client.login("/v1/auth/cert/login", use_token=False)["auth"]["policies"] == ["default", "p"]
 
 
 @pytest.mark.peer
