@@ -73,10 +73,10 @@ def _adapt(cls: type) -> None:
         if has_new_names:
             if old in defined:
                 _log.warning("%s.%s does not override %s: rename it if it should", cls.__name__, old, new)
+        elif old in defined and (callable(getattr(cls, old)) or not callable(getattr(cls, new, None))):
+            setattr(cls, new, _Override(old))  # A plain value cannot override a method.
         elif not callable(getattr(cls, new, None)):
-            setattr(cls, *((new, _Override(old)) if old in defined else (old, _AssignableAlias(new))))
-        elif old in defined and callable(getattr(cls, old)):
-            setattr(cls, new, _Override(old))
+            setattr(cls, old, _AssignableAlias(new))
 
 
 def _is_plugin(cls: type) -> bool:

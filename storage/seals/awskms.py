@@ -10,7 +10,7 @@ from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .awskms_client import AwsKms, AwsKmsError
 from .keeper import KmsSeal
-from .settings import PastedSettings
+from .settings import Settings
 
 _POD_ROLE_SETTINGS = ("role_arn", "role_session_name", "web_identity_token_file")
 _WRONG_KEY_ERRORS = ("InvalidCiphertextException", "IncorrectKeyException")
@@ -28,7 +28,7 @@ class AwsKmsSeal(KmsSeal):
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
         """Create the seal from a ``seal "awskms"`` block and the environment, which must provide the KMS key ID."""
-        settings = PastedSettings(cls.type, config)
+        settings = Settings(cls.type, config, strip=True)
         key = settings.required("kms_key_id", "VAULT_AWSKMS_SEAL_KEY_ID", environment_first=True)
         endpoint = settings.text("endpoint", "AWS_KMS_ENDPOINT", environment_first=True)
         region = settings.text("region", "AWS_REGION", "AWS_DEFAULT_REGION")

@@ -11,7 +11,7 @@ from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .azurekeyvault_client import KeyVault
 from .keeper import KmsSeal
-from .settings import PastedSettings
+from .settings import Settings
 
 _ALGORITHM = "RSA-OAEP-256"
 
@@ -30,7 +30,7 @@ class AzureKeyVaultSeal(KmsSeal):
         """Create the seal from a ``seal "azurekeyvault"`` block and the environment, which takes precedence. The vault
         and key names are required.
         """
-        settings = PastedSettings(cls.type, config)
+        settings = Settings(cls.type, config, strip=True)
         name = settings.required("vault_name", "VAULT_AZUREKEYVAULT_VAULT_NAME", environment_first=True)
         key = settings.required("key_name", "VAULT_AZUREKEYVAULT_KEY_NAME", environment_first=True)
         vault = KeyVault(

@@ -10,7 +10,7 @@ from ...clouds.server_credentials import ANYWHERE
 from . import WrongSealKey, rest
 from .gcpckms_client import CloudKms
 from .keeper import KmsSeal
-from .settings import PastedSettings
+from .settings import Settings
 
 
 class GcpCkmsSeal(KmsSeal):
@@ -25,7 +25,7 @@ class GcpCkmsSeal(KmsSeal):
         """Create the seal from a ``seal "gcpckms"`` block and the environment, which must provide the project, region,
         key ring and key.
         """
-        settings = PastedSettings(cls.type, config)
+        settings = Settings(cls.type, config, strip=True)
         project = settings.required("project", "GOOGLE_PROJECT", environment_first=True)
         region = settings.required("region", "GOOGLE_REGION", environment_first=True)
         ring = settings.required("key_ring", "VAULT_GCPCKMS_SEAL_KEY_RING", environment_first=True)

@@ -11,7 +11,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.host.optional_packages import extra
 from ...framework.tls.trust import client_context, read_certificates
 from .keeper import REQUEST_SECONDS, KmsSeal
-from .settings import PastedSettings
+from .settings import Settings
 
 _DEFAULT_PORT = 5696
 
@@ -37,7 +37,7 @@ class KmipSeal(KmsSeal):
         """Create the seal from a ``seal "kmip"`` block and the environment, and load its TLS client certificate. Raises
         InvalidRequest if a setting is invalid.
         """
-        settings = PastedSettings(cls.type, config)
+        settings = Settings(cls.type, config, strip=True)
         ids = "BAO_KMIP_WRAPPER_KEY_ID", "VAULT_KMIP_SEAL_KEY_ID"
         key = settings.required("kms_key_id", *ids, environment_first=True)
         endpoint = settings.required("endpoint", "VAULT_KMIP_ENDPOINT", environment_first=True)

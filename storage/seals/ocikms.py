@@ -17,7 +17,7 @@ from ...framework.wire import parse_bool
 from . import WrongSealKey, rest
 from .keeper import REQUEST_SECONDS, KmsSeal
 from .oci_signature import OciRequestSigner
-from .settings import PastedSettings
+from .settings import Settings
 
 
 class OciKmsSeal(KmsSeal):
@@ -34,7 +34,7 @@ class OciKmsSeal(KmsSeal):
         """Create the seal from a ``seal "ocikms"`` block and the environment. Raises InvalidRequest unless the endpoint
         is a URL and API key authentication is selected.
         """
-        settings = PastedSettings(cls.type, config)
+        settings = Settings(cls.type, config, strip=True)
         key = settings.required("key_id", "VAULT_OCIKMS_SEAL_KEY_ID", environment_first=True)
         endpoint = settings.required("crypto_endpoint", "VAULT_OCIKMS_CRYPTO_ENDPOINT", environment_first=True)
         settings.text("management_endpoint")  # not needed: crypto_endpoint also returns the key's version

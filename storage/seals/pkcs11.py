@@ -10,7 +10,7 @@ from ...framework.host.optional_packages import extra
 from ...framework.wire import parse_bool
 from .keeper import KmsSeal
 from .pkcs11_token import Pkcs11Token
-from .settings import PastedSettings
+from .settings import Settings
 
 if TYPE_CHECKING:
     from .pkcs11_key import KeySpec
@@ -33,7 +33,7 @@ class Pkcs11Seal(KmsSeal):
         """Create the seal from a ``seal "pkcs11"`` block and the ``VAULT_HSM_*`` variables. Raises InvalidRequest if
         they do not identify a token and a key, or a setting is invalid.
         """
-        settings = PastedSettings(cls.type, config)
+        settings = Settings(cls.type, config, strip=True)
 
         def text(name: str, variable: str = "") -> str:
             return settings.text(name, f"VAULT_HSM_{variable or name.upper()}", environment_first=True)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Mapping
-from contextvars import ContextVar
+from contextvars import ContextVar, copy_context
 from functools import cache, partial
 from typing import TypeVar
 
@@ -31,8 +31,10 @@ _clean: ContextVar[Callable[[str], str]] = ContextVar("clean", default=str)
 class Settings:
     """The settings in a block of the configuration. Read each once: ``finish`` reports settings that were not read."""
 
-    def __init__(self, seal: str, block: Mapping[str, object]) -> None:
-        self._seal, self._clean = seal, _clean.get()
+    def __init__(self, seal: str, block: Mapping[str, object], *, strip: bool = False) -> None:
+        """``strip`` removes the white space that pasting adds to addresses and credentials."""
+        self._seal = seal
+        self._clean: Callable[[str], str] = strip_pasted if strip else _clean.get()
         self._block = {name: str(value) for name, value in block.items()}
 
     def text(self, name: str, *variables: str, environment_first: bool = False) -> str:
@@ -44,10 +46,7 @@ class Settings:
         from_config = self._block.pop(name, "")
         from_environment = next(filter(None, map(_getenv, variables)), "")
         value = (from_environment or from_config) if environment_first else (from_config or from_environment)
-        return value if name in _VERBATIM_SETTINGS else self._cleaned(value)
-
-    def _cleaned(self, value: str) -> str:
-        return self._clean(value)
+        return value if name in _VERBATIM_SETTINGS else self._clean(value)
 
     def required(self, name: str, *variables: str, environment_first: bool = False) -> str:
         """Return a setting like ``text``, but raise InvalidRequest if it has no value."""
@@ -62,13 +61,6 @@ class Settings:
         warn_of_unknown(f'seal "{self._seal}"', self._block)
 
 
-class PastedSettings(Settings):
-    """The settings of a built-in seal, without the white space that pasting adds to addresses and credentials."""
-
-    def _cleaned(self, value: str) -> str:
-        return strip_pasted(value)
-
-
 def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T | None]]:
     """Create a seal, and a function that returns its variant without white space around a plugin's settings, or None if
     they have none. 0.4.0 removed it, so its data can need that variant."""
@@ -79,11 +71,9 @@ def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T
         return value
 
     def create_with(clean: Callable[[str], str]) -> _T:
-        token = _clean.set(clean)
-        try:
-            return create()
-        finally:
-            _clean.reset(token)
+        context = copy_context()
+        context.run(_clean.set, clean)
+        return context.run(create)
 
     def is_padded() -> bool:
         return any(value != strip_pasted(value) for value in values)

@@ -18,7 +18,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats import base64text
 from ...framework.host.files import decode_file_text
 from . import WrongSealKey
-from .settings import PastedSettings
+from .settings import Settings
 
 _KEY_SIZE, _NONCE_SIZE = 32, 12
 _VERSION = b"\x01"
@@ -41,7 +41,7 @@ class StaticSeal:
         """Create the seal from a ``seal "static"`` block and the environment, loading the current key and the optional
         previous one. Raises InvalidRequest if the keys or their IDs are invalid.
         """
-        settings, keys = PastedSettings(cls.type, config), {}
+        settings, keys = Settings(cls.type, config, strip=True), {}
         current = settings.required("current_key_id", "VAULT_STATIC_SEAL_CURRENT_KEY_ID", environment_first=True)
         source = settings.required("current_key", "VAULT_STATIC_SEAL_CURRENT_KEY", environment_first=True)
         keys[current] = _read_key("current_key", source)

@@ -16,7 +16,7 @@ from ...framework.formats import base64text
 from ...framework.tls.trust import client_context, read_certificates
 from ...framework.wire import parse_bool
 from . import WrongSealKey
-from .settings import PastedSettings
+from .settings import Settings
 from .vault_client import VaultApiError, VaultClient
 
 _log = logging.getLogger(__name__)
@@ -54,7 +54,7 @@ class TransitSeal:
         """Create the seal from a ``seal "transit"`` block and the environment, which must provide the address, token,
         mount path and key name. Raises InvalidRequest if a setting is invalid.
         """
-        settings = PastedSettings(cls.type, config)
+        settings = Settings(cls.type, config, strip=True)
         key = settings.required("key_name", "VAULT_TRANSIT_SEAL_KEY_NAME", environment_first=True)
         mount = settings.required("mount_path", "VAULT_TRANSIT_SEAL_MOUNT_PATH", environment_first=True)
         renewal = settings.text("disable_renewal", "VAULT_TRANSIT_SEAL_DISABLE_RENEWAL", environment_first=True)
