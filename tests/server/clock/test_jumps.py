@@ -525,3 +525,18 @@ async def test_an_idle_server_writes_nothing_and_trusts_the_time_after_a_restart
     assert {key: await machine.store.get(key) for key in await machine.keys_stored()} == before
     await machine.reboot()
     assert not await machine.is_in_doubt()
+
+
+async def test_a_token_without_a_ttl_is_revoked_by_its_accessor(machine):
+    auth = (await machine.call("update", "auth/token/create", {"policies": ["root"]})).auth
+    await machine.call("update", "auth/token/revoke-accessor", {"accessor": auth["accessor"]})
+    assert not await machine.alive(auth["client_token"])
+
+
+async def test_expired_tokens_of_another_path_make_no_room_in_a_quota(machine):
+    await machine.call("update", "sys/quotas/lease-count/q", {"path": "auth/token/create-orphan", "max_leases": 1})
+    await machine.token(["default"], ttl="1m")
+    await machine.token(["default"], ttl="8h", at="auth/token/create-orphan")
+    await machine.jump(600)
+    with pytest.raises(RateLimited):
+        await machine.token(["default"], at="auth/token/create-orphan")

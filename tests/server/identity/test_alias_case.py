@@ -176,3 +176,12 @@ def test_the_setting_is_stored_without_a_new_field(value):
     stored = entry.tuned(case_sensitive_alias=value).dump()
     assert json.loads(stored)["config"] == json.loads(entry.dump())["config"]
     assert MountEntry.load(stored) == entry.tuned(case_sensitive_alias=value)
+
+
+async def test_a_new_mount_of_another_type_accepts_any_spelling(server):
+    await server.call("update", "sys/auth/up", {"type": "userpass"})
+    accessor = server.tenant.router["auth/up/"].entry.accessor
+    alias = await server.write("entity-alias", name="Kate", mount_accessor=accessor)
+    await server.call("update", "auth/up/users/kate", {"password": "secret"})
+    response = await server.call("update", "auth/up/login/kate", {"password": "secret"}, "")
+    assert response.auth["entity_id"] == alias["canonical_id"]
