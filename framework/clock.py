@@ -33,8 +33,8 @@ class Moment(NamedTuple):
 class Clock:
     """Base class of clocks. One that defines only ``time`` is never in doubt."""
 
-    behind_since = 0.0
-    """The first time after a setback that was still in doubt at the last reading, or 0."""
+    set_back_from = 0.0
+    """The last time before a setback that was still in doubt at the last reading, or 0."""
 
     def time(self) -> float:
         """Return the seconds since the Unix epoch."""
@@ -48,8 +48,8 @@ class Clock:
         """Return a time that has certainly come: while the time is in doubt, the earlier of the old and the new one."""
         return self.time()
 
-    def latest(self, *, trusted: bool = False) -> float:
-        """Return the latest time that may have come. ``trusted`` ignores a jump ahead before a setback."""
+    def latest(self) -> float:
+        """Return the latest time that may have come."""
         return self.time()
 
     def doubt(self) -> float:

@@ -28,7 +28,7 @@ class ClockRecord(StoredRecord):
     """What a clock needs to know after a restart.
 
     ``time`` is the time on the trusted course. ``ahead_since`` and ``behind_since`` are the times from which the hour
-    of doubt counts on either side of that course, or 0.
+    of doubt counts on either side of that course, or 0. ``set_back_from`` is that of ``Clock``.
     """
 
     time: float = 0.0
@@ -37,6 +37,7 @@ class ClockRecord(StoredRecord):
     uptime: float = 0.0
     ahead_since: float = later_field(0.0, ignorable=True)
     behind_since: float = later_field(0.0, ignorable=True)
+    set_back_from: float = later_field(0.0, ignorable=True)
 
 
 class ServerClock(Clock):
@@ -45,7 +46,7 @@ class ServerClock(Clock):
     def __init__(self, system: Clock | None = None) -> None:
         self._system = system or SystemClock()
         self._course = self._system_course = self._system.time() - self._system.monotonic()
-        self._ahead_since = self._doubt_deadline = 0.0
+        self._ahead_since = self._behind_since = self._doubt_deadline = 0.0
         self._has_record = self._expects_time_sync = False
 
     def time(self) -> float:
@@ -57,11 +58,9 @@ class ServerClock(Clock):
     def earliest(self) -> float:
         return min(self._read())
 
-    def latest(self, *, trusted: bool = False) -> float:
-        now, old = self._read()
+    def latest(self) -> float:
         # The old course stops at the setback. A token that expired by it later would be valid again after the doubt.
-        at_setback = old - (now - self.behind_since) if now < old else 0.0
-        return max(now, at_setback, 0.0 if trusted else self._ahead_since)
+        return max(self.time(), self.set_back_from, self._ahead_since)
 
     def doubt(self) -> float:
         now, trusted = self._read()
@@ -79,9 +78,8 @@ class ServerClock(Clock):
 
     def record(self) -> ClockRecord:
         now, trusted = self._read()
-        return ClockRecord(
-            trusted, max(now - trusted, 0.0), ahead_since=self._ahead_since, behind_since=self.behind_since
-        )
+        ahead = max(now - trusted, 0.0)
+        return ClockRecord(trusted, ahead, 0.0, 0.0, self._ahead_since, self._behind_since, self.set_back_from)
 
     def continue_from(self, record: ClockRecord) -> None:
         """Compare the system time with the stored ``record``, after an unseal, a restore or a change of role."""
@@ -90,10 +88,11 @@ class ServerClock(Clock):
         if not self._has_record or trusted < record.time - JUMP_SECONDS:
             self._course = (now if 0 <= now - record.time < _MAX_DOWNTIME_SECONDS else record.time) - self.monotonic()
             self._ahead_since = record.ahead_since or (record.time + record.ahead if record.ahead else 0.0)
-            self.behind_since, self._doubt_deadline = record.behind_since, 0.0
+            self._behind_since, self.set_back_from = record.behind_since, record.set_back_from
+            self._doubt_deadline = 0.0
             self._expects_time_sync = bool(self._ahead_since) and not self._has_record
-        elif record.behind_since and now < trusted:
-            self.behind_since = record.behind_since  # the active node may have noticed the setback first
+        elif record.behind_since and now < trusted:  # the active node may have noticed the setback first
+            self._behind_since, self.set_back_from = record.behind_since, record.set_back_from
         elif record.time - JUMP_SECONDS < now < max(trusted, record.time + JUMP_SECONDS):
             self.confirm()  # the data has never seen this node's old course
         self._has_record = True
@@ -104,19 +103,20 @@ class ServerClock(Clock):
         trusted = self._course + ticks
         step, self._system_course = now - ticks - self._system_course, now - ticks
         if -JUMP_SECONDS < now - trusted < JUMP_SECONDS:
-            if self._ahead_since or self.behind_since:
+            if self._ahead_since or self._behind_since:
                 self._trust(now - ticks, "has returned to its old course")
             self._course = now - ticks
             return now, now
         # The system time measures the hour, so that downtime counts, but a jump begins the hour again. The exception is
         # the first jump ahead after a start in an older doubt: that is how a machine without a real-time clock learns
         # of its downtime. Such a machine may start behind each time, so a setback keeps the hour of the other side.
-        previous = self._ahead_since if now > trusted else self.behind_since
+        previous = self._ahead_since if now > trusted else self._behind_since
         if abs(step) >= JUMP_SECONDS:
             previous = previous if now > trusted and self._expects_time_sync else 0.0
             self._expects_time_sync &= now < trusted
         since = min(previous or now, now)
-        self._ahead_since, self.behind_since = (since, 0.0) if now > trusted else (self._ahead_since, since)
+        self._ahead_since, self._behind_since = (since, 0.0) if now > trusted else (self._ahead_since, since)
+        self.set_back_from = 0.0 if now > trusted else self.set_back_from or trusted
         self._doubt_deadline = self._doubt_deadline or ticks + _MAX_DOUBT_SECONDS
         if now >= since + SETTLE_SECONDS or ticks >= self._doubt_deadline:
             self._trust(now - ticks, "has advanced by an hour")
@@ -131,5 +131,5 @@ class ServerClock(Clock):
 
     def _trust(self, course: float, reason: str) -> None:
         self._course, self._expects_time_sync = course, False
-        self._ahead_since = self.behind_since = self._doubt_deadline = 0.0
+        self._ahead_since = self._behind_since = self.set_back_from = self._doubt_deadline = 0.0
         _log.info("the system time is trusted, because it %s", reason)

@@ -52,7 +52,7 @@ class Reaper:
         Without ``wait``, slow ones continue in the background.
         """
         clock, started, yielder = self._clock, 0, CooperativeYield()
-        now, setback, has_caught_up = clock.latest(trusted=True), clock.behind_since, True
+        now, setback, has_caught_up = max(clock.time(), clock.set_back_from), clock.set_back_from, True
         due = [
             candidate
             for candidate in self._namespaces.values()

@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
-from ....framework.clock import Clock, is_from_future
+from ....framework.clock import JUMP_SECONDS, Clock, is_from_future
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest
 from ....framework.formats.base64text import encode_urlsafe
@@ -236,21 +236,23 @@ class TokenStore:
     def _has_expired(self, entry: TokenEntry) -> bool:
         if not entry.expire_time:
             return False
-        if entry.expire_time <= self._clock.time() or self._had_expired_at_setback(entry, trusted=False):
+        if entry.expire_time <= self._clock.time():
+            return True
+        if self._clock.set_back_from and self._predates_setback(entry) and entry.expire_time <= self._clock.latest():
             return True
         # A batch token cannot be revoked, so one from a clock that was ahead must not last until its wrong date.
         return entry.type == "batch" and is_from_future(entry.creation_time, self._clock.latest())
 
-    def _had_expired_at_setback(self, entry: TokenEntry, *, trusted: bool) -> bool:
-        """Return whether a token had expired when the clock was set back. Only valid while that is in doubt."""
-        if not self._clock.behind_since or IN_DOUBT in entry.extensions:
-            return False
-        # An anchor serves tokens from both sides of the setback.
-        return entry.expire_time <= self._clock.latest(trusted=trusted) and not is_anchor(entry.key)
+    def _predates_setback(self, entry: TokenEntry) -> bool:
+        """Return whether a token was last issued or renewed before the setback that is in doubt."""
+        # Nodes notice a setback at different times. An anchor serves tokens from both sides of it.
+        is_marked = abs(entry.extensions.get(IN_DOUBT, 0) - self._clock.set_back_from) < JUMP_SECONDS
+        return not is_marked and not is_anchor(entry.key)
 
     def _marked_if_in_doubt(self, entry: TokenEntry) -> TokenEntry:
         """Mark a token that is issued or renewed after a setback, because its times do not tell it from an old one."""
-        return entry._replace(extensions={**entry.extensions, IN_DOUBT: 1}) if self._clock.behind_since else entry
+        setback = int(self._clock.set_back_from)
+        return entry._replace(extensions={**entry.extensions, IN_DOUBT: setback}) if setback else entry
 
     async def accessors(self, view: ReadView, namespace: Namespace) -> list[str]:
         folder, migrated = _storage_prefix(namespace.prefix, "accessor"), dict[str, str]()
@@ -405,8 +407,8 @@ class TokenStore:
         return bool(id_) and await is_stored(view, self._leases[token_namespace_prefix(entry.key)].key(id_))
 
     def _is_due(self, entry: TokenEntry) -> bool:
-        when = entry.expire_time
-        return bool(when) and (self._clock.is_due(when) or self._had_expired_at_setback(entry, trusted=True))
+        when, clock = entry.expire_time, self._clock
+        return bool(when) and (clock.is_due(when) or (when <= clock.set_back_from and self._predates_setback(entry)))
 
     async def prepare_to_expire(self, view: View, key: str) -> None:
         """Delete the storage keys of an expired token that sort by time: its lease and its entry in the expiry index.

@@ -420,6 +420,41 @@ async def test_a_second_correction_keeps_the_tokens_from_after_the_first(machine
     assert [await machine.alive(token) for token in (renewed, new)] == [True, True]
 
 
+@pytest.mark.parametrize("is_sealed", [False, True])
+async def test_a_later_setback_does_not_revive_a_token_from_an_earlier_doubt(machine, is_sealed):
+    await machine.jump(-DAY)
+    token = await machine.token(["default"], ttl="8h")
+    await machine.run_for(SETTLE_SECONDS)
+    if is_sealed:
+        await machine.call("update", "sys/seal")
+    machine.clock.advance(12 * HOUR)  # without deleting it
+    machine.clock.step(-DAY)
+    if is_sealed:
+        await machine.unseal()
+    for seconds in (1, SETTLE_SECONDS):
+        await machine.run_for(seconds)
+        assert not await machine.alive(token)
+
+
+@pytest.mark.parametrize("kind", ["service", "batch"])
+@pytest.mark.parametrize("reboot", [False, True])
+async def test_a_small_step_or_a_downtime_after_a_setback_revives_no_token(machine, kind, reboot):
+    token = await machine.token(["default"], type=kind, ttl="1m")
+    machine.clock.advance(120)  # without deleting it
+    machine.clock.step(-DAY)
+    await machine.core.timekeeper.tick()
+    await (machine.reboot(200) if reboot else machine.jump(200))
+    assert not await machine.alive(token)
+
+
+async def test_a_second_jump_does_not_expire_a_token_that_was_valid_at_the_setback(machine):
+    token = await machine.token(["default"], ttl="30m")
+    await machine.jump(-DAY)
+    await machine.run_for(2100)
+    await machine.jump(360)
+    assert await machine.alive(token)
+
+
 async def test_a_setback_deletes_the_expired_tokens_of_a_namespace_and_nothing_else(machine):
     await machine.call("update", "sys/namespaces/team")
     await machine.call("update", "team/sys/policies/acl/guest", {"policy": "# nothing", "ttl": "1h"})

@@ -86,8 +86,8 @@ def test_a_corrected_standby_trusts_its_time_when_it_becomes_active(system, cloc
 def test_a_standby_adopts_a_setback_that_the_active_node_noticed_first(system, clock):
     clock.continue_from(ClockRecord(before := system.now))
     system.step(-DAY)
-    clock.continue_from(ClockRecord(before, behind_since=system.now - 5))
-    assert (clock.is_in_doubt, clock.behind_since) == (True, system.now - 5)
+    clock.continue_from(ClockRecord(before, behind_since=system.now - 5, set_back_from=before - 5))
+    assert (clock.is_in_doubt, clock.latest()) == (True, before - 5)
 
 
 @pytest.mark.parametrize("jump", [YEAR, -YEAR, 100 - 1_800_000_000.0])
