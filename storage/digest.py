@@ -112,3 +112,12 @@ def undoing_damage(connection: sqlite3.Connection) -> Iterator[None]:
     yield
     if before is not None and compute(connection) == before:
         connection.execute(f"UPDATE {_position_table(connection)} SET rowid = ?", (before,))
+
+
+@contextmanager
+def unchanged(connection: sqlite3.Connection) -> Iterator[None]:
+    """Keep the digest across writes that change no entry. The triggers count a row of ``large``, not its references."""
+    before = stored(connection)
+    yield
+    if before is not None:
+        connection.execute(f"UPDATE {_position_table(connection)} SET rowid = ?", (before,))

@@ -1,13 +1,12 @@
 """The tables in which an SQLite store keeps its entries, and the conversion of older stores.
 
 ``kv`` has a row for each key, with its value. A value of more than 800 bytes has a row of its own in ``large``, and
-``kv`` has the number of that row instead. All others use the view ``entries``, in which every key has its value.
-Inserting a row there writes it to the right place.
+``kv`` has the ID of that row instead (see ``row_ids.py``). All others use the view ``entries``, in which every key has
+its value. Inserting a row there writes it to the right place.
 
 The reason is that a search in ``kv`` reads the whole row of every key with which it compares, and SQLite puts what is
 longer than 1,000 bytes on additional pages. A search that met a value of 31 MB took 12 ms. In ``large``, a search
-compares only numbers. With random keys, SQLite writes a value of 1,500 bytes in 21 instead of 46 us, and reads it in 14
-instead of 33 us.
+compares only numbers.
 """
 
 from __future__ import annotations

@@ -39,6 +39,7 @@ from .raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopyFile, read_ro
 from .repair.commit_counter import CREATE_COUNTER, READ_COUNTER, CommitCounter
 from .repair.location import Location, file_errors
 from .repair.sqlite_files import prepare_sqlite
+from .row_ids import use_random_ids
 from .schema import CREATE, FORMAT, REMOVE, SQLITE_APPLICATION_ID, convert, run_in_transaction, version
 from .seal_keys import SEAL_KEYS
 from .sqlite_wal import wal_path
@@ -234,11 +235,16 @@ class SqliteStore:
     async def restoring(self, path: str) -> AsyncIterator[Callable[[], Awaitable[int]]]:
         """Yield a function that replaces all data with that of the state file at ``path``, in a single commit."""
 
+        def prepare() -> None:
+            with file_errors(self._path), closing(sqlite3.connect(path, isolation_level=None)) as state:
+                use_random_ids(state)  # the rows are copied with their IDs
+
         async def switch() -> int:
             self._require_table()
             await self._groups.run_exclusively(lambda: self._replace(path))
             return 0
 
+        await asyncio.to_thread(prepare)
         yield switch
 
     async def _replace(self, path: str) -> None:
@@ -366,6 +372,7 @@ class SqliteStore:
                 run_in_transaction(connection, (*CREATE, f"PRAGMA application_id = {SQLITE_APPLICATION_ID}"))
             run_in_transaction(connection, CREATE_COUNTER)
             digest.create_if_absent(connection, digest.SQLITE_POSITION)
+            use_random_ids(connection)
             self._unseal_copy.load()
             with suppress(sqlite3.DatabaseError):  # the server reports this when it reads or writes the same pages
                 self._unseal_copy.reconcile(

@@ -45,10 +45,10 @@ def old(tmp_path: Path) -> Path:
 
 
 def count_large_values(path: Path) -> tuple[int, int]:
-    """Return the number of keys whose value is stored separately, and the number of rows in ``large``."""
+    """Return the number of keys whose value is stored separately, and the number of values in ``large``."""
     with closing(sqlite3.connect(path)) as reader:
         ((references,),) = reader.execute("SELECT count(*) FROM kv WHERE typeof(v) = 'integer'")
-        ((rows,),) = reader.execute("SELECT count(*) FROM large")
+        ((rows,),) = reader.execute("SELECT count(*) FROM large WHERE length(v) > 1")
         return references, rows
 
 

@@ -14,6 +14,7 @@ from ....framework.host.files import sync_path
 from ... import digest
 from ...checkpointer import Checkpointer
 from ...large_files import TRUNCATE_STEP_BYTES
+from ...row_ids import use_random_ids
 from ...schema import convert
 from ...table import CACHE_SIZE_PRAGMA, SECURE_DELETE_PRAGMA, build_insert
 from . import state_file
@@ -48,6 +49,7 @@ class Writer:
             state_file.check(path, self.connection)
             convert(self.connection)
             digest.create_if_absent(self.connection, digest.RAFT_POSITION)
+            use_random_ids(self.connection)
         except BaseException:
             self.connection.close()
             raise
