@@ -1,7 +1,11 @@
-"""Copies SQLite stores, and writes and deletes large files, without stalling other I/O on the disk."""
+"""Copies SQLite stores, and writes and deletes large files, without stalling other I/O or filling the disk.
+
+Every copy of the data is written through ``IncrementalSyncFile``, so that it fails before the store's own writes do.
+"""
 
 from __future__ import annotations
 
+import errno
 import os
 import sqlite3
 import sys
@@ -24,18 +28,39 @@ TRUNCATE_STEP_BYTES, _TRUNCATE_PAUSE_SECONDS = 2 << 20, 0.01
 at once delayed other fsyncs by 220 ms (ext4, 300 MB/s). With steps of 8 MiB on three nodes concurrently, the delay was
 100 ms.
 """
+_MAX_RESERVED_BYTES = 64 << 20
+
+
+def check_free_space(place: Path | int, size: int, written: int = 0) -> None:
+    """Raise OSError unless a copy of ``size`` bytes, of which ``written`` exist, fits on the disk of ``place``.
+
+    A copy must leave as much free as it takes, up to 64 MiB. A fixed reserve would exclude every small disk.
+    """
+    disk = os.statvfs(place)
+    free, needed = disk.f_bavail * disk.f_frsize, size - written + min(size, _MAX_RESERVED_BYTES)
+    if disk.f_blocks and free < needed:  # some network file systems report no size
+        amounts = f"it needs at least {needed / 2**20:,.1f} MiB, and {free / 2**20:,.1f} MiB are free"
+        raise OSError(errno.ENOSPC, f"the copy does not fit on the disk: {amounts}")
 
 
 class IncrementalSyncFile:
-    """A file that is synced incrementally while it is written, and is dropped from the page cache."""
+    """A file that is synced incrementally while it is written, and is dropped from the page cache.
+
+    Its methods raise OSError, also if ``check_free_space`` does. The caller then deletes the file.
+    """
 
     def __init__(self, descriptor: int) -> None:
         """Take ownership of ``descriptor``, which must refer to a new file."""
         self._descriptor = descriptor
         self._written = self._synced = 0
 
+    def expect(self, size: int) -> None:
+        """Check that the file may grow by ``size`` bytes."""
+        check_free_space(self._descriptor, self._written + size, self._written)
+
     def write(self, data: bytes) -> None:
-        """Append data, and sync regularly. Raises OSError."""
+        """Append data, and sync regularly."""
+        self.expect(len(data))
         view = memoryview(data)
         while view:
             written = os.write(self._descriptor, view)
@@ -101,10 +126,13 @@ def copy_database(source: Path, target: Path, should_continue: Callable[[], bool
         # In a transaction, all steps see the same state. Without one, each commit would restart the copy.
         reader.execute("BEGIN")
         reader.execute("SELECT 1 FROM sqlite_schema").fetchone()
+        ((pages,),) = reader.execute("PRAGMA page_count")
+        file.expect(pages * size)
 
         def progress(status: int, remaining: int, total: int) -> None:
             if not should_continue():
                 raise StoreError("the store was closed during the operation")
             file.record_size((total - remaining) * size)
+            file.expect(remaining * size)  # other writers take space too
 
         reader.backup(writer, pages=_MAX_UNSYNCED_BYTES // size, progress=progress)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import tempfile
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -98,7 +97,7 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
     status = _scrub(run)
     had_alarm = any(problem["kind"] == "lost_writes" for problem in status["problems"])
     allow_older = _keys_of_named_entries(run.flags.get_strings("allow-older"), status["problems"])
-    repairs, tried = dict[str, dict[str, str]](), set[str]()
+    repairs, tried, skipped = dict[str, dict[str, str]](), set[str](), set[str]()
     # A repair can reveal further damage. For example, the objects of a mount can be checked only once it is back.
     while run.flags.get_bool("repair") and (damaged := _damaged_keys(status)) - tried:
         tried |= damaged
@@ -109,12 +108,14 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
             "discard": run.flags.get_bool("discard"),
         }
         with run.on_error("Error repairing the storage"):
-            entries = run.client.request_data("POST", _REPAIR_PATH, body=body)["entries"]
-        repairs |= {entry["subject"]: entry for entry in entries}
+            result = run.client.request_data("POST", _REPAIR_PATH, body=body)
+        repairs |= {entry["subject"]: entry for entry in result["entries"]}
+        skipped.update(result.get("skipped_snapshots", ()))
         status = _scrub(run)
     actions = {repair["action"] for repair in repairs.values()}
     notes = [f"The verification was not completed: {status['last_error']}"] if status["last_error"] else []
     notes += [f"Warning: {note}" for note in status.get("notes", ())]
+    notes += [f"Warning: a snapshot was not used: {problem}" for problem in sorted(skipped)]
     notes += [note for action, note in _NOTES.items() if action in actions]
     # The repair has succeeded, even if it has raised the alarm.
     new_alarms = [problem for problem in status["problems"] if problem["kind"] == "lost_writes" and not had_alarm]
@@ -169,12 +170,13 @@ def _read_entries(snapshot: str, keys: list[str]) -> dict[str, str]:
     """Return the encrypted entries of a snapshot at ``keys``, in base64. The server checks that they decrypt."""
     from ...framework.errors import CaveauError
     from ...storage.snapshots import unpack
+    from ...storage.snapshots.scratch import temporary_directory
     from ...storage.snapshots.state import read_entries
 
     try:
-        with tempfile.TemporaryDirectory(prefix="caveau-snapshot-") as directory:
+        with temporary_directory(Path(snapshot)) as directory:
             entries = read_entries(unpack(Path(snapshot), Path(directory)).state, *keys)
-    except CaveauError as error:
+    except (CaveauError, OSError) as error:
         raise CommandError(f"{snapshot}: {error}") from error
     return {key: base64.b64encode(entry).decode() for key, entry in zip(keys, entries, strict=True) if entry}
 

@@ -87,7 +87,7 @@ class State:
     def create_snapshot(self) -> Source:
         return Source(self)
 
-    def receive_snapshot(self) -> Sink:
+    def receive_snapshot(self, size_bytes: int = 0) -> Sink:
         return Sink(self)
 
     def install(self, data: bytes, index: int, term: int, configuration: Configuration) -> None:

@@ -92,17 +92,18 @@ class StorageHealthRoutes(RouteGroup):
             older_entries = {key: base64.b64decode(text, validate=True) for key, text in p.entries.items()}
         except ValueError:
             raise InvalidRequest("the values of entries must be in base64") from None
-        names = await EntryNames.load(root_view(req))
+        names, skipped = await EntryNames.load(root_view(req)), list[str]()
         actions = await repair_entries(
             self.seal, self.monitor, self.namespaces, self.lost_writes, older_entries,
-            allow_older=p.allow_older, discard=p.discard,
+            allow_older=p.allow_older, discard=p.discard, skipped_snapshots=skipped,
         )  # fmt: skip
         if set(actions.values()) - {"withheld"}:
             await self._reload()
         return {
             "entries": [
                 {"subject": key, "name": names.describe(key), "action": action} for key, action in actions.items()
-            ]
+            ],
+            "skipped_snapshots": skipped,
         }
 
     async def _reload(self) -> None:

@@ -13,6 +13,7 @@ import asyncpg
 from sqlalchemy import delete, func, select
 
 from ...framework.errors import StoreError
+from ..raft.log.disk import is_disk_full
 from ..snapshots.scratch import create_private_file
 from ..snapshots.state import build_state, open_reader
 from ..table import sqlite_store_error
@@ -49,7 +50,9 @@ async def save_entries(database: Database, path: Path) -> int:
             raise StoreError(f"{path}: {error.strerror}") from error
         try:
             build_state(path, entries())
-        except sqlite3.Error as error:
+        except (OSError, sqlite3.Error) as error:
+            if isinstance(error, OSError) and not is_disk_full(error):
+                raise  # the connection to the database has failed
             raise sqlite_store_error(path, error) from error
 
     try:

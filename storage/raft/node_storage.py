@@ -164,6 +164,7 @@ class NodeStorage:
         ``wait_before_retry`` returns False."""
         disk = self._disk
         assert disk is not None
+        await self.copy_worker.submit(self.state_machine.close_snapshots)  # their transfers have ended with the node
         while await wait_before_retry():
             try:
                 await self.background_worker.submit(self.retention.enforce_limit)

@@ -61,7 +61,10 @@ def rebuild(
 
     Raises NoExactCopy. Any other StoreError, OSError or sqlite3.Error concerns only this attempt, as a full disk does.
     """
-    verify(location, base := _usable(location, base), last_index)
+    recorded, base = base, _usable(location, base)
+    verify(location, base, last_index)
+    if recorded and recorded != base:
+        on_progress(f"{recorded.file} is damaged or missing, but the Raft log has all writes")
     on_progress(f"rebuilding the storage from {f'{base.file} and ' if base.file else ''}the Raft log")
     file = state_file.generation_path(work, int(location.database.stem.removeprefix("state-"), 16) + 1)
     if base.file:

@@ -32,8 +32,8 @@ import orjson
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ..entry_stream import decode_entries, encode_entries
-from ..large_files import IncrementalSyncFile
-from .scratch import check_free_space, create_private_file
+from ..large_files import IncrementalSyncFile, check_free_space
+from .scratch import create_private_file, rejecting_if_full
 from .state import build_state
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ def unpack(archive: Path, directory: Path, *, allow_vault: bool = False) -> Arch
 
     state = directory / DATABASE
     try:
-        with tarfile.open(archive, "r|gz") as tar:
+        with rejecting_if_full(directory), tarfile.open(archive, "r|gz") as tar:
             raw = _read_small_member(tar, META)
             meta = _parse_meta(raw, allow_vault=allow_vault)
             name, digest = _unpack_state(tar, meta, state)

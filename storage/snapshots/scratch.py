@@ -1,21 +1,24 @@
-"""Scratch space next to a store, for temporary files that are deleted after use."""
+"""Space for the temporary files of snapshots, which are deleted after use."""
 
 from __future__ import annotations
 
 import asyncio
 import os
 import shutil
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+import sqlite3
+import tempfile
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from secrets import token_hex
 from threading import Lock
 
 from ...framework.errors import RequestTooLarge, StoreError
-from ..large_files import remove_gradually
+from ..large_files import check_free_space, remove_gradually
+from ..raft.log.disk import is_disk_full
 
-RESERVED_BYTES = 64 << 20
-"""Number of bytes on the disk that are reserved for the store."""
+_UNPACKED_SIZE_FACTOR = 2
+"""An estimate: the keys are compressed in a snapshot, and SQLite does not fill its pages."""
 
 
 class Scratch:
@@ -58,11 +61,29 @@ def _remove_directory(directory: Path) -> None:
     shutil.rmtree(directory, ignore_errors=True)
 
 
-def check_free_space(directory: Path, size: int) -> None:
-    """Raise RequestTooLarge if the disk has no space for another ``size`` bytes."""
-    free = shutil.disk_usage(directory).free
-    if size + RESERVED_BYTES > free:
-        raise RequestTooLarge(f"the snapshot does not fit on the disk of {directory}: {free >> 20} MiB are free")
+def temporary_directory(source: Path) -> tempfile.TemporaryDirectory[str]:
+    """Create a private directory for an unpacked copy of the file ``source``. Raises OSError.
+
+    It is in the system's temporary directory if the copy fits there, which in a container it may not. Otherwise it is
+    next to ``source``, if that directory is writable.
+    """
+    try:
+        check_free_space(Path(tempfile.gettempdir()), _UNPACKED_SIZE_FACTOR * source.stat().st_size)
+    except OSError:
+        with suppress(OSError):
+            return tempfile.TemporaryDirectory(prefix=".caveau-snapshot-", dir=source.resolve(strict=True).parent)
+    return tempfile.TemporaryDirectory(prefix="caveau-snapshot-")
+
+
+@contextmanager
+def rejecting_if_full(directory: Path) -> Iterator[None]:
+    """Raise RequestTooLarge if a write to ``directory`` in the block fails for lack of space."""
+    try:
+        yield
+    except (OSError, sqlite3.Error) as error:
+        if not is_disk_full(error):
+            raise
+        raise RequestTooLarge(f"{directory}: {getattr(error, 'strerror', error)}") from None
 
 
 def create_private_file(path: Path) -> int:

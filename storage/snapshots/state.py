@@ -7,7 +7,6 @@ import os
 import sqlite3
 from collections.abc import Awaitable, Iterable, Iterator
 from contextlib import closing
-from itertools import islice
 from pathlib import Path
 from urllib.parse import quote
 
@@ -18,7 +17,7 @@ from ..large_files import IncrementalSyncFile
 from ..schema import CREATE, ENTRIES, KV, LARGE, run_in_transaction, version
 from ..table import Table, sqlite_store_error
 
-_BATCH_SIZE = 1_000  # rows per transaction
+_BATCH_BYTES = 1 << 18  # per transaction
 _SIZES_SQL = (
     "SELECT k, CASE typeof(v) WHEN 'integer' THEN (SELECT length(v) FROM large WHERE id = kv.v) ELSE length(v) END"
     " FROM kv ORDER BY k"
@@ -92,18 +91,29 @@ def read_entries(path: Path, *keys: str) -> list[bytes | None]:
 
 
 def build_state(path: Path, entries: Iterable[tuple[bytes, bytes]]) -> None:
-    """Write a state to an empty file. Raises ValueError and sqlite3.Error."""
+    """Write a state to an empty file. Raises ValueError, OSError and sqlite3.Error."""
     with closing(sqlite3.connect(path, isolation_level=None)) as writer:
         writer.execute("PRAGMA journal_mode = OFF")
         writer.execute("PRAGMA synchronous = OFF")
         run_in_transaction(writer, CREATE)
-        remaining = ((key.decode(), value) for key, value in entries)
         with IncrementalSyncFile(os.open(path, os.O_WRONLY | os.O_CLOEXEC)) as file:
-            while rows := list(islice(remaining, _BATCH_SIZE)):
+            for rows, size in _batches(entries):
+                file.expect(size)
                 writer.execute("BEGIN")
                 writer.executemany("INSERT INTO entries VALUES (?, ?)", rows)
                 writer.execute("COMMIT")
                 file.record_size(path.stat().st_size)
+
+
+def _batches(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[list[tuple[str, bytes]], int]]:
+    """Yield the entries in batches, each with its size in bytes."""
+    rows, size = list[tuple[str, bytes]](), 0
+    for key, value in entries:
+        rows.append((key.decode(), value))
+        if (size := size + len(key) + len(value)) >= _BATCH_BYTES:
+            yield rows, size
+            rows, size = [], 0
+    yield rows, size
 
 
 def remove_entry(path: Path, key: str) -> None:

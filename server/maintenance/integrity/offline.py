@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import shutil
-import tempfile
 from collections.abc import Awaitable, Callable
 from dataclasses import field
 from pathlib import Path
@@ -16,6 +14,7 @@ from ....storage.repair.check import check_files
 from ....storage.repair.location import Location
 from ....storage.repair.readable_copy import copy_readable_rows
 from ....storage.snapshots.archive import incomplete_reason
+from ....storage.snapshots.scratch import temporary_directory
 from ...mounts.entry_names import EntryNames
 from ..snapshots.reader import SnapshotReader, open_snapshot
 from .objects import INCOMPLETE, Objects, UncachedView
@@ -70,10 +69,10 @@ async def verify_directory(path: Path, unseal: Unseal | None, on_progress: Progr
     if unseal is None:
         return result
     location = await asyncio.to_thread(Location.find, path)
-    directory = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix="caveau-verify-"))
+    directory = await asyncio.to_thread(lambda: temporary_directory(location.database))
     try:
         try:
-            state = await asyncio.to_thread(copy_readable_rows, location, directory / "state.sqlite3")
+            state = await asyncio.to_thread(copy_readable_rows, location, Path(directory.name, "state.sqlite3"))
         except (StoreError, InvalidRequest) as error:
             if not result.problems:  # otherwise the cause has been reported
                 if not isinstance(error, StorageDamaged | InvalidRequest):
@@ -85,7 +84,7 @@ async def verify_directory(path: Path, unseal: Unseal | None, on_progress: Progr
         finally:
             await state.close()
     finally:
-        await asyncio.to_thread(shutil.rmtree, directory)
+        await asyncio.to_thread(directory.cleanup)
     return result
 
 

@@ -120,10 +120,12 @@ async def repair_entries(
     *,
     allow_older: Collection[str],
     discard: bool,
+    skipped_snapshots: list[str],
 ) -> dict[str, str]:
     """Repair the entries that are known to be lost, and return what was done to each, by storage key.
 
     ``older_entries`` are ciphertexts from a snapshot. Without any, the newest scheduled snapshot on disk is used.
+    ``skipped_snapshots`` receives a message for each one that cannot be read.
     """
     from .copies import find_copies  # Few servers ever need it, and it loads the Raft log.
 
@@ -136,7 +138,7 @@ async def repair_entries(
         fates |= dict.fromkeys(lost_keys, Fate.REPAIRED)
     keys = damaged - UNENCRYPTED_KEYS - {ROOT}
     lost = sorted({*keys, *monitor.incomplete})
-    copies = await asyncio.to_thread(find_copies, barrier, lost, older_entries)
+    copies = await asyncio.to_thread(find_copies, barrier, lost, older_entries, skipped_snapshots)
     if SHAMIR_KEY in copies:
         values = [copy.value for copy in copies[SHAMIR_KEY] if await _is_current_unseal_key(barrier, copy.value)]
         copies[SHAMIR_KEY] = [Copy(value, Fate.REPAIRED) for value in values]

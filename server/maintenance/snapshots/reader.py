@@ -5,8 +5,6 @@ from __future__ import annotations
 import asyncio
 import heapq
 import re
-import shutil
-import tempfile
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
@@ -28,6 +26,7 @@ from ....storage.barrier import Barrier
 from ....storage.seals.group import ServerSeal
 from ....storage.seals.shamir import ShamirSeal
 from ....storage.snapshots import State, unpack
+from ....storage.snapshots.scratch import temporary_directory
 from ....storage.snapshots.survey import Survey, survey
 from ....storage.store import Store
 from ...mounts import plugins
@@ -245,16 +244,16 @@ async def open_snapshot(file: Path, *, allow_vault: bool = False) -> AsyncIterat
     With ``allow_vault``, Vault and OpenBao snapshots are accepted too, although they cannot be unsealed. Raises
     InvalidRequest if the file is invalid.
     """
-    directory = Path(await asyncio.to_thread(tempfile.mkdtemp, prefix="caveau-snapshot-"))
+    directory = await asyncio.to_thread(temporary_directory, file)
     try:
-        archive = await asyncio.to_thread(unpack, file, directory, allow_vault=allow_vault)
+        archive = await asyncio.to_thread(unpack, file, Path(directory.name), allow_vault=allow_vault)
         state = await asyncio.to_thread(State, archive.state)
         try:
             yield SnapshotReader(archive.meta, state)
         finally:
             await state.close()
     finally:
-        await asyncio.to_thread(shutil.rmtree, directory)
+        await asyncio.to_thread(directory.cleanup)
 
 
 def diff_snapshots(older: SnapshotReader, newer: SnapshotReader) -> dict[str, AreaChanges]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
-import shutil
 import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from contextlib import closing, suppress
@@ -22,11 +21,11 @@ from ....framework.toolkit.intact_reads import decrypt_intact
 from ....storage.barrier import CorruptEntry, WrongRootKey
 from ....storage.data_file import HasDataFile, StoredRows
 from ....storage.health import MAX_FINDINGS_PER_KIND
-from ....storage.large_files import IncrementalSyncFile, truncate_and_close
+from ....storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually, truncate_and_close
 from ....storage.scrub import Scrub
 from ....storage.snapshots import Archive, Scratch, archive_chunks
 from ....storage.snapshots.archive import SUMS_KEY, incomplete_reason
-from ....storage.snapshots.scratch import RESERVED_BYTES, check_free_space, create_private_file
+from ....storage.snapshots.scratch import create_private_file, rejecting_if_full
 from ....storage.snapshots.state import open_reader, read_entries, remove_entry
 from ....storage.snapshots.survey import Survey, survey
 from ....storage.snapshots.verification import verify_snapshot
@@ -39,7 +38,8 @@ _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
 T = TypeVar("T")
 
 NODE_DATA_PREFIX = "core/raft/"
-_SPACE_CHECK_INTERVAL_BYTES = 32 << 20  # received bytes between checks of the free disk space
+_RESTORE_COPIES = 2
+"""A local store writes restored data twice: to its log, and to its file."""
 _OLD_SHARES_MESSAGE = (
     "the snapshot is using a different set of unseal keys: they were replaced after it was taken, and "
     "only the old keys can unseal it; if you have those, use the snapshot-force API to bypass this check"
@@ -142,8 +142,7 @@ class ServerSnapshots:
         if not isinstance(store, HasDataFile):
             return await self._copy_state()
         try:
-            if await asyncio.to_thread(_has_room_for_copy, store.data_file()):
-                return await self._copy_state()
+            return await self._copy_state()
         except (StoreError, OSError) as error:
             _log.warning("the snapshot is read directly from the store, which could not be copied: %s", error)
         return await _open_in_thread(store.stored_rows)
@@ -187,6 +186,9 @@ class ServerSnapshots:
                 await _check_seal(unpacked, seal.root_key.current_seal_unwraps, _OLD_SHARES_MESSAGE)
             if not allow_incomplete:
                 await self._check_complete(unpacked)
+            await asyncio.to_thread(remove_gradually, archive)
+            if isinstance(self.store, HasDataFile):  # the store cannot give up halfway without failing other writes
+                await asyncio.to_thread(_check_space_for_restore, unpacked.state)
             await self._restore(str(unpacked.state), new=new)
             seal.barrier.health.clear_damage()
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
@@ -311,19 +313,18 @@ async def _check_seal(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awa
 
 async def receive(content: AsyncIterator[bytes], path: Path) -> Path:
     """Write the received data to a new file. Raises RequestTooLarge if the disk does not have enough space."""
-    with IncrementalSyncFile(await asyncio.to_thread(create_private_file, path)) as file:
-        unchecked = _SPACE_CHECK_INTERVAL_BYTES
+    with (
+        rejecting_if_full(path.parent),
+        IncrementalSyncFile(await asyncio.to_thread(create_private_file, path)) as file,
+    ):
         async for chunk in content:
-            unchecked += len(chunk)
-            if unchecked >= _SPACE_CHECK_INTERVAL_BYTES:
-                await asyncio.to_thread(check_free_space, path.parent, unchecked)
-                unchecked = 0
             await asyncio.to_thread(file.write, chunk)
     return path
 
 
-def _has_room_for_copy(file: Path) -> bool:
-    return file.stat().st_size + RESERVED_BYTES <= shutil.disk_usage(file.parent).free
+def _check_space_for_restore(state: Path) -> None:
+    with rejecting_if_full(state.parent):
+        check_free_space(state, _RESTORE_COPIES * state.stat().st_size)
 
 
 async def _run_to_end(work: Callable[[], T]) -> T:

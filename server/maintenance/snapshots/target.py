@@ -91,6 +91,7 @@ class LocalDirectory:
         partial.unlink(missing_ok=True)
         try:
             with file.open("rb") as source, IncrementalSyncFile(create_private_file(partial)) as copy:
+                copy.expect(size)
                 shutil.copyfileobj(source, copy, 1 << 20)
                 copy.sync()
             partial.rename(self.path / name)

@@ -1,8 +1,9 @@
 """InstallSnapshot (Raft §7): the leader sends its state machine to a follower that needs compacted entries.
 
 The leader sends one chunk at a time and waits for the response, so a slow follower slows down only its own transfer.
-The follower syncs the chunks to a separate file, which replaces its state machine only when it is complete and its
-SHA-256 matches. An aborted transfer changes nothing, and restarts from the beginning.
+The follower writes the chunks to a separate file, which replaces its state machine only when it is complete and its
+SHA-256 matches. An aborted transfer changes nothing, and restarts from the beginning. If either node has no
+space for its copy, only the transfer fails, and is tried again later.
 
 A follower whose state machine is damaged also gets a snapshot. It keeps its log and continues to replicate meanwhile,
 so the snapshot can be older than the state machine that it replaces. The follower then applies the later entries again.
@@ -15,8 +16,9 @@ import logging
 from collections.abc import Callable
 from dataclasses import field
 from functools import partial
+from math import inf
 
-from ....framework.errors import StorageDamaged
+from ....framework.errors import StorageDamaged, StoreError
 from ....framework.records import dataclass
 from ..log import commands
 from ..log.raft_log import RaftLog
@@ -32,6 +34,7 @@ _log = logging.getLogger(__name__)
 
 _CHUNK_BYTES = 1 << 20
 _RESEND_INTERVAL_SECONDS = 5.0
+_COPY_RETRY_INTERVAL_SECONDS = 15.0
 _MAX_RETAINED_LOG_BYTES = 128 << 20
 """During a transfer, compaction keeps the entries after the snapshot until the log reaches this size. Beyond it, the
 follower will need another snapshot."""
@@ -96,6 +99,7 @@ class SnapshotSender:
         self._clock = clock
         self._last_transfer_id = 0
         self._creating_for = ""  # the follower for which a snapshot is being created
+        self._next_copy_at = -inf
         self._transfers: dict[str, _OutgoingSnapshot] = {}
 
     def advance(self) -> None:
@@ -110,9 +114,12 @@ class SnapshotSender:
             if transfer is not None:
                 if self._clock() > transfer.sent_at + _RESEND_INTERVAL_SECONDS:
                     self._send_chunk(peer, transfer)
-            elif not self._creating_for and peer in replication.connected and not self._state_machine.staging_index:
+            elif peer in replication.connected and self._may_copy():
                 self._creating_for = peer
                 self._tasks.run_copy(self._create_snapshot, self._on_snapshot_created)
+
+    def _may_copy(self) -> bool:
+        return not (self._creating_for or self._state_machine.staging_index) and self._clock() >= self._next_copy_at
 
     def _is_needed(self, peer: str) -> bool:
         """Return whether this node leads, is not damaged itself, and ``peer`` lags too far behind or is damaged."""
@@ -121,20 +128,24 @@ class SnapshotSender:
             return False
         return progress.needs_snapshot or self._damage.of_peer(peer).wants_snapshot
 
-    def _create_snapshot(self) -> SnapshotSource | StorageDamaged:
-        """Copy and verify the state machine. Returns the error if it is damaged. Runs on a thread."""
+    def _create_snapshot(self) -> SnapshotSource | StoreError:
+        """Copy and verify the state machine. Returns any error, which must not stop the node. Runs on a thread."""
         try:
             return self._state_machine.create_snapshot()
-        except StorageDamaged as error:
+        except StoreError as error:
             return error
 
-    def _on_snapshot_created(self, source: SnapshotSource | StorageDamaged) -> None:
+    def _on_snapshot_created(self, source: SnapshotSource | StoreError) -> None:
         """Start to send a new snapshot, or discard it if it has become unusable or unnecessary in the meantime."""
         peer, self._creating_for = self._creating_for, ""
         if isinstance(source, StorageDamaged):
             _log.error("this node does not send its state to node %s, because it is damaged: %s", peer, source)
             self._damage.found_in_state = True
             self._damage.on_damaged_snapshot(source)
+            return
+        if isinstance(source, StoreError):
+            _log.error("node %s cannot catch up, because this node failed to create a snapshot: %s", peer, source)
+            self._next_copy_at = self._clock() + _COPY_RETRY_INTERVAL_SECONDS
             return
         # If a restore began before the copy was taken, the follower would skip the entries with its first chunks.
         misses_staged_data = 0 < self._state_machine.staging_index <= source.index
@@ -255,7 +266,7 @@ class SnapshotReceiver:
             if request.offset:
                 self._respond(leader, request, 0)
                 return
-            self._transfer = _IncomingSnapshot(key, self._state_machine.receive_snapshot())
+            self._transfer = _IncomingSnapshot(key, self._state_machine.receive_snapshot(request.size))
         transfer = self._transfer
         if request.offset != transfer.next_offset or request.offset + len(request.data) > request.size:
             self._respond(leader, request, transfer.next_offset)
@@ -315,7 +326,7 @@ class SnapshotReceiver:
         self._outbox.send_after_sync(leader, response)
 
     def _discard_transfer(self) -> None:
-        """Abandon a partly received snapshot, and close its file on a thread."""
+        """Abandon a partly received snapshot, and delete its file on a thread."""
         transfer, self._transfer = self._transfer, None
         if transfer is not None:
             self._tasks.blocking.append(transfer.sink.close)

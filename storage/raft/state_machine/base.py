@@ -61,13 +61,13 @@ class SnapshotSink(Protocol):
     """Stores an incoming snapshot separately from the state machine. All methods run on a thread."""
 
     def write(self, data: bytes) -> None:
-        """Append a chunk, and sync it. Raises OSError."""
+        """Append a chunk. Raises OSError, and does so for the first one if the snapshot does not fit on the disk."""
 
     def install(self, index: int, term: int, configuration: Configuration) -> None:
         """Durably replace the state machine. Raises OSError if the data is not a snapshot at this index and term."""
 
     def close(self) -> None:
-        """Release the file of a snapshot that is abandoned or already installed."""
+        """Delete the file of a snapshot that is abandoned."""
 
 
 class StateMachine(Protocol):
@@ -114,11 +114,12 @@ class StateMachine(Protocol):
         ...
 
     def create_snapshot(self) -> SnapshotSource:
-        """Copy the current state, to be sent with InstallSnapshot. Raises StorageDamaged if the copy is damaged."""
+        """Copy the current state, to be sent with InstallSnapshot. Raises StorageDamaged if the copy is damaged, and
+        StoreError if it cannot be written. Neither leaves a file behind."""
         ...
 
-    def receive_snapshot(self) -> SnapshotSink:
-        """Return a sink for the chunks of an InstallSnapshot."""
+    def receive_snapshot(self, size_bytes: int) -> SnapshotSink:
+        """Return a sink for the chunks of an InstallSnapshot of that size."""
         ...
 
 

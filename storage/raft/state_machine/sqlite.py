@@ -15,18 +15,17 @@ import sqlite3
 import struct
 import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from threading import Event, Lock, RLock
-from typing import BinaryIO
 
-from ....framework.errors import DamagedFile, StorageDamaged, StoreError
-from ....framework.host.files import sync_data, sync_path
+from ....framework.errors import DamagedFile, StoreError
+from ....framework.host.files import sync_path
 from ....framework.host.paths import exists, list_directory
 from ... import digest
 from ...data_file import StoredRows, begin_reading
-from ...large_files import copy_database, remove_gradually
+from ...large_files import IncrementalSyncFile, copy_database, remove_gradually
 from ...sqlite_wal import has_wal, wal_path
 from ...table import Table, connect, sqlite_store_error
 from ..interface import Configuration
@@ -178,9 +177,15 @@ class SqliteStateMachine:
                 )
         connections = (self._staged, self._open_writer, self.table)
         self._staged = self._open_writer = self.table = None
-        for connection in (*connections, *self.open_snapshots):
+        for connection in connections:
             if connection is not None:
                 connection.close()
+        self.close_snapshots()
+
+    def close_snapshots(self) -> None:
+        """Delete the snapshots that are being sent or received."""
+        for snapshot in list(self.open_snapshots):
+            snapshot.close()
 
     def _generation_path(self, generation: int) -> Path:
         """Return the path of the state file with this generation number."""
@@ -364,18 +369,18 @@ class SqliteStateMachine:
 
     def create_snapshot(self) -> FileSnapshotSource:
         """Copy the state to a temporary file for InstallSnapshot, which is deleted when the source is closed. Raises
-        StorageDamaged if the copy fails its verification."""
+        StorageDamaged if the copy fails its verification, and StoreError if it cannot be written."""
         self._snapshot_count += 1
         path = self._path / f"sending-{self._snapshot_count}.part"
-        state_file.remove(path)
-        state_file.create_empty(path)
         try:
-            self.copy_to(path)
-            self._verify_copy(path)
-        except StorageDamaged:
-            state_file.remove(path)
+            with self._translate_errors():
+                state_file.create_empty(path)
+                self.copy_to(path)
+                self._verify_copy(path)
+                return FileSnapshotSource(self, path)
+        except BaseException:
+            _remove_copy(path)
             raise
-        return FileSnapshotSource(self, path)
 
     def _verify_copy(self, path: Path) -> None:
         """Verify the structure and the entries of a copy of the state file. Raises StorageDamaged or StoreError."""
@@ -416,16 +421,9 @@ class SqliteStateMachine:
         """The index at which a restore in progress began, or 0."""
         return 0 if self._staged is None else self._staged.start_index
 
-    def receive_snapshot(self) -> FileSnapshotSink:
-        """Return a sink for the chunks of an InstallSnapshot."""
-        return FileSnapshotSink(self)
-
-    def create_incoming_file(self) -> Path:
-        """Create the empty file for an incoming snapshot, replacing an earlier one, and return its path."""
-        path = self._path / "receiving.part"
-        state_file.remove(path)
-        state_file.create_empty(path)
-        return path
+    def receive_snapshot(self, size_bytes: int) -> FileSnapshotSink:
+        """Return a sink for the chunks of an InstallSnapshot of that size."""
+        return FileSnapshotSink(self, self._path / "receiving.part", size_bytes)
 
     def install(self, partial_path: Path, index: int, term: int, configuration: Configuration) -> None:
         """Durably replace the state with the snapshot in ``partial_path``. Raises OSError if that is not an intact
@@ -470,40 +468,50 @@ class FileSnapshotSource:
     def close(self) -> None:
         """Close and delete the file."""
         self._file.close()
-        remove_gradually(self._path)
+        with suppress(OSError):
+            remove_gradually(self._path)
+        _remove_copy(self._path)
         self._open_snapshots.discard(self)
 
 
 class FileSnapshotSink:
     """A ``SnapshotSink`` in a temporary file, which the first ``write`` creates."""
 
-    def __init__(self, state_machine: SqliteStateMachine) -> None:
-        self._state_machine = state_machine
-        self._file: BinaryIO | None = None
+    def __init__(self, state_machine: SqliteStateMachine, path: Path, size_bytes: int) -> None:
+        self._state_machine, self._path, self._size_bytes = state_machine, path, size_bytes
+        self._file: IncrementalSyncFile | None = None
 
     def write(self, data: bytes) -> None:
-        """Append a chunk to the file, and sync it."""
+        """Append a chunk to the file."""
         if self._file is None:
-            self._file = self._state_machine.create_incoming_file().open("wb")
+            state_file.remove(self._path)
+            state_file.create_empty(self._path)
+            self._file = IncrementalSyncFile(os.open(self._path, os.O_WRONLY | os.O_CLOEXEC))
             self._state_machine.open_snapshots.add(self)
+            self._file.expect(self._size_bytes)
         self._file.write(data)
-        self._file.flush()
-        sync_data(self._file.fileno())
 
     def install(self, index: int, term: int, configuration: Configuration) -> None:
         """Close the file, and make it the state machine's next generation."""
-        assert self._file is not None
-        partial_path = Path(self._file.name)
-        self.close()
-        self._state_machine.install(partial_path, index, term, configuration)
+        self._close_file()
+        self._state_machine.install(self._path, index, term, configuration)
 
     def close(self) -> None:
-        """Close the temporary file if it was created, and stop tracking this snapshot as open. The file is not
-        deleted.
-        """
-        if self._file is not None:
-            self._file.close()
-            self._state_machine.open_snapshots.discard(self)
+        """Close and delete the file."""
+        self._close_file()
+        _remove_copy(self._path)
+
+    def _close_file(self) -> None:
+        file, self._file = self._file, None
+        self._state_machine.open_snapshots.discard(self)
+        if file is not None:
+            file.close()
+
+
+def _remove_copy(path: Path) -> None:
+    """Delete a temporary copy. An error must not stop the node, and the next start deletes what is left."""
+    with suppress(OSError):
+        state_file.remove(path)
 
 
 def _staging_marker(staged: StagedSnapshot, index: int) -> Statement:

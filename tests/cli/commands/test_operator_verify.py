@@ -118,6 +118,9 @@ def test_a_running_server_is_verified_and_repaired_from_a_snapshot(caveau, tmp_p
         assert "-allow-incomplete" in caveau("operator", "raft", "snapshot", "restore", "incomplete.snap").err
         assert caveau("operator", "raft", "snapshot", "restore", "-allow-incomplete", "incomplete.snap").code == 0
 
+        (tmp_path / "snapshots").mkdir()
+        (tmp_path / "snapshots/daily.snap").write_bytes(b"damaged")
+        assert "a snapshot was not used" in " ".join(caveau("operator", "verify", "-repair").out.split())
         repaired = caveau("operator", "verify", "-repair", "-snapshot=complete.snap")
         assert (repaired.code, repaired.out.splitlines()[0]) == (0, "Restored to its value in the snapshot: kv/wifi")
         assert caveau("kv", "get", "-field=password", "kv/wifi").out == "1"

@@ -13,6 +13,7 @@ from caveau.tests.simulation.simulation import stalled_disk
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.waiting import eventually
 
+from ..full_disk import small_disk
 from .cluster import cluster
 
 pytestmark = pytest.mark.simulated
@@ -202,3 +203,25 @@ async def test_another_node_takes_over_if_the_leader_is_blocked_on_its_disk(tmp_
             await eventually(lambda: any(node.is_leader for node in three.nodes.values() if node is not leader))
         await asyncio.gather(written, return_exceptions=True)
         await eventually(lambda: not leader.is_leader)
+
+
+@pytest.mark.parametrize("short_of_space", ["a", "c"], ids=["leader", "follower"])
+async def test_a_snapshot_that_does_not_fit_only_delays_the_follower(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, short_of_space: str
+) -> None:
+    monkeypatch.setattr("caveau.storage.raft.consensus.compaction._MAX_TRAILING_BYTES", 1 << 20)
+    monkeypatch.setattr("caveau.storage.raft.consensus.install_snapshot._COPY_RETRY_INTERVAL_SECONDS", 1)
+    async with cluster(tmp_path, "a", "b", "c", long_timeouts=True) as three:
+        await three.crash("c")
+        leader = await three.leader()
+        for i in range(60):
+            await leader.propose({f"k{i}": bytes(100_000)})
+        await eventually(lambda: leader.status.first_index > 20)
+        restarted = await three.create_node("c")
+        with small_disk(tmp_path / short_of_space, 4 << 20):
+            await restarted.open()
+            await eventually(lambda: "does not fit on the disk" in caplog.text)
+            await eventually(lambda: asyncio.to_thread(lambda: not any((tmp_path / short_of_space).glob("*.part*"))))
+            await leader.propose({"meanwhile": b""})
+            assert not any(node.status.failure for node in three.nodes.values())
+        await eventually(lambda: restarted.table.get("meanwhile") == b"")

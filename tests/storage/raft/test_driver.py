@@ -563,3 +563,15 @@ async def test_reads_do_not_wait_for_a_disk_that_writes(tmp_path: Path, monkeypa
             StallingDisk.unblocked.set()
         await write
         assert leader.table.get("k") == await RaftStore(leader).get("k") == b"later"
+
+
+@pytest.mark.simulated
+async def test_a_node_with_a_full_disk_deletes_the_snapshots_of_its_transfers(tmp_path: Path) -> None:
+    """They could take the very space that the node waits for."""
+    async with opened(tmp_path) as node:
+        await asyncio.to_thread(node.state_machine.create_snapshot)
+        await asyncio.to_thread(node.state_machine.receive_snapshot(10).write, b"part")
+        with file_size_limit(0):
+            with pytest.raises(StoreError):
+                await node.propose({"k": b"v"})
+            await eventually(lambda: asyncio.to_thread(lambda: not any(tmp_path.glob("*.part*"))))

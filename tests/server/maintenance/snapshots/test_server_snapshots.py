@@ -17,7 +17,6 @@ from caveau.framework.errors import (
     InvalidRequest,
     NotFound,
     PermissionDenied,
-    RequestTooLarge,
     Sealed,
     StoreError,
     Unavailable,
@@ -335,16 +334,6 @@ async def test_writes_during_a_snapshot_are_not_lost(server: Server) -> None:
     assert await value(server, "n49") == "x"
     await restore(server, content)
     assert await value(server, "app") == "before"
-
-
-async def test_a_snapshot_that_does_not_fit_on_the_disk_is_rejected(
-    server: Server, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
-) -> None:
-    content = await save(server)
-    monkeypatch.setattr("caveau.storage.snapshots.scratch.RESERVED_BYTES", 1 << 60)
-    with pytest.raises(RequestTooLarge, match="does not fit on the disk"):
-        await restore(server, content)
-    assert not await leftover_files(tmp_path)
 
 
 async def test_inmem_storage_does_not_support_snapshots() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 
 import pytest
-from caveau.framework.errors import StorageDamaged
+from caveau.framework.errors import StorageDamaged, StoreError
 from caveau.storage.raft.consensus import install_snapshot
 from caveau.storage.raft.transport.messages import (
     DamageReport,
@@ -154,6 +154,21 @@ def test_a_leader_that_finds_damage_in_its_snapshot_reports_it_instead_of_sendin
     leader.state_machine.create_snapshot, leader.raft.damage.on_damaged_snapshot = create_snapshot, reported.append
     leader.step("c", WANTS_SNAPSHOT)
     assert (leader.chunks(), reported, leader.raft.damage.state_damaged) == ([], [error], True)
+
+
+def test_a_leader_that_cannot_create_a_snapshot_keeps_leading_and_tries_again_later(leader, caplog):
+    def fail():
+        raise StoreError("the disk is full")
+
+    create, leader.state_machine.create_snapshot = leader.state_machine.create_snapshot, fail
+    leader.step("c", WANTS_SNAPSHOT)
+    assert (leader.chunks(), leader.raft.is_leader, leader.raft.damage.state_damaged) == ([], True, False)
+    assert caplog.text.count("the disk is full") == 1
+    leader.state_machine.create_snapshot = create
+    for seconds, chunks in ((14, 0), (2, 1)):
+        leader.wait(seconds)
+        leader.step("c", WANTS_SNAPSHOT)
+        assert len(leader.chunks()) == chunks
 
 
 def test_compaction_keeps_the_entries_that_follow_a_snapshot_in_transit(leader):

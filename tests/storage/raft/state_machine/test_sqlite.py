@@ -153,10 +153,11 @@ def test_a_large_sqlite_wal_is_truncated_in_steps(machine: SqliteStateMachine, t
 
 def test_closing_the_state_machine_closes_open_snapshots(machine: SqliteStateMachine, tmp_path: Path) -> None:
     write(machine, {"k": b"v"})
-    source, sink = machine.create_snapshot(), machine.receive_snapshot()
+    source = machine.create_snapshot()
+    sink = machine.receive_snapshot(source.size_bytes)
     sink.write(source.read(0, 100))
     machine.close()
     assert not machine.open_snapshots
     with pytest.raises(ValueError, match="closed file"):
         source.read(0, 1)
-    assert not list((tmp_path / "node").glob("sending*"))
+    assert not list((tmp_path / "node").glob("*.part*"))
