@@ -297,7 +297,9 @@ class Replication:
             self.record_match(peer, response.next_index - 1)
         else:
             self._back_up_next_index(peer, progress, response)
-        self.needs_broadcast = self.needs_broadcast or progress.next_index <= self._log.last_index
+        # A member that waits for a snapshot rejects every request. Retrying immediately would keep both nodes busy.
+        is_waiting = progress.needs_snapshot and progress.next_index <= self._log.first_index
+        self.needs_broadcast = self.needs_broadcast or (progress.next_index <= self._log.last_index and not is_waiting)
 
     def _back_up_next_index(self, peer: str, progress: Progress, rejection: AppendEntriesResponse) -> None:
         """Lower a member's next index after it has rejected AppendEntries (§5.3), but never to or below its match

@@ -92,6 +92,15 @@ def test_a_follower_that_needs_compacted_entries_gets_a_snapshot_and_then_the_lo
     assert append_requests(leader.run_cycle(), "c")[-1][1][-1] == 23
 
 
+def test_a_follower_that_waits_for_a_snapshot_gets_only_the_regular_heartbeats(leader):
+    leader.raft.on_connection_change("c", False)
+    leader.write(20)
+    leader.raft.on_connection_change("c", True)
+    leader.chunks()
+    leader.receive_response("c", 2, success=False)
+    assert not append_requests(leader.run_cycle(), "c")
+
+
 def test_a_damaged_follower_gets_one_snapshot_for_each_request(leader):
     leader.acknowledge(leader.start_transfer())
     [last] = leader.chunks()
