@@ -90,9 +90,12 @@ def change_password(run: Invocation) -> int:
 def sessions(run: Invocation) -> int:
     """List the sessions of the named user, or of the caller."""
     with run.on_error("Error listing sessions"):
-        active_sessions = _extract_data(run, run.client.read(_sessions_path(run)))["sessions"]
+        data = _extract_data(run, run.client.read(_sessions_path(run)))
+    active_sessions = data["sessions"]
     if not run.is_table:
         return run.print_data(active_sessions)
+    if webhooks := data.get("webhooks"):
+        run.echo(f"Webhooks, which continue without a session: {', '.join(webhooks)}\n")
     if not active_sessions:
         return run.echo("No sessions")
     rows = [

@@ -19,7 +19,7 @@ from ...storage.prefix import PrefixView
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
-from ..access.tokens.entry import TokenEntry
+from ..access.tokens.entry import LOGIN, TokenEntry, login_key
 from ..mounts.mounts import Mount, MountEntry, Router, stored_mounts
 from .records import Alias, Entity, Profile
 
@@ -87,17 +87,18 @@ def username_on(mount: Mount, profile: Profile) -> str | None:
 def login_alias(mount: Mount, profile: Profile, token: TokenEntry) -> Alias | None:
     """Return the alias through which a token logged in, or None if its entity has lost that alias.
 
-    After a rename or a merge, the entity's alias can name another user. Only userpass tokens reliably show that.
+    After a rename or a merge, the entity's alias can name another user. Of the tokens that do not record their login,
+    only those from userpass reliably show that.
     """
-    if username_on(mount, profile) is None:
-        return profile.aliases.get(mount.entry.accessor)
-    return named_alias(profile, mount.entry.accessor, token.meta.get("username", ""))
+    accessor = mount.entry.accessor
+    if LOGIN not in token.extensions and username_on(mount, profile) is None:
+        return profile.aliases.get(accessor)
+    return alias_of(profile, token.extensions.get(LOGIN) or login_key(accessor, token.meta.get("username", "")))
 
 
-def named_alias(profile: Profile, accessor: str, name: str) -> Alias | None:
-    """Find an alias, ignoring case. An entity that was adopted from Vault can have several on one mount."""
-    on_mount = (alias for alias in profile.entity.aliases if alias.mount_accessor == accessor)
-    return next((alias for alias in on_mount if alias.name.lower() == name.lower()), None)
+def alias_of(profile: Profile, login: str) -> Alias | None:
+    """Find an entity's alias by its ``login_key``."""
+    return next((each for each in profile.entity.aliases if login_key(each.mount_accessor, each.name) == login), None)
 
 
 @dataclass

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import field, replace
 from enum import Enum
 from functools import partial
 from typing import Final
@@ -22,14 +22,14 @@ from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.requests.subrequests import Subrequests
+from ..access.tokens.entry import login_key
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
 from .mfa.changes import remove_factors
 from .records import Entity
 from .refresh_grants import SESSIONS_FOLDER, RefreshGrant
 from .session_revocations import SessionRevocations
-from .sessions import MAX_EXAMINED_TOKENS, Sessions
+from .sessions import MAX_EXAMINED_TOKENS, Scope, Sessions, manageable_webhooks
 from .store import IdentityStore
 
 _BATCH_SIZE: Final = 200  # tokens that one transaction revokes after a repair
@@ -64,8 +64,9 @@ class Event(Enum):
 class Revocation:
     """An event for one entity, in the transaction ``view``, and what it has revoked.
 
-    ``mounts`` limits it to what was obtained through the auth mounts with these accessors. ``spared`` has the hashes of
-    the sessions that stay valid. ``req`` is None only for events that need no permission.
+    ``mounts`` limits it to what was obtained through the auth mounts with these accessors. ``scopes`` has the sessions
+    to revoke, and ``spared`` the hashes of those that stay valid. ``req`` is None only for events that need no
+    permission.
     """
 
     view: View
@@ -73,10 +74,11 @@ class Revocation:
     mounts: Collection[str] | None
     req: CoreRequest | None = None
     is_own: bool = False
+    scopes: Sequence[Scope] = ()
     spared: Collection[str] = ()
     sessions: int = 0
     warnings: list[str] = field(default_factory=list)
-    webhooks: dict[str, bool] = field(default_factory=dict)  # by path: whether the caller could disable it
+    webhooks: list[str] = field(default_factory=list)  # see ``manageable_webhooks``
 
     def covers(self, mount_accessor: str) -> bool:
         return self.mounts is None or mount_accessor in self.mounts
@@ -127,20 +129,48 @@ class CredentialRevoker:
         An event that revokes sessions spares the caller's. It raises PermissionDenied unless the caller may use
         auth/token/revoke-accessor, or ``is_own`` says that the caller has proved to be the user.
         """
-        spared = await self._sessions.of_caller(req, entity) if event in TOKEN.revoked_by else ()
-        revocation = Revocation(self._identity.view(req), entity, mounts, req, is_own, spared)
-        await self._apply(event, revocation)
+        r = Revocation(self._identity.view(req), entity, mounts, req, is_own)
+        if event in TOKEN.revoked_by:
+            r.scopes = await self._sessions.scopes(r.view, entity, mounts)
+            r.spared = await self._sessions.of_caller(req, r.scopes)
+        await self._apply(event, r)
         if event is Event.DELETED:
             await self._session_revocations.forget(root_view(req), entity)
-        return revocation
+        elif event is Event.ALIAS_REMOVED:
+            for alias in entity.aliases:
+                if r.covers(alias.mount_accessor):
+                    self._identity.former_logins.put(r.view, login_key(alias.mount_accessor, alias.name), entity.id)
+        elif event in (*_RECOVERY, Event.OFFBOARDED):
+            for scope in r.scopes[1:]:
+                await self._recover_former_entity(replace(r, entity=scope.entity), scope.login)
+        return r
+
+    async def _recover_former_entity(self, r: Revocation, login: str) -> None:
+        """Revoke the webhooks and issued invitations of an entity that ``login`` has belonged to.
+
+        They record only their entity, which may be another user's by now. That user loses them only once, because the
+        login can obtain no more of them when it has no session of this entity left.
+        """
+        entity_ids = r.entity.id, *r.entity.merged
+        if await self._identity.former_logins.recover(r.view, login, entity_ids, is_final=not r.spared):
+            await self._withdraw_issued_invitations(r)
+            await self._revoke_webhooks(r)
+
+    def webhooks_of(self, req: CoreRequest, entity: Entity) -> list[str]:
+        """Return the enabled webhooks of an entity, like ``manageable_webhooks``."""
+        return manageable_webhooks(req, self._webhooks_owned_by({entity.id, *entity.merged}))
 
     async def revoke_for_alias(self, req: CoreRequest, event: Event, name: str) -> None:
         """Report an event for a user of the request's auth mount. The auth method has authorized it."""
-        accessor = req.mount.entry.accessor
-        entity = await self._identity.entities.by_alias(self._identity.view(req), accessor, name, req.mount.entry)
+        view, accessor = self._identity.view(req), req.mount.entry.accessor
+        entity = await self._identity.entities.by_alias(view, accessor, name, req.mount.entry)
         if entity is not None:
             # Knowing one password gives no authority over the entity's other logins, such as those with an AppRole.
             await self.revoke(req, event, entity, {accessor} if event is Event.PASSWORD_CHANGED else None, is_own=True)
+        elif event is Event.PASSWORD_CHANGED and (scopes := await self._sessions.former_scopes(view, accessor, name)):
+            r = Revocation(view, scopes[0].entity, (), req, True, scopes, await self._sessions.of_caller(req, scopes))
+            await self._revoke_sessions(r)
+            await self._revoke_access_tokens(r)
 
     async def revoke_for_disabled_mount(self, accessor: str, view: View | None = None) -> None:
         """Revoke what was obtained through a disabled auth mount, so that restoring the mount does not revive it.
@@ -169,7 +199,7 @@ class CredentialRevoker:
 
     async def _revoke_sessions(self, r: Revocation) -> None:
         assert r.req is not None
-        r.sessions, is_complete = await self._sessions.revoke_all(r.req, r.entity, r.mounts, r.spared, is_own=r.is_own)
+        r.sessions, is_complete = await self._sessions.revoke_all(r.req, r.scopes, r.spared, is_own=r.is_own)
         if not is_complete:
             r.warnings.append(_UNCOUNTED_WARNING)
 
@@ -184,7 +214,8 @@ class CredentialRevoker:
         await self._identity.refresh_grants.revoke(r.view, r.entity.id, is_revoked)
 
     async def _revoke_access_tokens(self, r: Revocation) -> None:
-        self._identity.access_token_generations.advance(r.view, r.entity.id)
+        for entity_id in {r.entity.id, *(scope.entity.id for scope in r.scopes)}:
+            self._identity.access_token_generations.advance(r.view, entity_id)
 
     async def _withdraw_invitation(self, r: Revocation) -> None:
         invitations = self._identity.invitations
@@ -203,14 +234,9 @@ class CredentialRevoker:
         entity_ids = {r.entity.id, *r.entity.merged}  # a webhook keeps the ID that its owner had before a merge
         for entity_id in entity_ids:
             self._identity.webhook_generations.advance(r.view, entity_id)
-        for full_path in self._webhooks_owned_by(entity_ids):
-            path = full_path.removeprefix(r.req.namespace.path)
-            below, folder, name = path.partition("sys/events/webhooks/")
-            # The response names only the webhooks that the caller may disable.
-            if Subrequests(r.req).may("update", folder + name, {"enabled": False}, below=below):
-                r.webhooks[path] = True
-        # The generation stops them, but earlier releases ignore it. They are disabled only after the commit, because an
-        # owner who keeps rewriting a webhook would otherwise make the transaction fail.
+        r.webhooks.extend(self.webhooks_of(r.req, r.entity))
+        # The generation stops them. They are disabled only after the commit, because an owner who keeps rewriting a
+        # webhook would otherwise make the transaction fail.
         r.req.after_commit.append(partial(self._disable_webhooks, entity_ids))
 
 
@@ -297,7 +323,7 @@ KINDS: Final = (
     Kind(
         "OIDC access token without a refresh token",
         "An application with an authorization code",
-        revoked_by={*_ALL_SESSIONS, Event.DISABLED},
+        revoked_by={*_ALL_SESSIONS, Event.DISABLED, Event.OFFBOARDED},
         revoke=CredentialRevoker._revoke_access_tokens,
         invalid_after={*_ID_REMOVED, Event.REPAIRED},
     ),

@@ -78,8 +78,9 @@ class MergeRoutes(RouteGroup):
         drop_ids = {
             _alias_to_drop(target_alias, source_alias, keep_ids).id for target_alias, _, source_alias in conflicts
         }
-        if dropped := {alias.mount_accessor for alias in target.aliases if alias.id in drop_ids}:
-            await self.revoker.revoke(req, Event.ALIAS_REMOVED, target, dropped)
+        for entity in (target, *sources):
+            if dropped := {alias.mount_accessor for alias in entity.aliases if alias.id in drop_ids}:
+                await self.revoker.revoke(req, Event.ALIAS_REMOVED, entity, dropped)
         merged = replace(target, aliases=tuple(alias for alias in target.aliases if alias.id not in drop_ids))
         await self.requirements.merge_factors(req, sources, target, drop_ids)
         await self.requirements.save_entity(req, merged, target)

@@ -41,7 +41,6 @@ _MAX_LEASES: Final = 1000  # The response waits for at most this many leases to 
 _LEASE_WAIT_SECONDS: Final = 20.0  # well below the timeout of clients
 _CONCURRENT_REVOCATIONS: Final = 8
 _PENDING_REASON: Final = "its revocation has not finished yet, and continues in the background"
-_WEBHOOK_REASON: Final = "the webhook could not be disabled, but it receives no new events"
 
 Remaining = list[dict[str, str]]
 """The items that were not revoked, each with a ``kind``, a ``name`` (empty if the caller may not see it) and a
@@ -66,30 +65,30 @@ class OffboardingRoutes(RouteGroup):
         The response lists what could not be revoked, and the secrets that the entity could read. The caller must also
         be allowed to delete the entity, and to use auth/token/revoke-accessor.
 
-        Each item of not_revoked has a reason, and one of the kinds lease, login, oidc_client, webhook and batch_tokens.
-        The response waits up to 20 seconds for the first 1,000 leases. Deleting the userpass users, disabling webhooks
-        and listing secrets (which needs sys/internal/acl/who-can) are skipped and reported if the caller may not do so.
+        Each item of not_revoked has a reason, and one of the kinds lease, login, oidc_client and batch_tokens.
+        The response waits up to 20 seconds for the first 1,000 leases. Deleting the userpass users and listing secrets
+        (which needs sys/internal/acl/who-can) are skipped and reported if the caller may not do so.
         The entity is only disabled if a remaining login would lose its MFA and the caller may not use admin-destroy.
         """
         entity, subrequests = await self.identity.entity(req, p.id), Subrequests(req)
         entity_path = f"identity/entity/id/{entity.id}"
-        if await self.sessions.of_caller(req, entity):
+        scopes = await self.sessions.scopes(self.identity.view(req), entity)
+        if await self.sessions.of_caller(req, scopes):
             raise InvalidRequest("you cannot offboard yourself, or the entity whose token created your token")
         await subrequests.send("delete", entity_path, handler=noop_handler)  # fail before the expensive steps
 
         secrets, warnings = await self._readable_secrets(req, entity)
-        leases, complete = await self.sessions.leases_of(entity, _MAX_LEASES)
+        leases, complete = await self.sessions.leases_of(scopes, _MAX_LEASES)
         remaining = await self._oidc_client_sessions(req, entity) + await self._delete_logins(req, entity)
         if not complete:
             remaining.append(_report_item("lease", "", "the rest are revoked in the background"))
         revoked = await self.revoker.revoke(req, Event.OFFBOARDED, entity)
-        remaining += [_report_item("webhook", "", _WEBHOOK_REASON) for done in revoked.webhooks.values() if not done]
         remaining += await self._delete_entity(req, entity)
 
         # Each lease is reported as pending until it is gone. A wrapped response is stored before that.
         pending = {lease: _report_item("lease", self._lease_name(req, *lease), _PENDING_REASON) for lease in leases}
         report: dict[str, Any] = {
-            "disabled_webhooks": [path for path, done in revoked.webhooks.items() if done],
+            "disabled_webhooks": revoked.webhooks,
             "name": entity.name,
             "not_revoked": [*remaining, *pending.values()],
             "readable_secrets": secrets,

@@ -79,7 +79,6 @@ class Entity(StoredRecord):
     merged: tuple[str, ...] = ()  # ids of entities that were merged into this one
     written_policies: tuple[str, ...] = later_field((), ignorable=True)  # see display_policies
     grants: tuple[KvGrant, ...] = later_field((), ignorable=True)  # they only add access, so ignoring them is safe
-    is_revoking: bool = later_field(False)  # see ``session_revocations``
 
     def alias(self, id_: str) -> Alias | None:
         return next((alias for alias in self.aliases if alias.id == id_), None)
@@ -102,6 +101,7 @@ class Entity(StoredRecord):
     def load(cls, raw: bytes) -> Self:
         """Decode a stored entity, including its aliases."""
         values = _decode_fields(raw)
+        values.pop("is_revoking", None)  # Release 0.4.0 sets this only so that earlier ones reject the entity.
         aliases = tuple(from_stored(Alias, tuples(alias)) for alias in values["aliases"])
         return from_stored(cls, values | {"aliases": aliases})
 

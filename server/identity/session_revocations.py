@@ -1,8 +1,6 @@
 """Revokes all sessions of an entity by starting a new generation, and deletes their tokens in the background.
 
-The generation makes this version reject the tokens (see ``access/tokens/generations.py``). Earlier releases do not
-read it. Until the tokens are deleted, the entity therefore has the field ``is_revoking``, which they do not know, so
-they neither accept nor issue any of its tokens. A standby of such a release forwards the request to the active node.
+Until then, the generation rejects the tokens (see ``access/tokens/generations.py``).
 """
 
 from __future__ import annotations
@@ -10,7 +8,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from typing import Final
 
 from ...framework.clock import Clock
@@ -47,14 +44,15 @@ class SessionRevocations:
         self._locks = NamedLocks()  # by entity ID
         self._expiry.register(CLEANUP_KIND, job=self._clean_up)
 
-    async def revoke(self, view: View, entity: Entity, points: Mapping[str, str], spared: Collection[str]) -> None:
-        """Revoke the entity's sessions from the auth mounts at ``points`` (by accessor), except ``spared``."""
+    async def revoke(
+        self, view: View, entity: Entity, points: Mapping[str, str], spared: Collection[str], login: str
+    ) -> None:
+        """Revoke the entity's sessions that a ``Cutoff`` for each of ``points`` (by accessor) covers."""
         for entity_id in (entity.id, *entity.merged):  # tokens keep the ID that their entity had before a merge
             old = await self._generation(view, entity_id)
-            self._put(view, entity_id, old.next(self._clock.time(), points, spared))
+            self._put(view, entity_id, old.next(self._clock.time(), points, spared, login))
             if not old.is_pending:
                 self._expiry.add(view, CLEANUP_TIME, CLEANUP_KIND, entity_id)
-        await self._update_entity(view, entity.id)
         on_commit(view, self._expiry.wake)
 
     async def forget(self, view: View, entity: Entity) -> None:
@@ -111,16 +109,8 @@ class SessionRevocations:
         if await self._generation(txn, job.id) != generation:
             return False
         self._put(txn, job.id, generation.cleaned_up() if await self._identity.profile(txn, job.id) else FIRST)
-        await self._update_entity(txn, job.id)
         txn.delete(job.key)
         return True
-
-    async def _update_entity(self, view: View, entity_id: str) -> None:
-        """Set ``is_revoking`` of an entity, or of the one into which it was merged."""
-        if (profile := await self._identity.profile(view, entity_id)) is not None:
-            old = profile.entity
-            is_revoking = any([(await self._generation(view, id_)).is_pending for id_ in (old.id, *old.merged)])
-            await self._identity.entities.save(view, replace(old, is_revoking=is_revoking), old)
 
     async def _generation(self, view: ReadView, entity_id: str) -> Generation:
         return await self._tokens.generations.get(view, self._namespace.token_id, entity_id)

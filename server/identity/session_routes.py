@@ -17,7 +17,7 @@ from .accounts import Accounts
 from .base import EntityId
 from .credentials import CredentialRevoker, Event
 from .records import Entity
-from .sessions import Sessions
+from .sessions import Scope, Sessions
 from .store import IdentityStore
 
 _MAX_LISTED_SESSIONS: Final = 1000
@@ -48,7 +48,8 @@ class SessionRoutes(RouteGroup):
         identity/self/sessions/revoke. Batch and orphan tokens are not sessions.
         """
         entity, mounts = await self._authorize_own_sessions(req, "list", "sys/leases/lookup/{login}/")
-        return await self._sessions_response(req, entity, await self.sessions.of(entity, mounts))
+        scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
+        return await self._sessions_response(req, scopes, await self.sessions.of(scopes))
 
     @update("self/sessions/revoke", any_token=True, own_account=True)
     async def revoke_own_sessions(self, req: CoreRequest, p: RevokeParams) -> Response:
@@ -62,8 +63,8 @@ class SessionRoutes(RouteGroup):
 
         The caller must also be allowed to list auth/token/accessors and to use auth/token/lookup-accessor.
         """
-        entity = await self.identity.entity(req, p.id)
-        sessions = await self.sessions.of(entity)
+        scopes = await self.sessions.scopes(self.identity.view(req), await self.identity.entity(req, p.id))
+        sessions = await self.sessions.of(scopes)
         subrequests, accessors = Subrequests(req), [session.accessor for session in sessions]
         listed = await subrequests.send("list", "auth/token/accessors/", handler=constant_handler({"keys": accessors}))
         visible = set(listed.data["keys"])
@@ -72,7 +73,7 @@ class SessionRoutes(RouteGroup):
             await subrequests.send(
                 "update", "auth/token/lookup-accessor", {"accessor": session.accessor}, constant_handler({})
             )
-        return await self._sessions_response(req, entity, sessions)
+        return await self._sessions_response(req, scopes, sessions)
 
     @update("entity/id/{id}/sessions/revoke", revokes=True)
     async def revoke_entity_sessions(self, req: CoreRequest, p: EntityRevokeParams) -> Response:
@@ -80,11 +81,7 @@ class SessionRoutes(RouteGroup):
 
         The caller must also be allowed to use auth/token/revoke-accessor.
         """
-        entity = await self.identity.entity(req, p.id)
-        if p.all:
-            # The other routes that revoke batch tokens need a stronger permission, such as that to set the password.
-            await self.sessions.authorize_batch_revocation(req, entity)
-        return await self._revoke(req, p, entity)
+        return await self._revoke(req, p, await self.identity.entity(req, p.id))
 
     async def _revoke(
         self,
@@ -101,8 +98,13 @@ class SessionRoutes(RouteGroup):
             raise InvalidRequest("provide either accessor or all=true")
         if p.all:
             revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
+            if not (is_own or revoked.sessions):
+                # No accessor has been authorized, but the entity may have batch tokens. The other routes that revoke
+                # those need a stronger permission, such as that to set the password.
+                await self.sessions.authorize(req, ["*"])
             return Response({"revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
-        await self.sessions.revoke(req, entity, p.accessor, mounts, is_own=is_own)
+        scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
+        await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)
         return Response({"revoked_sessions": 1})
 
     async def _authorize_own_sessions(
@@ -130,9 +132,11 @@ class SessionRoutes(RouteGroup):
             raise PermissionDenied(hint=f"this request requires the capability {req.op} for {req.logical_request.path}")
         return entity, mounts
 
-    async def _sessions_response(self, req: CoreRequest, entity: Entity, sessions: Sequence[TokenEntry]) -> Response:
-        """Build the response that lists sessions, marking the caller's as current."""
-        current = await self.sessions.of_caller(req, entity)
+    async def _sessions_response(
+        self, req: CoreRequest, scopes: Sequence[Scope], sessions: Sequence[TokenEntry]
+    ) -> Response:
+        """Build the response that lists sessions, marking the caller's as current, and the user's webhooks."""
+        current = await self.sessions.of_caller(req, scopes)
         entries = [
             {
                 "accessor": session.accessor,
@@ -150,4 +154,5 @@ class SessionRoutes(RouteGroup):
             if len(sessions) > _MAX_LISTED_SESSIONS
             else []
         )
-        return Response({"sessions": entries, "total": len(sessions)}, warnings=warnings)
+        webhooks = self.revoker.webhooks_of(req, scopes[0].entity)
+        return Response({"sessions": entries, "total": len(sessions), "webhooks": webhooks}, warnings=warnings)

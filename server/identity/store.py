@@ -15,6 +15,7 @@
     identity/group-grants/<mount uuid>/<id>        the same for a group
     identity/invitation/<id>                       the pending Invitation of an entity
     identity/refresh-...                           OIDC refresh tokens, see refresh_grants.py
+    identity/former-login...                       see former_logins.py
     identity/generation/...                        see generations.py
     identity/passkey...                            passkeys, see passkey_records.py
     identity/mfa/...                               login MFA, see mfa_records.py
@@ -42,6 +43,7 @@ from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import MountEntry
 from .directory import Directory, GroupStore
+from .former_logins import FormerLogins
 from .generations import Generations
 from .mfa_records import MfaStore
 from .records import EXTERNAL, Alias, Entity, Invitation, Profile, new_id
@@ -83,6 +85,7 @@ class IdentityStore:
         self.area = Area(store, f"{prefix}identity/")
         self.mfa = MfaStore(prefix)
         self.refresh_grants = RefreshGrants(prefix)
+        self.former_logins = FormerLogins(prefix)
         self.access_token_generations = Generations(prefix, "access-token")
         self.issuer_generations = Generations(prefix, "issued-invitation")
         self.login_generations = Generations(prefix, "pending-login")
@@ -239,6 +242,7 @@ class IdentityStore:
         """
         for id_ in (entity.id, *entity.merged):
             self.webhook_generations.delete(view, id_)
+            await self.former_logins.delete(view, id_)
         await self._remove(view, entity)
 
     async def _remove(self, view: View, entity: Entity) -> None:
@@ -259,8 +263,7 @@ class IdentityStore:
         await self._remove(view, source)
         moved = (replace(alias, merged_from=(*alias.merged_from, source.id)) for alias in aliases)
         merged = (*target.merged, source.id, *source.merged)
-        is_revoking = target.is_revoking or source.is_revoking
-        new = replace(target, aliases=(*target.aliases, *moved), merged=merged, is_revoking=is_revoking)
+        new = replace(target, aliases=(*target.aliases, *moved), merged=merged)
         await self.entities.save(view, new, target)
         await self.entities.take_over_index(view, target, source)
         for id_ in groups:

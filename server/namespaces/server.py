@@ -8,7 +8,7 @@ from ...framework import Response
 from ...framework.records import dataclass
 from ..access.logins.lockout import Lockout
 from ..access.requests.quotas import Quotas
-from ..access.requests.request import LogicalRequest
+from ..access.requests.request import CoreRequest, LogicalRequest
 from ..config import ServerConfig
 from ..config.public_address import PublicAddress
 from ..config.settings import Setting
@@ -54,6 +54,8 @@ class ServerHooks:
     """Counts the client that got a certificate over ACME, given the mount's accessor and the certificate's names."""
     webhooks_owned_by: Callable[[Namespace, set[str]], list[str]]
     """Returns the full paths of the enabled webhooks that these entities own. Only for the active node."""
+    webhook_advice: Callable[[CoreRequest], list[str]]
+    """Returns a warning about the webhooks that came from the role that a request to an auth mount writes."""
     disable_webhooks: Callable[[Namespace, set[str]], Awaitable[None]]
     """Disables the webhooks that these entities own."""
     delete_webhooks: Callable[[Namespace], Awaitable[None]]

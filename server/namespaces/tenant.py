@@ -175,7 +175,14 @@ class Tenant:
         )
         self.accounts = Accounts(self.router, self.mounts.disabled, self.mounts.build)
         self.sessions = Sessions(
-            self.namespace, self.router, self.store, self.tokens, self.leases, self.session_revocations, self.clock
+            self.namespace,
+            self.router,
+            self.store,
+            self.tokens,
+            self.leases,
+            self.identity,
+            self.session_revocations,
+            self.clock,
         )
         self.entity_logins = EntityLogins(
             self.store, self.identity, self.mfa, self.logins, self.quota_enforcer, lambda: self.mfa_logins

@@ -322,6 +322,8 @@ class Pipeline:
             await self._issue_lease(req, call, response.lease, response)
         if decision is not None and decision.filter_path:
             await filter_keys(req, decision.filter_path, response)
+        if call.route.op in ("update", "patch") and call.needs_token and call.mount.entry.table == "auth":
+            warnings = [*warnings, *call.tenant.hooks.webhook_advice(req)]
         if warnings and (result is not None or req.op != "delete"):
             response.warnings = [*warnings, *response.warnings]
         if response.warnings and not wants_advice(call.request.headers):

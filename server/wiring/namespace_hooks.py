@@ -54,6 +54,7 @@ def namespace_hooks(server: Core) -> ServerHooks:
         handle_subrequest=handle_subrequest,
         count_certificate_client=count_certificate_client,
         webhooks_owned_by=webhooks_owned_by,
+        webhook_advice=lambda req: [] if server.webhooks is None else server.webhooks.role_advice(req),
         disable_webhooks=disable_webhooks,
         delete_webhooks=delete_webhooks,
         request_client_certificates=request_client_certificates,

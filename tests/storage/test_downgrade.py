@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import json
-import subprocess
 from pathlib import Path
 from typing import Any
 
 import aiohttp
 import hvac
 import pytest
-from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.tests.support.peers import _run_server
 from caveau.tests.support.released import command
 from caveau.tests.support.waiting import until
@@ -51,16 +49,6 @@ def unseal(address: str, key: str) -> None:
     client = hvac.Client(address)
     client.sys.submit_unseal_key(key)
     until(lambda: isinstance(client.sys.read_health_status(method="GET"), dict))
-
-
-def test_the_released_version_honours_newer_token_fields(released: list[str]) -> None:
-    """It ignores optional fields, and treats a token with an unknown restriction as used up."""
-    entry = TokenEntry("", ("default",), "auth/token/create", 5.0, num_uses=3)
-    lines = [entry._replace(extensions=later).dump() for later in ({}, {"colour?": "red"}, {"only_on": "mondays"})]
-    load = "[TokenEntry.load('', line).num_uses for line in sys.stdin.buffer]"
-    script = f"import sys; from caveau.server.tokens.entry import TokenEntry; print({load})"
-    result = subprocess.run([*released[:-2], "-c", script], input=b"\n".join(lines), capture_output=True, check=True)
-    assert result.stdout == b"[3, 3, -1]\n"
 
 
 def test_the_released_version_opens_the_store(released: list[str], stored: tuple[Path, str, dict[str, str]]) -> None:

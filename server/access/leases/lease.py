@@ -11,7 +11,7 @@ from ....framework.backoff import Backoff
 from ....framework.clock import rfc3339
 from ....framework.errors import CorruptEntry
 from ....framework.records import dataclass
-from ....framework.stored_record import StoredRecord
+from ....framework.stored_record import StoredRecord, later_field
 from ..expiry.ttl import Lifetime, calculate_ttl
 
 MAX_REVOKE_ATTEMPTS = 6
@@ -41,6 +41,8 @@ class LeaseEntry(StoredRecord):
     last_renewal: float = 0.0
     failures: int = 0  # consecutive failed revocations
     error: str = ""  # of the last revocation, if the lease is irrevocable
+    # The token's entity and those that created it, each as ``<entity>.<Namespace.token_id>``.
+    entities: tuple[str, ...] = later_field((), ignorable=True)
 
     @property
     def path(self) -> str:

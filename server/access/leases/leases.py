@@ -1,8 +1,9 @@
 """Issues, renews and finds the leases of a namespace. ``revocations`` revokes them.
 
 All data of a lease is on disk, and changes in one transaction: its record (``lease_index``), a pointer from the token
-with which it is revoked (``sys/lease/token/<token>/<id>``), and its entry in the expiry index. Irrevocable leases also
-have an entry at ``sys/lease/irrevocable/<id>``.
+with which it is revoked (``sys/lease/token/<token>/<id>``), and its entry in the expiry index. The token's entities
+have a pointer too (``sys/lease/entity/<entity>/<token>/<id>``), because a lease that cannot be revoked outlives its
+token. Irrevocable leases also have an entry at ``sys/lease/irrevocable/<id>``.
 """
 
 from __future__ import annotations
@@ -93,6 +94,11 @@ class Leases:
         pointers = (name.partition(".") for name in await view.list(token_leases_prefix(token_key), limit=limit))
         return [(namespace_id, unescape(name)) for namespace_id, _, name in pointers]
 
+    async def tokens_of(self, view: ReadView, entity_id: str, limit: int) -> list[str]:
+        """Return the keys of up to ``limit`` tokens, even deleted ones, that hold leases for an entity."""
+        folder = _entity_leases_prefix(f"{entity_id}.{self._namespace.token_id}")
+        return [name.removesuffix("/") for name in await view.list(folder, limit=limit)]
+
     async def list_irrevocable(self, limit: int = 0) -> list[LeaseEntry]:
         """Return up to ``limit`` irrevocable leases (0 for all)."""
         entries = [await self.get(self._store, id_) for id_ in await self.index.list_irrevocable(limit)]
@@ -136,6 +142,7 @@ class Leases:
         granted = self.lifetime(mount.point, lease, bound=bound)
         now = self._clock.time()
         end = now + granted.ttl
+        entities = () if token is None else ((token.entity_id, token.namespace), *token.creators)
         entry = LeaseEntry(
             id=lease.id,
             kind=lease.kind,
@@ -148,6 +155,7 @@ class Leases:
             internal=lease.internal,
             token="" if token is None else await self._tokens.lease_owner(view, token),
             bound=bound,
+            entities=tuple(f"{id_}.{namespace}" for id_, namespace in entities if id_),
         )
         self.add(view, entry)
         return granted
@@ -155,8 +163,8 @@ class Leases:
     def add(self, view: View, entry: LeaseEntry) -> None:
         """Store a lease record with its token pointer and index entries."""
         self.index.add(view, entry.id, entry.dump())
-        if entry.token:
-            view.put(self._token_pointer_key(entry), b"", new=True)
+        for key in self._pointer_keys(entry):
+            view.put(key, b"", new=True)
         if entry.due:
             self._expiry.add(view, entry.due, LEASE_KIND, escape(entry.id))
         if entry.irrevocable:
@@ -247,11 +255,13 @@ class Leases:
         if (job := self.revocation_job(entry.id)).problem:
             txn.on_commit(job.clear)
         self._unschedule(txn, entry)
-        if entry.token:
-            txn.delete(self._token_pointer_key(entry))
+        for key in self._pointer_keys(entry):
+            txn.delete(key)
 
-    def _token_pointer_key(self, entry: LeaseEntry) -> str:
-        return f"{token_leases_prefix(entry.token)}{self._namespace.id}.{escape(entry.id)}"
+    def _pointer_keys(self, entry: LeaseEntry) -> list[str]:
+        folders = [token_leases_prefix(entry.token)]
+        folders += [f"{_entity_leases_prefix(entity)}{entry.token}/" for entity in entry.entities]
+        return [f"{folder}{self._namespace.id}.{escape(entry.id)}" for folder in folders if entry.token]
 
     def revocation_job(self, id_: str) -> Job:
         return self._store.problems.job("revocation", self._namespace.path + id_)
@@ -262,6 +272,10 @@ class Leases:
             self._expiry.remove(txn, entry.due, LEASE_KIND, escape(entry.id))
         if entry.irrevocable:
             self.index.unmark_irrevocable(txn, entry.id)
+
+
+def _entity_leases_prefix(entity: str) -> str:
+    return f"{token_namespace_prefix(entity)}sys/lease/entity/{entity.partition('.')[0]}/"
 
 
 def token_leases_prefix(token_key: str) -> str:

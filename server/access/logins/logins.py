@@ -12,7 +12,6 @@ from ....framework import Auth, Params, Request, Response
 from ....framework.accounts import AssignsPolicies
 from ....framework.clock import Clock
 from ....framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors
-from ....framework.messages import NOTHING
 from ....framework.metrics import Counter, Metrics
 from ....framework.records import dataclass
 from ....framework.toolkit.limits import min_limit
@@ -23,7 +22,7 @@ from ..policy.subject import Subject, Subjects
 from ..requests.privileged import root_view
 from ..requests.request import CoreRequest
 from ..requests.routing import Routing
-from ..tokens.entry import ACCOUNT, BROWSER, MOUNT, TokenEntry
+from ..tokens.entry import ACCOUNT, BROWSER, LOGIN, MOUNT, TokenEntry, login_key
 from ..tokens.tokens import TokenStore
 from .browser import describe_browser
 from .lockout import Lockout, LockoutSite
@@ -65,7 +64,16 @@ class Logins:
         default, maximum = self.routing.ttls(mount.point)
         granted = calculate_ttl(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
                      explicit_max=auth.explicit_max_ttl, period=auth.period, start=now, now=now)  # fmt: skip
-        browser = describe_browser(req.logical_request.headers.get("User-Agent", "")) if kind == "service" else ""
+        extensions: dict[str, Any] = (
+            {} if profile is None else {LOGIN: login_key(mount.entry.accessor, auth.alias_name)}
+        )
+        if kind == "batch":
+            if isinstance(mount.engine, AssignsPolicies):
+                extensions[ACCOUNT] = mount.engine.login_account(auth.internal)
+            if profile is not None:
+                extensions[MOUNT] = mount.entry.accessor
+        elif browser := describe_browser(req.logical_request.headers.get("User-Agent", "")):
+            extensions[BROWSER] = browser
         entry = TokenEntry(
             namespace=self.routing.namespace.token_id,
             path=path,
@@ -83,12 +91,8 @@ class Logins:
             entity_id="" if profile is None else profile.id,
             internal=auth.internal,
             login_role=role,
-            extensions={BROWSER: browser} if browser else NOTHING,
+            extensions=extensions,
         )
-        if kind == "batch" and isinstance(mount.engine, AssignsPolicies):
-            entry = entry._replace(extensions={**entry.extensions, ACCOUNT: mount.engine.login_account(auth.internal)})
-        if kind == "batch" and profile is not None:
-            entry = entry._replace(extensions={**entry.extensions, MOUNT: mount.entry.accessor})
         entry, text = await self._tokens.create(root_view(req), entry)
         self.count_token_creation(req, entry)
         response.auth = build_auth_response(req, entry, text, () if profile is None else profile.policies)

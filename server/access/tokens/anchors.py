@@ -1,29 +1,23 @@
 """Anchors are stored tokens that stand in for the batch tokens from an entity's logins.
 
-Such a batch token is not stored, and has no parent. An anchor has no value with which a client could use it, and no
-policies. There are two kinds:
+Such a batch token is not stored, and has no parent. When it obtains a lease, it gets its own anchor, so that a
+revocation can find the token's leases, or spare them. An anchor has no value with which a client could use it, and no
+policies.
 
-- The tokens from one login path name a *shared* anchor as their parent, so that earlier releases, which do not know
-  generations, reject them once it is deleted.
-- A token that obtains a lease gets its *own* anchor, so that a revocation can find the token's leases, or spare them.
-
-    sys/token/anchor/<entity>.<generation>.<hash of the login path and mount>    the key of the shared anchor
+Release 0.4.0 also stores a *shared* anchor, which its batch tokens name as their parent.
 """
 
 from __future__ import annotations
 
 import hashlib
-import secrets
 from typing import Final
 
 from .accessors import KEY_SIZE
-from .entry import GENERATION, MOUNT, ROOT_PATH, TokenEntry
+from .entry import GENERATION, LOGIN, MOUNT, ROOT_PATH, TokenEntry
 
-FOLDER: Final = "sys/token/anchor/"
-MARGIN_SECONDS: Final = 86_400
-"""How long a shared anchor outlasts the token for which it is written, so that logins write it at most once a day."""
-SHARED_NAME: Final = "batch-tokens"
-"""The display name of a shared anchor."""
+SHARED_FOLDER: Final = "sys/token/anchor/"
+"""Where release 0.4.0 finds its shared anchors. It does not mind missing entries."""
+_COPIED: Final = (LOGIN, MOUNT)  # the extensions by which a revocation selects tokens
 _KEY_PREFIX: Final = "0" * 14
 _KEY_SUFFIX_BYTES: Final = KEY_SIZE - len(_KEY_PREFIX) // 2
 LAST_KEY: Final = f"{_KEY_PREFIX}g"
@@ -44,25 +38,9 @@ def needs_anchor(token: TokenEntry) -> bool:
     return token.type == "batch" and bool(token.entity_id) and not token.parent and token.path.startswith("auth/")
 
 
-def pointer_name(token: TokenEntry, generation: int) -> str:
-    """Return the name in ``FOLDER`` that belongs to a batch token or to its shared anchor."""
-    login = token.extensions.get(MOUNT, "") + login_path(token)
-    return f"{token.entity_id}.{generation}.{hashlib.sha256(login.encode('utf-8', 'surrogatepass')).hexdigest()[:32]}"
-
-
-def shared_anchor(token: TokenEntry, generation: int) -> TokenEntry:
-    """Return a new shared anchor. Its key is random, so that it cannot revive the tokens of a deleted one."""
-    anchor = _anchor(token, generation, secrets.token_bytes(_KEY_SUFFIX_BYTES))
-    return anchor._replace(display_name=SHARED_NAME, expire_time=token.expire_time + MARGIN_SECONDS)
-
-
 def own_anchor(token: TokenEntry, generation: int = 0) -> TokenEntry:
     """Return the anchor for the leases of a batch token. Its key depends only on the token."""
-    return _anchor(token, generation, hashlib.blake2b(token.dump(), digest_size=_KEY_SUFFIX_BYTES).digest())
-
-
-def _anchor(token: TokenEntry, generation: int, key_suffix: bytes) -> TokenEntry:
-    key = _KEY_PREFIX + key_suffix.hex()
+    key = _KEY_PREFIX + hashlib.blake2b(token.dump(), digest_size=_KEY_SUFFIX_BYTES).hexdigest()
     return TokenEntry(
         path=ROOT_PATH,  # it has no lease, so it escapes revocation by prefix, as batch tokens do
         creation_time=token.creation_time,
@@ -71,6 +49,7 @@ def _anchor(token: TokenEntry, generation: int, key_suffix: bytes) -> TokenEntry
         entity_id=token.entity_id,
         expire_time=token.expire_time,
         namespace=token.namespace,
-        extensions={GENERATION: generation, MOUNT: token.extensions.get(MOUNT, "")},
+        extensions={GENERATION: generation}
+        | {name: value for name, value in token.extensions.items() if name in _COPIED},
         key=f"{key}.{token.namespace}" if token.namespace else key,
     )

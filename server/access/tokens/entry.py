@@ -14,9 +14,7 @@ import orjson
 
 from ....framework.formats.cidr import address_in
 from ....framework.messages import NOTHING
-from ....framework.stored_record import needed
 
-_NUM_USES = "num_uses"
 ACCOUNT = "account?"
 """Key in ``TokenEntry.extensions``: the user or role of a batch token's login, since it has no ``internal``."""
 BROWSER = "browser?"
@@ -27,6 +25,8 @@ GENERATION = "generation?"
 """Key in ``TokenEntry.extensions``: the generation of the token's entity when it was issued. See ``generations``."""
 IN_DOUBT = "in_doubt?"
 """Key in ``TokenEntry.extensions``: the clock's ``set_back_from`` when the token was issued or renewed in doubt."""
+LOGIN = "login?"
+"""Key in ``TokenEntry.extensions``: the ``login_key`` of the login that issued a token with an entity."""
 MOUNT = "mount?"
 """Key in ``TokenEntry.extensions``: the accessor of the auth mount that issued a batch token, which outlives a move."""
 ORIGIN = "origin?"
@@ -89,8 +89,12 @@ class TokenEntry(NamedTuple):
         They contribute no policies, but the token stops working if one of them is disabled or deleted. The pairs are
         stored as one flat list, of which earlier releases read only the first pair.
         """
-        value = self.extensions.get(CREATOR, ())
-        return tuple(zip(value[::2], value[1::2], strict=True))
+        value = self.extensions.get(CREATOR)
+        return tuple(zip(value[::2], value[1::2], strict=True)) if value else ()
+
+    def may_be_from(self, login: str) -> bool:
+        """Return whether the token is from the login with this key. Those of release 0.4.0 may be from any."""
+        return not login or self.extensions.get(LOGIN, login) == login
 
     @property
     def is_root(self) -> bool:
@@ -133,26 +137,14 @@ class TokenEntry(NamedTuple):
         return max(0, int(self.expire_time - now)) if self.expire_time else 0
 
     def dump(self) -> bytes:
-        """Serialize the entry as a JSON list, without its ``key``. If ``extensions`` has fields that must not be
-        ignored, the token appears used up to versions that would ignore them.
-        """
-        if not self.extensions:
-            return orjson.dumps(self[:-2])
-        entry = self
-        if needed(self.extensions):
-            # The first versions, until commit 8a6bddb, ignore all later fields. To them, this token is used up.
-            entry = self._replace(num_uses=-1, extensions={**self.extensions, _NUM_USES: self.num_uses})
-        return orjson.dumps(entry[:-1])
+        """Serialize the entry as a JSON list, without its ``key``."""
+        return orjson.dumps(self[:-1] if self.extensions else self[:-2])
 
     @classmethod
     def load(cls, key: str, raw: bytes) -> TokenEntry:
-        """Decode the result of ``dump`` for the token stored under ``key``, restoring its real number of uses."""
+        """Decode the result of ``dump`` for the token stored under ``key``."""
         values: list[Any] = [tuple(value) if isinstance(value, list) else value for value in orjson.loads(raw)]
-        entry = cls(*values)._replace(key=key)
-        if _NUM_USES in entry.extensions:
-            extensions = dict(entry.extensions)
-            return entry._replace(num_uses=extensions.pop(_NUM_USES), extensions=extensions)
-        return entry
+        return cls(*values)._replace(key=key)
 
     def allows_address(self, address: str) -> bool:
         return not self.bound_cidrs or address_in(address, self.bound_cidrs)
@@ -163,6 +155,15 @@ def _client_id(policies: tuple[str, ...], namespace: str) -> str:
     """Derive the client ID of a token without an entity, as Vault does."""
     text = "\x7f".join(sorted(policies)) + "\x00" + (namespace or "root")
     return base64.b64encode(hashlib.sha256(text.encode()).digest()).decode()
+
+
+def login_key(accessor: str, alias_name: str) -> str:
+    """Identify a *login*: a name on an auth mount, whichever entity it belongs to.
+
+    The key is short, because batch tokens contain it. It ignores case, because a mount's sensitivity can change.
+    """
+    text = f"{accessor}/{alias_name.lower()}".encode("utf-8", "surrogatepass")
+    return base64.urlsafe_b64encode(hashlib.blake2b(text, digest_size=9).digest()).decode()
 
 
 def lease_id(entry: TokenEntry) -> str:

@@ -22,7 +22,7 @@ import orjson
 from ....framework.memo import Memo
 from ....framework.records import dataclass
 from ....framework.storage import ReadView, View
-from ....framework.stored_record import StoredRecord, from_stored, tuples
+from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ...mounts.layout import ROOT, Namespace
 from ..expiry.expiry_index import entry_key
 from .anchors import login_path
@@ -43,6 +43,7 @@ class Cutoff:
 
     ``spared`` has the hashes of those that stay valid. ``is_pending`` is true until the stored ones are deleted.
     ``mount`` is the accessor of the auth mount at ``point``. It decides for the tokens that record their mount.
+    ``login`` limits the cutoff to one login of that mount. Release 0.4.0 ignores it, and so revokes more.
     """
 
     point: str
@@ -50,22 +51,23 @@ class Cutoff:
     spared: tuple[str, ...] = ()
     is_pending: bool = True
     mount: str = ""
+    login: str = later_field("", ignorable=True)
 
     def covers(self, session: TokenEntry, hash_: str) -> bool:
         if session.type == "batch":  # one from an earlier release has only its creation time
             issued = session.extensions.get(GENERATION, session.creation_time * 1000)
-        elif self.is_pending:  # earlier releases issue no token to the entity during this time
+        elif self.is_pending:
             issued = session.extensions.get(GENERATION, 0)
         else:
             return False
         mount = self.mount and session.extensions.get(MOUNT)
         is_from_mount = mount == self.mount if mount else login_path(session).startswith(self.point)
-        return issued < self.number and hash_ not in self.spared and is_from_mount
+        return issued < self.number and hash_ not in self.spared and is_from_mount and session.may_be_from(self.login)
 
 
 @dataclass(frozen=True, slots=True)
 class Generation(StoredRecord):
-    """The revocations of an entity: at most one for all of its sessions, and one for each path of an auth mount."""
+    """The revocations of an entity: at most one each for all of its sessions, a path of an auth mount and a login."""
 
     cutoffs: tuple[Cutoff, ...] = ()
 
@@ -89,16 +91,18 @@ class Generation(StoredRecord):
     def spares(self, hash_: str) -> bool:
         return any(hash_ in cutoff.spared for cutoff in self.cutoffs)
 
-    def next(self, now: float, points: Mapping[str, str] = ALL_MOUNTS, spared: Collection[str] = ()) -> Generation:
+    def next(
+        self, now: float, points: Mapping[str, str] = ALL_MOUNTS, spared: Collection[str] = (), login: str = ""
+    ) -> Generation:
         """Return the generation after revoking the sessions from the auth mounts at ``points``, by default all.
 
         The spared sessions must be valid, since the earlier cutoffs for these mounts are dropped. The number follows
         the clock, in milliseconds, so that it does not repeat a value after this record was lost.
         """
         number = max(self.number, int(now * 1000)) + 1
-        kept = () if points == ALL_MOUNTS else (old for old in self.cutoffs if points.get(old.mount) != old.point)
-        new = (Cutoff(point, number, tuple(spared), mount=mount) for mount, point in points.items())
-        return Generation((*kept, *new))
+        kept = [old for old in self.cutoffs if points.get(old.mount) != old.point or login not in ("", old.login)]
+        new = [Cutoff(point, number, tuple(spared), mount=mount, login=login) for mount, point in points.items()]
+        return Generation(tuple(new if points == ALL_MOUNTS else kept + new))
 
     def cleaned_up(self) -> Generation:
         """Return this generation for when its stored tokens are deleted. It still rejects batch tokens."""

@@ -279,8 +279,7 @@ class TokenStore:
                 entry = entry._replace(extensions={**entry.extensions, GENERATION: generation})
         if entry.type == "batch":
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
-            encoded = entry._replace(parent=await self._shared_anchor(view, entry)) if needs_anchor(entry) else entry
-            sealed = self._barrier.encrypt(await _batch_associated_data(view), encoded.dump())
+            sealed = self._barrier.encrypt(await _batch_associated_data(view), entry.dump())
             return entry, BATCH_PREFIX + encode_urlsafe(sealed) + suffix
         began = perf_counter()
         random = not text
@@ -310,21 +309,6 @@ class TokenStore:
         anchor = anchors.own_anchor(token, generation)
         if await self.for_revocation(view, anchor.key) is None:
             self._add(view, anchor, token_namespace_prefix(anchor.key))
-        return anchor.key
-
-    async def _shared_anchor(self, view: View, token: TokenEntry) -> str:
-        """Return the key of the shared anchor for a new batch token. Creates or extends the anchor as necessary."""
-        generation = (await self.generations.get(view, token.namespace, token.entity_id)).number
-        prefix = token_namespace_prefix(f".{token.namespace}")
-        pointer = prefix + anchors.FOLDER + anchors.pointer_name(token, generation)
-        key = await view.get(pointer)
-        anchor = await self.for_revocation(view, key.decode()) if key else None
-        if anchor is None or anchor.num_uses < 0:  # the placeholder of a damaged one
-            anchor = anchors.shared_anchor(token, generation)
-            self._add(view, anchor, prefix)
-            view.put(pointer, anchor.key.encode())
-        elif anchor.expire_time < token.expire_time:
-            self.extend(view, anchor, anchors.MARGIN_SECONDS, token.expire_time)
         return anchor.key
 
     def adopt(self, view: View, entry: TokenEntry) -> None:
@@ -382,9 +366,6 @@ class TokenStore:
         """Delete one token's entry and index entries, but not its children, cubbyhole or leases."""
         view.delete(_storage_key("id", entry.key))
         self.by_entity.remove(view, entry)
-        if is_anchor(entry.key) and entry.display_name == anchors.SHARED_NAME:
-            name = anchors.pointer_name(entry, entry.extensions.get(GENERATION, 0))
-            view.delete(token_namespace_prefix(entry.key) + anchors.FOLDER + name)
         if is_migrated_accessor(entry.accessor):
             view.delete(_storage_key("accessor", entry.accessor))
         if entry.parent:
@@ -444,6 +425,7 @@ class TokenStore:
 
         Each pointer is deleted in its own transaction.
         """
+        await delete_prefix(store, namespace.prefix + anchors.SHARED_FOLDER)
         removed = cubbyhole_count = 0
         parents = _storage_prefix(namespace.prefix, "parent")
         for folder in await store.list(parents):
@@ -488,7 +470,7 @@ class TokenStore:
         check_known(entry.extensions)
         has_parent = not entry.parent or self._if_valid(await self.by_key(view, entry.parent)) is not None
         hash_ = self.hash(text) if entry.entity_id else ""
-        if is_anchor(entry.parent):
+        if is_anchor(entry.parent):  # release 0.4.0 has issued the token
             entry = entry._replace(parent="")
             # A revocation deletes the shared anchor even if it spares the batch token that requested it.
             has_parent = has_parent or (await self.generations.get(view, namespace, entry.entity_id)).spares(hash_)

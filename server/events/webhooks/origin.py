@@ -16,31 +16,30 @@ from ....storage.prefix import PrefixView
 from ...access.policy.policies import normalize_policy_names
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
-from ...access.tokens.entry import ACCOUNT, CREATOR, TokenEntry
-from ...identity.accounts import login_alias, named_alias
+from ...access.tokens.entry import ACCOUNT, CREATOR, TokenEntry, login_key
+from ...identity.accounts import alias_of, login_alias
 from ...namespaces.tenant import Tenant
 from .webhook import Webhook
 
-_ACCOUNT_NAME_KEYS = {"userpass": "username", "approle": "role_name"}
-
 
 async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhook) -> Webhook:
-    caller = req.caller
+    caller, (login, alias_id) = req.caller, await _caller_login(tenant, req)
     webhook = replace(
         webhook,
         home=caller.namespace,
         policies=caller.policies,
         entity_id=caller.entity_id,
         creator=tuple(caller.extensions.get(CREATOR, ())),
-        login=await _caller_login(tenant, req),
+        login=login,
+        alias_id=alias_id,
     )
     # The token is looked up in the same transaction. A concurrent revocation therefore either rejects this request,
     # or comes later and advances these generations.
     return replace(webhook, generations=await _generations(tenant, root_view(req), webhook))
 
 
-async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[str, ...]:
-    """Return ``Webhook.login`` for the caller's token. Raises PermissionDenied if its origin is gone."""
+async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[tuple[str, ...], str]:
+    """Return ``Webhook.login`` and ``alias_id`` for the caller. Raises PermissionDenied if its origin is gone."""
     caller, yielder = req.caller, CooperativeYield()
     token = caller
     while token.parent:
@@ -51,7 +50,7 @@ async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[str, ...]:
     is_login = token.path.startswith("auth/") and not token.path.startswith("auth/token/")
     # A child token can have other policies than its login, through sudo or a token role.
     if not is_login or token.namespace != caller.namespace or not set(caller.policies) <= {"default", *token.policies}:
-        return ()
+        return (), ""
     home = await tenant.token_tenant(token)
     if (match := home.router.match(token.path)) is None:  # a batch token outlives its mount
         raise PermissionDenied(hint="the auth method of this token was disabled or moved: log in again")
@@ -60,26 +59,10 @@ async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[str, ...]:
     account = token.extensions.get(ACCOUNT, ())
     if token.internal and isinstance(engine, AssignsPolicies):
         account = engine.login_account(IssuedInternal(token.internal, token.creation_time))
-    elif not account and isinstance(engine, AssignsPolicies) and (key := _ACCOUNT_NAME_KEYS.get(match[0].entry.type)):
-        # A batch token from before 0.4.0 names its account only in its metadata.
-        account = engine.login_account(IssuedInternal({key: token.meta.get(key, "").lower()}, token.creation_time))
     alias = login_alias(match[0], profile, token) if profile else None
-    return accessor, token.entity_id, alias.name.lower() if alias else "", *account
-
-
-async def with_inferred_login(tenant: Tenant, webhook: Webhook) -> Webhook:
-    """Add the login to a webhook of unknown origin, if only one userpass user can have assigned its policies."""
-    home = await tenant.token_tenant(webhook.owner())
-    profile = await home.identity.profile(home.store, webhook.entity_id)
-    if profile is None or len(profile.entity.aliases) != 1:
-        return webhook
-    (alias,) = profile.entity.aliases
-    accessor, name = alias.mount_accessor, alias.name.lower()
-    if not any(mount.entry.accessor == accessor and mount.entry.type == "userpass" for mount in home.router):
-        return webhook
-    inferred = replace(webhook, login=(accessor, webhook.entity_id, name, name))
-    policies = await current_policies(tenant, inferred)
-    return inferred if policies is not None and set(webhook.policies) <= set(policies) else webhook
+    # A rename may be a new role ID or email address of the same account. In userpass, it means another account.
+    alias_id = alias.id if alias and match[0].entry.type != "userpass" else ""
+    return (accessor, token.entity_id, alias.name.lower() if alias else "", *account), alias_id
 
 
 async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] | None:
@@ -93,7 +76,10 @@ async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] 
         return None
     if entity_id:
         profile = await home.identity.profile(home.store, entity_id)
-        if profile is None or not alias_name or named_alias(profile, accessor, alias_name) is None:
+        alias = profile and (
+            alias_of(profile, login_key(accessor, alias_name)) or profile.entity.alias(webhook.alias_id)
+        )
+        if alias is None or alias.mount_accessor != accessor:
             return None
     if not account or not isinstance(mount.engine, AssignsPolicies):
         return webhook.policies

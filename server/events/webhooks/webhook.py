@@ -37,7 +37,8 @@ class Webhook(Settings):
 
     ``login`` is the login that assigned those policies: the accessor of its mount, its entity ID, the name of its
     alias, and the result of ``AssignsPolicies.login_account``. It is empty if no login assigned them. ``generations``
-    has the generation of each of the ``entities`` at the time when the owner was set.
+    has the generation of each of the ``entities`` at the time when the owner was set. ``alias_id`` identifies
+    the alias after a rename.
     """
 
     url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", PASTED)] = ""
@@ -70,6 +71,7 @@ class Webhook(Settings):
     creator: tuple[str, ...] = later_field((), ignorable=True)
     login: tuple[str, ...] = later_field((), ignorable=True)
     generations: tuple[str, ...] = later_field((), ignorable=True)
+    alias_id: str = later_field("", ignorable=True)
 
     @property
     def entities(self) -> list[tuple[str, str]]:

@@ -8,7 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -20,12 +19,15 @@ from ....framework.clients.http_client import HttpClient
 from ....framework.clock import Clock
 from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, existing
+from ....framework.messages import Advice
 from ....framework.problems import Problems
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import IntactView
 from ....storage.transaction import on_commit
 from ...access.requests.area import Area
 from ...access.requests.namespace_tree import NamespaceTree
+from ...access.requests.request import CoreRequest
+from ...identity.sessions import manageable_webhooks
 from ...mounts.layout import ROOT, Namespace
 from ...namespaces.events import Event, Events
 from .authorization import Owners
@@ -117,10 +119,6 @@ class Webhooks:
     async def _work(self, namespace: Namespace, name: str, delivery: Delivery) -> None:
         """Wait for ``start``, and then run a webhook's delivery loop, restarting it after errors."""
         await self._started.wait()
-        if (old := delivery.webhook).has_unknown_origin:
-            with suppress(CaveauError):  # reading the webhook warns until the next start has succeeded
-                new = await self._owners.with_inferred_login(old)
-                await self._change(namespace, name, lambda stored: new if stored == old else stored)
         job = self._problems.job("maintenance", delivery.name)
 
         async def run() -> None:
@@ -175,6 +173,25 @@ class Webhooks:
         """Return the full paths of the enabled webhooks that these entities of ``home`` own, in any namespace."""
         return [delivery.name for delivery in self._owned_by(home, entity_ids).values()]
 
+    def role_advice(self, req: CoreRequest) -> list[str]:
+        """Return a warning if a write to an auth mount concerns a role or user from which webhooks came.
+
+        Only a login, which needs the owner's credentials, could tell whether the role still admits the owner.
+        """
+        accessor, name = req.mount.entry.accessor, req.path.rpartition("/")[2].lower()
+        paths = [
+            delivery.name
+            for delivery in self._deliveries.values()
+            if (webhook := delivery.webhook).enabled
+            and webhook.login[:1] == (accessor,)
+            and name in map(str.lower, webhook.login[3:])
+        ]
+        names = manageable_webhooks(req, paths)
+        if hidden := len(paths) - len(names):
+            names.append(f"{hidden} that you may not manage")
+        advice = f"webhooks from logins with {name} continue even if their owners can no longer log in: "
+        return [Advice(advice + ", ".join(names))] if names else []
+
     def _owned_by(self, home: Namespace, entity_ids: set[str]) -> dict[tuple[str, str], Delivery]:
         owners = {(entity_id, home.token_id) for entity_id in entity_ids}
         return {
@@ -185,14 +202,11 @@ class Webhooks:
 
     async def _disable(self, namespace: Namespace, name: str, id_: str) -> None:
         """Store a webhook as disabled, unless its ID has changed in the meantime."""
-        await self._change(namespace, name, lambda old: replace(old, enabled=False) if old.id == id_ else old)
-
-    async def _change(self, namespace: Namespace, name: str, change: Callable[[Webhook], Webhook]) -> None:
 
         async def store(txn: View) -> None:
             webhooks = stored_webhooks(namespace)
-            if (old := await webhooks.get(txn, name)) is not None and (new := change(old)) != old:
-                webhooks.put(txn, name, new)
+            if (old := await webhooks.get(txn, name)) is not None and old.id == id_ and old.enabled:
+                webhooks.put(txn, name, new := replace(old, enabled=False))
                 on_commit(txn, lambda: self.activate(namespace, name, new))
 
         await self._area.run(store)

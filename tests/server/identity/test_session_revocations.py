@@ -8,7 +8,6 @@ import contextlib
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.framework.formats.base64text import encode_urlsafe
-from caveau.server.access.tokens import anchors
 from caveau.server.access.tokens.entry import TokenEntry
 from caveau.server.identity import sessions
 from caveau.server.identity.session_revocations import SessionRevocations
@@ -64,8 +63,8 @@ async def stored(server, folder):
     return await server.keys_stored(f"namespaces/root/sys/{folder}")
 
 
-async def is_revoking(server, entity=None):
-    return (await server.tenant.identity.entities.get(server.tenant.store, entity or server.ann)).is_revoking
+async def is_revoking(server):
+    return (await server.tenant.tokens.generations.get(server.tenant.store, "", server.ann)).is_pending
 
 
 @pytest.mark.parametrize("event", EVENTS)
@@ -134,7 +133,7 @@ async def test_tokens_are_rejected_before_they_are_deleted_and_the_cleanup_survi
         pass
     assert await alive(server, *revoked, *new) == [False] * 5 + [True] * 2
     assert not await stored(server, "lease/id/ssh/")
-    assert len(await stored(server, "token/entity/")) == len(new)
+    assert len(await stored(server, "token/entity/")) == 1
     assert not await is_revoking(server)
 
 
@@ -224,16 +223,21 @@ async def test_many_tokens_are_not_all_counted_and_need_the_permission_for_any_a
     assert not await stored(server, "token/entity/") + await stored(server, "token/generation/")
 
 
-async def test_a_merge_keeps_earlier_releases_out_until_the_cleanup_ends(server):
+async def test_an_entity_that_release_0_4_has_marked_during_a_revocation_can_log_in(server):
+    key, store = f"namespaces/root/identity/entity/{server.ann}", server.tenant.store
+    await store.change({key: (await store.get(key)).removesuffix(b"}") + b',"is_revoking":true}'})
+    assert await server.alive(await log_in(server, "ann"))
+
+
+async def test_a_merge_during_the_cleanup_revives_nothing(server):
     token = await log_in(server, "ann")
     target = (await server.call("update", "identity/entity", {"name": "target"})).data["id"]
     with without_cleanup():
         await revoke_all(server)
         await server.call("update", "identity/entity/merge", {"from_entity_ids": [server.ann], "to_entity_id": target})
-        assert await is_revoking(server, target)
         assert not await server.alive(token)
     await server.reap()
-    assert not await is_revoking(server, target)
+    assert not await is_revoking(server)
     await server.call("delete", ENTITY + target)
     assert not await stored(server, "token/generation/")
 
@@ -333,41 +337,28 @@ async def test_a_batch_token_of_an_earlier_release_is_revoked_by_its_creation_ti
     assert await alive(server, before, issue()) == [False, True]
 
 
-async def test_batch_logins_share_a_hidden_anchor_that_outlasts_them(server):
-    first = await batch_login(server, token_ttl=DAY)
-    before = await server.plain()
-    server.clock.advance(DAY / 2)
+async def test_a_batch_token_stays_valid_when_older_data_is_restored(server):
     await batch_login(server)
+    await server.call("update", "auth/userpass/users/ann", {"token_type": "batch"})
+    server.clock.advance(2 * DAY)
+    before = await server.plain()
+    assert await server.alive(await log_in(server, "ann"))
     assert await server.plain() == before
-    assert (await server.lookup(first))["orphan"]
+
+
+async def test_an_anchor_is_hidden_and_expires_with_its_token(server):
+    token = await batch_login(server, token_ttl=DAY)
+    await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, token)
     assert len((await server.call("list", "auth/token/accessors")).data["keys"]) == 1
     assert (await server.call("read", "sys/internal/counters/tokens")).data["counters"]["service_tokens"]["total"] == 1
     assert (await server.call("read", f"{ENTITY}{server.ann}/sessions")).data["total"] == 0
-
-    server.clock.advance(DAY)
-    last = await batch_login(server)
-    server.clock.advance(DAY - 1)
-    await server.reap()
-    assert await alive(server, first, last) == [False, True]
-    server.clock.advance(DAY + 2)
-    await server.reap()
-    assert not await stored(server, "token/anchor/") + await stored(server, "token/entity/")
-
-
-@pytest.mark.parametrize("is_damaged", [False, True])
-async def test_a_new_anchor_does_not_revive_the_tokens_of_a_lost_one(server, is_damaged):
-    old = await batch_login(server)
-    (key,) = [key for key in await stored(server, "token/id/") if anchors.is_anchor(key.rpartition("/")[2])]
-    if is_damaged:
-        await damage(server, key)
-        await verify(server)
-        await repair(server)
-    else:  # as an earlier release revokes it
-        await server.tenant.store.remove(key)
-    assert await alive(server, old, await batch_login(server)) == [False, True]
+    server.clock.advance(DAY + 1)
+    while await server.reap():
+        pass
+    assert not await stored(server, "token/entity/") + await stored(server, "lease/entity/")
 
 
 async def test_the_sessions_that_sort_after_an_anchor_are_counted(server):
-    await batch_login(server)
+    await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, await batch_login(server))
     await log_in(server, "ann")
     assert (await revoke_all(server)).data == {"revoked_sessions": 1}

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import bcrypt
-from caveau.tests.support.released import V0_3
+from caveau.tests.support.released import V0_3, V0_4
 
 from .comparison import compared_with
 
@@ -31,6 +31,30 @@ def test_the_batch_tokens_of_the_caller_and_of_others_stay_valid(api):
     assert api.accepts(ann["client_token"])
     assert api.accepts(bob["client_token"])
     assert api.read("auth/token/lookup-self", ann["client_token"])["orphan"]
+
+
+def move_alias(api, entity):
+    """Move an entity's alias to a new entity, and return that."""
+    (alias,) = api.read(f"identity/entity/id/{entity}")["aliases"]
+    target = api.write("identity/entity").data["id"]
+    api.write(f"identity/entity-alias/id/{alias['id']}", {"canonical_id": target})
+    return target
+
+
+@compared_with(V0_4)
+def test_a_reset_revokes_the_session_from_before_the_alias_moved(api, release):
+    ann = api.log_in("ann")
+    api.write(f"identity/entity/id/{move_alias(api, ann['entity_id'])}/reset-password")
+    with release.fixed():
+        assert not api.accepts(ann["client_token"])
+
+
+@compared_with(V0_4)
+def test_a_session_outlasts_a_move_of_its_alias_and_the_reset_of_another_user(api):
+    ann, bob = api.log_in("ann"), api.log_in("bob")
+    move_alias(api, ann["entity_id"])
+    api.write(f"identity/entity/id/{move_alias(api, bob['entity_id'])}/reset-password")
+    assert api.accepts(ann["client_token"])
 
 
 def help_desk(api):

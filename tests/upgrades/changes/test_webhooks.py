@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 from caveau.tests.support.peers import clean_environment
-from caveau.tests.support.released import V0_3
+from caveau.tests.support.released import V0_3, V0_4
 from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
@@ -72,6 +72,33 @@ def test_a_renamed_alias_allows_no_new_webhook(release, api, ann, settings):
 @compared_with(V0_3)
 def test_a_respelled_alias_allows_a_new_webhook(api, ann, settings):
     assert receives_after_rename(api, ann, settings, "Ann")
+
+
+def receives_after_rotation(api, settings, role_id):
+    """Give a role a new role ID, and return whether a login with ``role_id`` can then create a webhook that works."""
+    api.write("sys/auth/approle", {"type": "approle"})
+    role = {"token_policies": "watch", "bind_secret_id": False, "secret_id_bound_cidrs": "127.0.0.0/8"}
+    api.write("auth/approle/role/app", role | {"role_id": "leaked"})
+    auth = api.write("auth/approle/login", {"role_id": "leaked"}, "").auth
+    api.write("auth/approle/role/app/role-id", {"role_id": "rotated"})
+    (alias,) = api.read(f"identity/entity/id/{auth['entity_id']}")["aliases"]
+    api.write(f"identity/entity-alias/id/{alias['id']}", {"name": "rotated"})
+    if role_id == "rotated":
+        auth = api.write("auth/approle/login", {"role_id": role_id}, "").auth
+    api.call("POST", HOOK + "-new", settings, auth["client_token"])
+    return receives(api, hook=HOOK + "-new")
+
+
+@compared_with(V0_4)
+def test_a_session_from_a_replaced_role_id_creates_no_webhook(release, api, ann, settings):
+    received = receives_after_rotation(api, settings, "leaked")
+    with release.fixed():
+        assert not received
+
+
+@compared_with(V0_4)
+def test_a_session_from_the_new_role_id_creates_a_webhook(api, ann, settings):
+    assert receives_after_rotation(api, settings, "rotated")
 
 
 @pytest.fixture

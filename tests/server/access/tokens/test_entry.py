@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import hashlib
-import json
 
 import pytest
 from caveau.framework.errors import PermissionDenied, StoredByNewer
@@ -55,19 +54,6 @@ async def test_a_token_with_an_unknown_restriction_can_be_revoked(server):
     await server.call("update", "auth/token/revoke-accessor", {"accessor": accessor})
     with pytest.raises(PermissionDenied):
         await server.call("read", "auth/token/lookup-self", token=token)
-
-
-def test_the_first_versions_can_read_every_entry():
-    """The first versions have 22 fields, ignore a 23rd, and treat a token with -1 uses as used up."""
-    entry = TokenEntry("a", ("default",), "auth/token/create", 5.0, num_uses=3, key="k")
-    old, free, bound = (json.loads(entry._replace(extensions=fields).dump()) for fields in ({}, {"a?": 1}, {"a": 1}))
-    assert (len(old), len(free), len(bound)) == (22, 23, 23)
-    assert (old[7], free[7], bound[7]) == (3, 3, -1)
-
-
-def test_an_entry_with_a_restriction_keeps_its_uses():
-    entry = TokenEntry("a", ("default",), num_uses=3, extensions={"only_on": "mondays"}, key="k")
-    assert TokenEntry.load("k", entry.dump()) == entry
 
 
 def test_later_fields_have_defaults():

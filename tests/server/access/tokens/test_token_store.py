@@ -10,7 +10,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, StoredByNewer
 from caveau.framework.formats.base64text import encode_urlsafe
 from caveau.server.access.expiry.expiry_index import DueEntry, expiry_prefix
-from caveau.server.access.tokens import adopted, anchors
+from caveau.server.access.tokens import adopted
 from caveau.server.access.tokens.entry import ROOT_PATH, lease_id, token_key_of_lease
 from caveau.server.access.tokens.generations import FIRST
 from caveau.server.mounts.layout import ROOT
@@ -321,36 +321,36 @@ async def test_only_a_service_token_from_a_clock_that_was_ahead_is_accepted(bare
 async def test_a_generation_rejects_the_earlier_batch_tokens_that_it_does_not_spare(bare, namespace):
     tokens, now, login = bare.tokens, bare.clock.time(), BATCH_LOGIN | {"namespace": namespace.token_id}
     revoked, spared = [(await bare.create(**login, creation_time=now + 1))[1] for _ in range(2)]
-    (anchor,) = bare.stored(namespace.prefix + "sys/token/id/")
     generation = FIRST.next(now, spared=[tokens.hash(spared)]).cleaned_up()
     await bare.write(tokens.generations.put, namespace.token_id, "ann", generation)
     entry, new = await bare.create(**login)
     assert await bare.lookup(revoked) is None
-    await bare.write(tokens.trees.revoke, anchor)
     assert await bare.lookup(spared)
     assert await bare.lookup(new) == entry
 
 
 @each_namespace
-async def test_the_anchors_of_a_later_login_outlast_a_revocation_and_leave_nothing_behind(bare, namespace):
+async def test_the_anchor_of_a_later_login_outlasts_a_revocation_and_leaves_nothing_behind(bare, namespace):
     tokens, generation = bare.tokens, FIRST.next(bare.clock.time())
     await bare.write(tokens.generations.put, namespace.token_id, "ann", generation)
     before = bare.stored()
     entry, _ = await bare.create(**BATCH_LOGIN, namespace=namespace.token_id)
-    after_login, (shared,) = bare.stored(), bare.stored(namespace.prefix + "sys/token/id/")
-    own = await bare.write(tokens.lease_owner, entry)
-    for key, remaining in ((own, after_login), (shared, before)):
-        assert await tokens.unless_revoked(bare.store, await tokens.by_key(bare.store, key))
-        await bare.write(tokens.trees.revoke, key)
-        assert bare.stored() == remaining
-
-
-async def test_a_batch_login_writes_nothing_if_its_anchor_lasts_as_long(bare):
-    await bare.create(**BATCH_LOGIN)
-    before = bare.stored()
-    bare.clock.advance(anchors.MARGIN_SECONDS)
-    await bare.create(**BATCH_LOGIN)
     assert bare.stored() == before
+    key = await bare.write(tokens.lease_owner, entry)
+    assert await tokens.unless_revoked(bare.store, await tokens.by_key(bare.store, key))
+    await bare.write(tokens.trees.revoke, key)
+    assert bare.stored() == before
+
+
+async def test_a_batch_token_of_release_0_4_ends_with_its_shared_anchor_unless_it_is_spared(bare):
+    tokens = bare.tokens
+    anchor = await bare.write(tokens.lease_owner, (await bare.create(**BATCH_LOGIN))[0])
+    revoked, spared = [(await bare.create(**BATCH_LOGIN, parent=anchor))[1] for _ in range(2)]
+    assert not (await bare.lookup(revoked)).parent
+    await bare.write(tokens.trees.revoke, anchor)
+    assert await bare.lookup(revoked) is None
+    await bare.write(tokens.generations.put, "", "ann", FIRST.next(bare.clock.time(), spared=[tokens.hash(spared)]))
+    assert await bare.lookup(spared)
 
 
 async def test_a_lookup_reads_no_ancestors_while_the_time_is_trusted(bare):

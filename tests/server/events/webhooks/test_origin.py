@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from caveau.auth import userpass
 from caveau.framework.errors import PermissionDenied
-from caveau.server.access.logins import logins
+from caveau.framework.trials import ADVICE_HEADER
 from caveau.server.events.webhooks import origin
 from caveau.server.events.webhooks.authorization import Owners
 from caveau.server.events.webhooks.webhook import Webhook
@@ -17,7 +17,6 @@ from caveau.storage.prefix import PrefixView
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.interleaving import run_after
-from caveau.tests.support.waiting import eventually
 
 USER, ENTITY = "auth/userpass/users/ann", "identity/entity/id/"
 STORED = "core/webhooks/config/root/chat"
@@ -89,17 +88,78 @@ async def test_policies_from_a_token_role_are_kept_until_the_creator_is_recovere
     assert await received(server, receiver) == ""
 
 
-async def test_a_webhook_follows_its_approle(server, receiver, ann):
+ROLE_PATH, ROLE = "auth/approle/role/app", {"role_id": "app", "token_policies": "hooks,a,b"}
+
+
+@pytest.fixture
+async def app(server, receiver, ann):
+    """The login of an AppRole that owns the webhook."""
     await server.call("update", "sys/auth/approle", {"type": "approle"})
-    path, role = "auth/approle/role/app", {"role_id": "app", "token_policies": "hooks,a,b"}
-    await server.call("update", path, role)
-    login = {"role_id": "app", "secret_id": (await server.call("update", f"{path}/secret-id")).data["secret_id"]}
-    await create(server, receiver, (await server.call("update", "auth/approle/login", login, "")).auth["client_token"])
-    await server.call("update", path, {"token_policies": "hooks,a"})
+    await server.call("update", ROLE_PATH, ROLE)
+    login = {"role_id": "app", "secret_id": (await server.call("update", f"{ROLE_PATH}/secret-id")).data["secret_id"]}
+    auth = (await server.call("update", "auth/approle/login", login, "")).auth
+    await create(server, receiver, auth["client_token"])
+    return auth
+
+
+async def alias_path(server, entity):
+    return "identity/entity-alias/id/" + (await server.call("read", ENTITY + entity)).data["aliases"][0]["id"]
+
+
+async def test_a_webhook_follows_its_approle(server, receiver, app):
+    await server.call("update", ROLE_PATH, {"token_policies": "hooks,a"})
     assert await received(server, receiver) == "a"
-    await server.call("delete", path)
-    await server.call("update", path, role)
+    await server.call("delete", ROLE_PATH)
+    await server.call("update", ROLE_PATH, ROLE)
     assert await received(server, receiver) == ""
+
+
+async def test_a_webhook_survives_a_new_role_id_but_not_a_replaced_alias(server, receiver, app):
+    alias = await alias_path(server, app["entity_id"])
+    await server.call("update", f"{ROLE_PATH}/role-id", {"role_id": "rotated"})
+    await server.call("update", alias, {"name": "rotated"})
+    assert await received(server, receiver) == "ab"
+    other = {"name": "other", "canonical_id": app["entity_id"]}
+    other["mount_accessor"] = (await server.call("read", alias)).data["mount_accessor"]
+    await server.call("delete", alias)
+    await server.call("update", "identity/entity-alias", other)
+    assert await received(server, receiver) == ""
+    with pytest.raises(PermissionDenied):
+        await create(server, receiver, app["client_token"], take_over=True)
+
+
+async def test_a_change_of_a_role_names_its_webhooks(server, app):
+    async def advice(path, token=None, headers=None):
+        headers = {ADVICE_HEADER: "true"} if headers is None else headers
+        response = await server.call("update", path, {"token_ttl": 60}, token or server.root, headers=headers)
+        return [warning.rpartition(": ")[2] for warning in response.warnings]
+
+    await server.policy("roles", allow("auth/approle/*"))
+    assert await advice(ROLE_PATH) == [HOOK]
+    assert await advice(ROLE_PATH, await server.token(["roles"])) == ["1 that you may not manage"]
+    assert await advice(ROLE_PATH, headers={}) == await advice(ROLE_PATH + "2") == []
+
+
+async def test_a_webhook_is_listed_with_the_sessions_of_its_owner(server, app, ann):
+    await server.call("update", "auth/token/revoke", {"token": app["client_token"]})
+    listed = [(await server.call("read", f"{ENTITY}{id_}/sessions")).data for id_ in (app["entity_id"], ann)]
+    assert [each["webhooks"] for each in listed] == [[HOOK], []]
+
+
+async def test_a_recovery_revokes_the_webhooks_of_a_former_entity_once(server, receiver, ann):
+    await create(server, receiver)
+    alias, named = await alias_path(server, ann), (await server.call("update", "identity/entity")).data["id"]
+    await server.call("update", alias, {"canonical_id": named})
+    await server.call("update", f"{ENTITY}{named}/lost-phone")
+    await server.call("update", HOOK, {"enabled": True})
+    assert "was revoked" in (await server.call("read", HOOK)).warnings[0]
+
+    await server.call("update", "auth/userpass/users/kim", {"password": "secret", "token_policies": "hooks,a"})
+    kim = {"name": "kim", "canonical_id": ann, "mount_accessor": server.tenant.router["auth/userpass/"].entry.accessor}
+    await server.call("update", "identity/entity-alias", kim)
+    await create(server, receiver, await log_in(server, "kim", "secret"), take_over=True)
+    await server.call("update", f"{ENTITY}{named}/lost-phone")
+    assert await received(server, receiver) == "a"
 
 
 JWT = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann"}
@@ -204,19 +264,6 @@ async def test_a_webhook_that_is_created_during_a_revocation_does_not_survive_it
         await create(server, receiver, token)
 
 
-async def test_an_upgrade_finds_the_user_of_a_webhook(server, receiver, ann):
-    await create(server, receiver)
-    await restart_as_if_upgraded(server)
-
-    async def is_bound():
-        return not (await server.call("read", HOOK)).warnings
-
-    await eventually(is_bound)
-    assert await received(server, receiver) == "ab"
-    await server.call("update", USER, {"token_policies": "hooks,b,c"})
-    assert await received(server, receiver) == "b"
-
-
 async def test_an_older_webhook_of_unknown_origin_works_and_warns_until_it_is_revoked(server, receiver, ann):
     await server.call("update", "auth/token/roles/job", {"allowed_policies": "hooks,c"})
     await create(server, receiver, await server.token(by=await log_in(server, "ann"), at="auth/token/create/job"))
@@ -232,17 +279,6 @@ async def test_an_owner_without_event_types_is_warned(server, receiver, ann):
     assert len((await create(server, receiver)).warnings) == 1  # about TLS
     response = await create(server, receiver, await server.token(["hooks"]), take_over=True)
     assert "subscribe_event_types" in response.warnings[-1]
-
-
-@pytest.mark.parametrize("has_userpass_alias", [False, True])
-async def test_no_login_is_inferred_for_an_owner_with_another_alias(server, ann, has_userpass_alias):
-    entity = ann if has_userpass_alias else (await server.call("update", "identity/entity", {"name": "job"})).data["id"]
-    accessor = server.tenant.router["auth/token/"].entry.accessor
-    await server.call(
-        "update", "identity/entity-alias", {"name": "ann", "canonical_id": entity, "mount_accessor": accessor}
-    )
-    webhook = Webhook(policies=("a",), entity_id=entity)
-    assert await origin.with_inferred_login(server.tenant, webhook) == webhook
 
 
 async def test_a_login_without_an_entity_or_account_keeps_its_policies(server, ann):
@@ -293,36 +329,13 @@ async def test_a_plugin_overrides_login_account_as_in_release_0_3(server, receiv
     assert await received(server, receiver) == "ab"
 
 
-@pytest.mark.parametrize("method", ["userpass", "approle"])
-async def test_the_webhook_of_an_older_batch_token_stops_with_its_account(server, receiver, ann, monkeypatch, method):
-    monkeypatch.setattr(logins, "ACCOUNT", "unused?")  # Release 0.3.0 does not record the account.
-    path, login, credentials = USER, "auth/userpass/login/ANN", {"password": "another password"}
-    if method == "approle":
-        await server.call("update", "sys/auth/approle", {"type": "approle"})
-        path, login, credentials = "auth/approle/role/App", "auth/approle/login", {"role_id": "app"}
-    settings = {"token_policies": "hooks,a,b", "token_type": "batch", **credentials}
-    await server.call("update", path, settings)
-    if method == "approle":
-        response = await server.call("update", path + "/secret-id", {"metadata": '{"uid": "x", "role_name": "x"}'})
-        credentials["secret_id"] = response.data["secret_id"]
-    server.clock.advance(2)
-    await create(server, receiver, (await server.call("update", login, credentials, "")).auth["client_token"])
-    assert await received(server, receiver) == "ab"
-    await server.call("delete", path)
-    await server.call("update", path, settings)
-    assert await received(server, receiver) == ""
-
-
 async def test_an_adopted_entity_can_have_two_users_on_one_mount(server, receiver, ann):
     entities = server.tenant.identity.entities
     entity = await entities.get(server.tenant.store, ann)
     (alias,) = entity.aliases
     adopted = entity.with_alias(replace(alias, id="second", name="kim"))
-    older = Webhook(policies=("a",), entity_id=ann)
     await server.call("update", "auth/userpass/users/kim", {"password": "secret", "token_policies": "a"})
-    assert (await origin.with_inferred_login(server.tenant, older)).login
     await server.tenant.store.run(lambda txn: entities.save(txn, adopted, entity))
-    assert await origin.with_inferred_login(server.tenant, older) == older
     await create(server, receiver)
     assert await received(server, receiver) == "ab"
     await server.call("delete", f"identity/entity-alias/id/{alias.id}")

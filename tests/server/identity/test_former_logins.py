@@ -1,0 +1,172 @@
+"""A revocation finds what a user has obtained, even if its alias has changed or its token is gone since."""
+
+from __future__ import annotations
+
+import pytest
+from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.tests.server.harness import Server
+from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
+
+ENTITY, ALIAS, ANN = "identity/entity/id/", "identity/entity-alias", "auth/userpass/users/ann"
+CHANGE = {"password": PASSWORD, "new_password": "another"}
+EVENTS = {"reset-password": {}, "lost-phone": {}, "offboard": {}, "sessions/revoke": {"all": True}}
+
+
+@pytest.fixture
+async def server():
+    server = await Server().start(("ssh",))
+    await server.call("update", "ssh/roles/a", {"key_type": "otp", "default_user": "a", "cidr_list": "10.0.0.0/8"})
+    await server.policy("user", allow("auth/token/create*", "identity/*", "ssh/creds/a", "auth/userpass/users/*"))
+    await server.call("update", "auth/token/roles/job", {"allowed_entity_aliases": "*"})
+    server.ann = await add_user(server, "ann", token_policies=["user"])
+    server.accessor = server.tenant.router["auth/userpass/"].entry.accessor
+    server.alias = (await server.call("read", ENTITY + server.ann)).data["aliases"][0]["id"]
+    yield server
+    await server.core.stop()
+
+
+async def move(server, name="ann", accessor=""):
+    """Give a name's alias to a new entity, and return that."""
+    entity = (await server.call("update", "identity/entity")).data["id"]
+    alias = {"name": name, "mount_accessor": accessor or server.accessor, "canonical_id": entity}
+    await server.call("update", ALIAS, alias)
+    return entity
+
+
+async def move_twice(server):
+    await move(server)
+    return await move(server)
+
+
+async def delete(server):
+    await server.call("delete", f"{ALIAS}/id/{server.alias}")
+    return (await server.lookup(await log_in(server, "ann")))["entity_id"]
+
+
+async def rename(server):
+    await server.call("update", f"{ALIAS}/id/{server.alias}", {"name": "kim"})
+    return await move(server)
+
+
+async def drop_in_merge(server):
+    target = await move(server, "kim")
+    kept = (await server.call("read", ENTITY + target)).data["aliases"][0]["id"]
+    merge = {"from_entity_ids": server.ann, "to_entity_id": target, "conflicting_alias_ids_to_keep": kept}
+    await server.call("update", "identity/entity/merge", merge)
+    return await move(server)
+
+
+async def obtain_all(server, name):
+    """Return a user's tokens of each kind, which hold a lease each."""
+    session = await log_in(server, name)
+    await server.call("update", f"auth/userpass/users/{name}", {"token_type": "batch"})
+    job = await server.token(by=session, at="auth/token/create/job", entity_alias="job")
+    tokens = [session, await server.token(by=session), job, await log_in(server, name)]
+    await server.call("update", f"auth/userpass/users/{name}", {"token_type": "service"})
+    for token in tokens:
+        await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, token)
+    return tokens
+
+
+async def alive(server, *tokens):
+    return [await server.alive(token) for token in tokens]
+
+
+async def lease_count(server):
+    while await server.reap():
+        pass
+    return len(await server.keys_stored("namespaces/root/sys/lease/id/ssh/"))
+
+
+@pytest.mark.parametrize(
+    ("change", "event"),
+    [(move, event) for event in EVENTS]
+    + [(each, "lost-phone") for each in (move_twice, delete, rename, drop_in_merge)],
+)
+async def test_a_revocation_reaches_the_sessions_from_before_a_change_of_the_alias(server, change, event):
+    tokens = await obtain_all(server, "ann")
+    entity = await change(server)
+    assert all(await alive(server, *tokens))
+    response = await server.call("update", f"{ENTITY}{entity}/{event}", EVENTS[event])
+    assert response.data["revoked_sessions"] == 1 + (change is delete)
+    assert not any(await alive(server, *tokens))
+    assert await lease_count(server) == 0
+
+
+@pytest.mark.parametrize("event", ["lost-phone", "offboard"])
+async def test_the_next_user_of_the_former_entity_keeps_their_sessions(server, event):
+    stolen, entity = await log_in(server, "ann"), await rename(server)
+    await server.call("update", "auth/userpass/users/kim", {"password": PASSWORD, "token_policies": "user"})
+    tokens = await obtain_all(server, "kim")
+    await server.call("update", f"{ENTITY}{entity}/{event}")
+    assert await lease_count(server) == len(tokens)
+    assert await alive(server, stolen, *tokens) == [False] + [True] * len(tokens)
+
+
+async def test_the_revocation_of_one_former_login_does_not_undo_that_of_another(server):
+    await server.call("update", "auth/userpass/users/kim", {"password": PASSWORD, "token_policies": "user"})
+    tokens, ann = await obtain_all(server, "ann"), await rename(server)
+    tokens += await obtain_all(server, "kim")
+    for entity in (ann, await move(server, "kim")):
+        await server.call("update", f"{ENTITY}{entity}/lost-phone")
+    assert not any(await alive(server, *tokens))
+
+
+@pytest.mark.parametrize("has_alias", [False, True])
+async def test_an_earlier_session_changes_the_password_and_stays_valid(server, has_alias):
+    current, other = await log_in(server, "ann"), await log_in(server, "ann")
+    await (move(server) if has_alias else server.call("delete", f"{ALIAS}/id/{server.alias}"))
+    await server.call("update", f"{ANN}/change-password", CHANGE, current)
+    assert await alive(server, current, other) == [True, False]
+
+
+async def test_an_earlier_session_is_listed_and_cannot_offboard_its_user(server):
+    token, entity = await log_in(server, "ann"), await move(server)
+    with pytest.raises(InvalidRequest, match="yourself"):
+        await server.call("update", f"{ENTITY}{entity}/offboard", token=token)
+    (session,) = (await server.call("read", f"{ENTITY}{entity}/sessions")).data["sessions"]
+    await server.call("update", f"{ENTITY}{entity}/sessions/revoke", {"accessor": session["accessor"]})
+    assert not await server.alive(token)
+
+
+async def test_a_recovery_withdraws_the_invitations_that_an_earlier_session_has_issued(server):
+    await server.policy("user", allow("*"))
+    token, entity = await log_in(server, "ann"), await move(server)
+    await server.call("update", f"{ENTITY}{entity}/lost-phone", token=token)  # It spares this session.
+    invitation = (await server.call("update", "identity/user", {"name": "eve"}, token)).data["invitation"]
+    await server.call("update", f"{ENTITY}{entity}/lost-phone")
+    with pytest.raises((InvalidRequest, PermissionDenied)):
+        await server.call("update", "identity/invitation/accept", {"token": invitation["token"], "password": "a"}, "")
+
+
+async def test_moving_the_alias_of_a_token_role_takes_no_lease_of_the_former_entity(server):
+    accessor = server.tenant.router["auth/token/"].entry.accessor
+    await server.call("update", ALIAS, {"name": "build", "mount_accessor": accessor, "canonical_id": server.ann})
+    tokens = await obtain_all(server, "ann")
+    await server.call("update", f"{ENTITY}{await move(server, 'build', accessor)}/offboard")
+    assert await lease_count(server) == len(tokens)
+
+
+async def test_deleting_an_entity_forgets_its_former_logins(server):
+    await move(server)
+    assert await server.keys_stored("namespaces/root/identity/former-")
+    await server.call("delete", ENTITY + server.ann)
+    assert not await server.keys_stored("namespaces/root/identity/former-")
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+async def test_offboarding_reports_the_leases_that_have_outlived_their_tokens(server, monkeypatch, is_moved):
+    async def fail(*arguments):
+        raise OSError("unreachable")
+
+    tokens = await obtain_all(server, "ann")
+    with monkeypatch.context() as patch:
+        patch.setattr(server.tenant.router["ssh/"].engine, "revoke", fail)
+        await server.call("update", f"{ENTITY}{server.ann}/lost-phone")
+        assert await lease_count(server) == len(tokens)
+        entity = await move(server) if is_moved else server.ann
+        report = (await server.call("update", f"{ENTITY}{entity}/offboard")).data
+    assert [item["kind"] for item in report["not_revoked"]] == ["lease"] * len(tokens)
+    server.clock.advance(3600)
+    assert await lease_count(server) == 0
+    assert not await server.keys_stored("namespaces/root/sys/lease/entity/")
