@@ -46,10 +46,26 @@ def record_token(world, name, auth, account, *, is_login=False, parent=None):
     token.use = lambda: world.client.send(token.secret, "read", "auth/token/lookup-self")
     token.sources |= {("sessions", entity), *(("from", each) for each in token.lineage())}
     if is_login:
-        token.sources.add(("logins", entity, account.mount))
+        token.sources |= {("logins", entity, account.mount), ("sessions", account)}
     if token.direct:  # A batch token is not stored, so it outlives its auth mount.
         token.sources.add(("mount", account.mount))
     return world.ledger.add(token)
+
+
+def end_sessions(world, entity, spare=None):
+    """End a user's sessions, including those that their accounts opened while they belonged to other entities."""
+    for source in (entity, *world.accounts_of(entity)):
+        world.ledger.end("sessions", source, spare=spare)
+
+
+def end_webhooks(world, entity):
+    """End the webhooks of a user who is recovered. Their accounts' former entities may lose all of theirs."""
+    accounts = world.accounts_of(entity)
+    for source in (entity, *accounts):
+        world.ledger.end("recovery", source)
+    former = {("recovery", world.directory.successor_of(id_)) for each in accounts for id_ in each.former_entities}
+    for webhook in world.webhooks.values():
+        webhook.may_end |= not former.isdisjoint(webhook.sources)
 
 
 def add_token(world, actor, auth, account, **origin):

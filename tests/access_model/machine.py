@@ -17,7 +17,8 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, rule, run_sta
 
 _STEPS_PER_RUN = 30
 _RUNS_PER_BATCH = 50
-_WEIGHTS = {"move": 5, "enforce": 2, "require_2fa": 2, "merge": 2}  # These have the most combinations of arguments.
+# These have the most combinations of arguments.
+_WEIGHTS = {"move": 5, "enforce": 2, "require_2fa": 2, "merge": 2, "change_alias": 3}
 _UNDO_SHARE = 0.1  # Without it, most steps of a run would find its users locked out.
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 import bcrypt
 from caveau.tests.access_model import policies
@@ -61,6 +61,7 @@ class Account:
     difficulty: int = 0  # of its last login, see ``rules/factors.py``
     deletions: int = 0
     exists: bool = True
+    former_entities: set[str] = field(default_factory=set)
     is_offboarded: bool = False  # until a check has confirmed that it no longer exists
 
     @property

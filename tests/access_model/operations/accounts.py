@@ -73,6 +73,7 @@ def change_password(step):
     if step.give_up(f"{account.path}/change-password", password=account.password or "", new_password=new):
         account.password = new
         step.world.ledger.end("logins", step.world.directory.entity_of(account), account.mount, spare=caller)
+        step.world.ledger.end("sessions", account, spare=caller)
 
 
 def _note_invitation(step, account, entity, invitation):
@@ -117,9 +118,9 @@ def reset_password(step):
         body["remove_passkeys"] = True
     if entity and (reply := step.take_away(entity, "update", f"identity/entity/id/{entity}/reset-password", **body)):
         _set_password(step, account, password)
-        ledger.end("sessions", entity, spare=step.caller)
+        logins.end_sessions(step.world, entity, spare=step.caller)
         ledger.end("invitations", entity)
-        ledger.end("recovery", entity)
+        logins.end_webhooks(step.world, entity)
         ledger.end("password", account, spare=step.caller)  # even if the password is the same as before
         if remove_passkeys and may_administer_mfa(step.caller):
             ledger.release_factors(entity, "passkey")
@@ -179,6 +180,7 @@ def _note_detached(step, accounts):
     """Record that the accounts no longer log in as the same user."""
     for account in accounts:
         step.world.ledger.end("alias", account)
+        account.former_entities.add(step.world.directory.entity_of(account))
     if may_administer_mfa(step.caller):
         logins.allow_easier(step.world, accounts)
 
@@ -207,7 +209,8 @@ def offboard(step):
     step.actor()
     entity = step.user()
     if step.take_away(entity, "update", f"identity/entity/id/{entity}/offboard"):
-        step.world.ledger.end("recovery", entity)
+        logins.end_webhooks(step.world, entity)
+        logins.end_sessions(step.world, entity)
         for account in step.world.accounts_of(entity):
             # The response reports an account that the caller may not delete.
             if {"admin", "desk-accounts"} & step.caller.policies:
@@ -220,7 +223,6 @@ def offboard(step):
             step.violate(4, "offboarding leaves an entity enabled")
         else:
             step.world.ledger.end("user", entity)
-            step.world.ledger.end("sessions", entity)
 
 
 def merge(step):
@@ -242,14 +244,19 @@ def merge(step):
 
 
 def change_alias(step):
-    """Rename or delete an account's alias, or link the account to another user."""
+    """Rename, delete or recreate an account's alias, or link the account to another user or to a new entity."""
     account = _existing_account(step)
     alias = step.world.directory.alias_of(account)
-    change = step.choose("change", ["rename", "delete", "link"] if alias else ["link"])
+    change = step.choose("change", ["rename", "delete", "recreate", "move", "link"] if alias else ["link"])
     path = f"identity/entity-alias/id/{alias['id']}" if alias else "identity/entity-alias"
     body = {"name": account.username, "mount_accessor": account.mount.accessor}
-    if change == "delete":
+    if change in ("delete", "recreate"):
         reply = _restrict(step, account, "delete", path)
+        if reply and change == "recreate":
+            step.post("identity/entity-alias", **body)
+    elif change == "move":
+        reply = step.post("identity/entity", policies=["member"])
+        reply = reply and step.post(path, **body, canonical_id=reply.data["id"])
     elif change == "rename":
         reply = _restrict(
             step, account, "update", path, **body | {"name": "renamed", "canonical_id": alias["canonical_id"]}

@@ -134,8 +134,8 @@ def lost_phone(step):
     step.actor()
     entity, ledger = step.user(), step.world.ledger
     if step.take_away(entity, "update", f"identity/entity/id/{entity}/lost-phone"):
-        ledger.end("recovery", entity)
-        ledger.end("sessions", entity, spare=step.caller)
+        logins.end_webhooks(step.world, entity)
+        logins.end_sessions(step.world, entity, spare=step.caller)
         ledger.end("invitations", entity)
         if may_administer_mfa(step.caller):
             _turn_off(step, entity)

@@ -86,11 +86,11 @@ def revoke_sessions(step):
     step.actor()
     entity = step.user()
     if step.take_away(entity, "update", f"identity/entity/id/{entity}/sessions/revoke", all=True):
-        step.world.ledger.end("sessions", entity, spare=step.caller)
+        logins.end_sessions(step.world, entity, spare=step.caller)
 
 
 def revoke_own_sessions(step):
     caller = step.member()
     # The policy for a user's own account reaches only the sessions of one auth mount.
     if step.give_up("identity/self/sessions/revoke", all=True) and "member" in caller.policies:
-        step.world.ledger.end("sessions", caller.entity, spare=caller)
+        logins.end_sessions(step.world, caller.entity, spare=caller)

@@ -16,6 +16,8 @@ def write_webhook(step):
     if step.post(f"sys/events/webhooks/{name}", url=world.client.receiver_url(name), take_over=True, **settings):
         # A token that was created for another entity acts on the authority of its creator too.
         sources = {("recovery", token.entity) for token in (caller, caller.creator) if token}
+        if caller.login:
+            sources.add(("recovery", caller.login.account))
         webhook = Webhook("webhook", name, caller.entity, sources, token_policies=caller.token_policies)
         webhook.login = caller.login
         world.webhooks[name] = world.ledger.add(webhook)
