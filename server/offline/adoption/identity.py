@@ -10,28 +10,31 @@ from typing import Any
 from ....framework.errors import InvalidRequest
 from ....framework.totp import ALGORITHMS, Totp
 from ....storage.store import Transaction
+from ...access.tokens.entry import login_key
 from ...identity.base import policy_fields
 from ...identity.mfa_records import (
     DuoSettings,
     Enforcement,
     Method,
+    MfaStore,
     OktaSettings,
     PingIdSettings,
     Secret,
     Settings,
     TotpSettings,
 )
-from ...identity.records import Alias, Entity, Group
+from ...identity.records import Alias, Entity, Group, new_id
 from ...mounts.mounts import MountEntry
 from . import proto
 from .old_namespace import OldNamespace, in_batches
 
+Copies = dict[str, list[str]]
+"""The IDs of the entities that were split off, by the ID of their original."""
 
-async def migrate_entities(old: OldNamespace, mount: str) -> None:
-    """Migrate all entities with their aliases and TOTP secrets. ``mount`` is the old identity mount's storage
-    prefix.
-    """
-    migrated, api_path, folder = 0, "identity/entity", f"{mount}packer/"
+
+async def migrate_entities(old: OldNamespace, mount: str) -> Copies:
+    """Migrate all entities with their aliases and TOTP secrets. ``mount`` is the old identity mount's prefix."""
+    migrated, api_path, folder, copies = 0, "identity/entity", f"{mount}packer/", Copies()
     mounts = {each.accessor: each.to_mount_entry() for each in old.mounts() if each.table == "auth"}
     for bucket in old.keys(f"{folder}buckets/"):
         local_aliases = old.read_bucket(proto.LocalAliases, f"{folder}local-aliases/buckets/{bucket}")
@@ -40,35 +43,57 @@ async def migrate_entities(old: OldNamespace, mount: str) -> None:
             async with old.transaction() as txn:
                 for id_, old_entity in entities:
                     aliases = [_convert_alias(alias) for alias in (*old_entity.aliases, *local.get(id_, ()))]
-                    entity = await _deduplicate_entity(old, txn, _convert_entity(old_entity), aliases, mounts)
-                    await old.tenant.identity.entities.save(txn, entity)
-                    _migrate_totp_secrets(old, txn, old_entity)
+                    ids = await _save_entity(old, txn, _convert_entity(old_entity), aliases, mounts)
+                    _migrate_totp_secrets(old, txn, old_entity, [id_, *ids])
+                    if ids:
+                        copies[id_] = ids
+                        migrated += len(ids)
             migrated += len(entities)
             old.report.progress(old.tenant.namespace.path + api_path, migrated)
     old.record_migrated(api_path, migrated)
+    return copies
 
 
-async def _deduplicate_entity(
+async def _save_entity(
     old: OldNamespace, txn: Transaction, entity: Entity, aliases: list[Alias], mounts: dict[str, MountEntry]
-) -> Entity:
-    """Return the entity with a unique name and its aliases. Aliases that another entity has are skipped and
-    reported.
+) -> list[str]:
+    """Store an entity with a unique name and its aliases. Aliases that another entity has are skipped and reported.
+
+    Each further alias on one mount gets its own copy of the entity. Returns the IDs of these copies.
     """
-    other = await old.tenant.identity.entities.by_name(txn, entity.name)
-    entity = replace(entity, name=_unique_name(old, "entity", entity, other))
+    identity, copies = old.tenant.identity, list[str]()
+    entity = replace(
+        entity, name=_unique_name(old, "entity", entity, await identity.entities.by_name(txn, entity.name))
+    )
+    await identity.entities.save(txn, entity)
     for alias in aliases:
-        accessor = alias.mount_accessor
-        other = await old.tenant.identity.entities.by_alias(txn, accessor, alias.name, mounts.get(accessor))
-        if other is None:
+        accessor, path = alias.mount_accessor, f"identity/entity-alias/id/{alias.id}"
+        if (other := await identity.entities.by_alias(txn, accessor, alias.name, mounts.get(accessor))) is not None:
+            old.warn(path, f"entity {other.id} has the same alias, so logins map to that entity")
+        elif entity.alias_on(accessor) is None:
+            await identity.entities.save(txn, entity.with_alias(alias), entity)
             entity = entity.with_alias(alias)
         else:
-            reason = f"entity {other.id} has the same alias, so logins map to that entity"
-            old.warn(f"identity/entity-alias/id/{alias.id}", reason)
-    return entity
+            copy = replace(entity, id=new_id(), name=f"{entity.name}-{alias.id}", aliases=(alias,), merged=())
+            await identity.entities.save(txn, copy)
+            identity.former_logins.put(txn, login_key(accessor, alias.name), entity.id)  # its tokens stay there
+            await _extend_enforcements(old, txn, entity, copy.id)
+            copies.append(copy.id)
+            old.warn(path, f"it moved to {copy.id}, a copy of entity {entity.id}, which has another on its mount")
+    return copies
 
 
-def _migrate_totp_secrets(old: OldNamespace, txn: Transaction, old_entity: proto.Entity) -> None:
-    """Migrate an entity's TOTP secrets, whose keys the old server stores separately from their parameters."""
+async def _extend_enforcements(old: OldNamespace, txn: Transaction, original: Entity, copy_id: str) -> None:
+    """Add a copy to the MFA enforcements that name its original."""
+    for namespace in old.tenant.routing.tree.ancestors(old.tenant.namespace):
+        enforcements = MfaStore(namespace.prefix).enforcements
+        async for name, rule in enforcements.items(txn):
+            if not {original.id, *original.merged}.isdisjoint(rule.identity_entity_ids):
+                enforcements.put(txn, name, replace(rule, identity_entity_ids=(*rule.identity_entity_ids, copy_id)))
+
+
+def _migrate_totp_secrets(old: OldNamespace, txn: Transaction, old_entity: proto.Entity, ids: list[str]) -> None:
+    """Give an entity's TOTP secrets, whose keys the old server stores separately, to the entities ``ids``."""
     id_ = old_entity.id
     for method, secret in old_entity.mfa_secrets.items():
         storage_key = f"sys/mfa/totpkeys/{method}/{id_}"
@@ -77,10 +102,11 @@ def _migrate_totp_secrets(old: OldNamespace, txn: Transaction, old_entity: proto
             old.warn(f"identity/entity/id/{id_}", f"its TOTP key for MFA method {method} is missing")
         else:
             totp = Totp(stored["key"], **_totp_parameters(secret.totp_secret))
-            old.tenant.identity.mfa.secrets(method).put(txn, id_, Secret(totp))
+            for holder in ids:
+                old.tenant.identity.mfa.secrets(method).put(txn, holder, Secret(totp))
 
 
-async def migrate_groups(old: OldNamespace, mount: str) -> None:
+async def migrate_groups(old: OldNamespace, mount: str, copies: Copies) -> None:
     """Migrate all groups with their members. ``mount`` is the old identity mount's storage prefix."""
     folder, group_ids, members = f"{mount}packer/group/buckets/", set[str](), defaultdict[str, list[str]](list)
     buckets = list(old.keys(folder))
@@ -101,11 +127,11 @@ async def migrate_groups(old: OldNamespace, mount: str) -> None:
                 other = await old.tenant.identity.groups.by_name(txn, group.name)
                 group = replace(group, name=_unique_name(old, "group", group, other))
                 await old.tenant.identity.groups.save(txn, group)
-            await _migrate_members(old, group, list(old_group.member_entity_ids))
+            await _migrate_members(old, group, list(old_group.member_entity_ids), copies)
     old.record_migrated("identity/group", len(group_ids))
 
 
-async def _migrate_members(old: OldNamespace, group: Group, ids: list[str]) -> None:
+async def _migrate_members(old: OldNamespace, group: Group, ids: list[str], copies: Copies) -> None:
     """Add the entities ``ids`` to a group, and report how many of them are not in this namespace."""
     missing = 0
     for batch in in_batches(ids):
@@ -115,7 +141,8 @@ async def _migrate_members(old: OldNamespace, group: Group, ids: list[str]) -> N
                 if profile is None:
                     missing += 1
                 else:
-                    await old.tenant.identity.groups.add_member(txn, group.id, profile.id)
+                    for member in (profile.id, *copies.get(profile.id, ())):
+                        await old.tenant.identity.groups.add_member(txn, group.id, member)
     if missing:
         old.warn(f"identity/group/id/{group.id}", f"{missing} of its members are not in the same namespace")
 

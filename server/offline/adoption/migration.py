@@ -59,8 +59,8 @@ async def _migrate_namespace(old: OldNamespace, get_shares: ShareProvider) -> No
         await _migrate_mount(old, mount)
         if mount.point == "identity/":
             folder = f"logical/{mount.uuid}/"
-            await migrate_entities(old, folder)
-            await migrate_groups(old, folder)
+            copies = await migrate_entities(old, folder)
+            await migrate_groups(old, folder, copies)
             await OidcMigrator(old, folder).run()
     await migrate_tokens(old)
     await migrate_lockouts(old)

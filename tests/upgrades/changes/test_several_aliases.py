@@ -1,4 +1,4 @@
-"""An entity with two aliases on one mount, as older versions of Vault allow and ``operator adopt`` keeps."""
+"""An entity with two aliases on one mount, as older versions of Vault allow and ``operator adopt`` kept until 0.4.0."""
 
 import contextlib
 import json

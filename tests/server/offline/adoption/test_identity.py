@@ -82,6 +82,32 @@ async def test_names_that_differ_only_in_case(server: Server) -> None:
     assert (await data(server, "identity/entity/id/e2"))["name"] == "Ann-e2"
 
 
+async def test_a_second_alias_on_a_mount_gets_a_copy_of_its_entity(server: Server) -> None:
+    aliases = [alias("a1", "acc", "ann"), alias("a2", "acc", "kim"), alias("a3", "acc", "ANN"), alias("a4", "b", "ann")]
+    secret = {1: "m1", 2: {1: "phone", 2: {1: "Shop", 2: 30, 4: 6, 5: 1, 6: 20, 8: "e1"}}}
+    shared = entity("e1", "ann", _1=aliases, _7=["merged"], _8=["app"], _10=[secret])
+    report = await adopt(
+        server,
+        MOUNT
+        | {
+            "logical/i/packer/buckets/1": bucket("Entity", shared),
+            "logical/i/packer/group/buckets/1": bucket("Group", {1: "g1", 2: "staff", 5: ["merged"]}),
+            "sys/mfa/totpkeys/m1/e1": {"key": "THUA2JXVWQJ7353VO5DJ3AUW33H3ZYCD"},
+            "sys/login-mfa/method/m1": protobuf({1: "totp", 2: "phone", 3: "m1", 6: {1: "Shop", 2: 30, 4: 6}}),
+            "sys/login-mfa/enforcement/r1": protobuf({1: "second", 3: ["m1"], 7: ["merged"], 8: "r1"}),
+            "sys/login-mfa/enforcement/r2": protobuf({1: "other", 3: ["m1"], 7: ["e2"], 8: "r2"}),
+        },
+    )
+    await restart(server)
+    assert [warning.path[-2:] for warning in report.warnings] == ["a2", "a3"]
+    assert [each["id"] for each in (await data(server, "identity/entity/id/e1"))["aliases"]] == ["a1", "a4"]
+    kim = await data(server, "identity/lookup/entity", alias_name="kim", alias_mount_accessor="acc")
+    assert (kim["name"], kim["policies"], kim["group_ids"]) == ("ann-a2", ("app",), ["g1"])
+    for name, expected in (("second", ["merged", kim["id"]]), ("other", ["e2"])):
+        assert list((await data(server, f"identity/mfa/login-enforcement/{name}"))["identity_entity_ids"]) == expected
+    assert await server.tenant.identity.mfa.key(server.tenant.store, "m1", kim["id"])
+
+
 async def test_groups_keep_their_members_and_subgroups(server: Server) -> None:
     inner = {1: "g1", 2: "inner", 4: ["g2"], 5: ["e1", "merged", "nobody"], 7: TIME, 8: TIME, 12: "internal"}
     outer = {1: "g2", 2: "outer", 3: ["app"], 7: TIME, 8: TIME, 12: "internal"}
