@@ -26,7 +26,8 @@ def _run_in_release(release, arguments):
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         released.unpack(folder, release)
-        shutil.copytree(Path(__file__).parent, folder / "caveau/tests/access_model", dirs_exist_ok=True)
+        for package in ("access_model", "support"):
+            shutil.copytree(Path(__file__).parents[1] / package, folder / "caveau/tests" / package, dirs_exist_ok=True)
         return subprocess.call([*released.python(folder), "-P", "-m", __package__, *arguments, "--release="])
 
 

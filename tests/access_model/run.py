@@ -25,6 +25,7 @@ _OPENING = {
     "log_in_to_application": 4,
     "log_in_to_application_with_role": 1,
     "write_webhook": 2,
+    "change_alias": 2,
     "reset_password": 1,
 }
 """How often at most each operation populates a new world."""

@@ -9,7 +9,7 @@ import os
 
 import pytest
 from caveau.tests.access_model.machine import Search
-from caveau.tests.access_model.run import describe
+from caveau.tests.access_model.run import describe, replay
 
 _SECONDS = float(os.environ.get("CAVEAU_MODEL_SECONDS", "60"))
 
@@ -29,6 +29,17 @@ def test_a_few_sequences_keep_the_rules():
     search = Search()
     search.explore("0", runs=6)
     _assert_no_violations(search)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("change", ["move", "delete", "recreate", "rename"])
+def test_a_revocation_after_a_change_of_the_alias_keeps_the_rules(change):
+    sequence = [
+        {"namespace": "", "duties": [], "audited": False},
+        {"do": "change_alias", "by": "admin", "account": "editor", "change": change, "adversary's tactic": "none"},
+        {"do": "lost_phone", "by": "admin", "user": "editor", "adversary's tactic": "none"},
+    ]
+    assert not replay(sequence)
 
 
 @pytest.mark.long
