@@ -76,9 +76,9 @@ async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] 
         return None
     if entity_id:
         profile = await home.identity.profile(home.store, entity_id)
-        alias = profile and (
-            alias_of(profile, login_key(accessor, alias_name)) or profile.entity.alias(webhook.alias_id)
-        )
+        if profile is None:
+            return None
+        alias = alias_of(profile, login_key(accessor, alias_name)) or profile.entity.alias(webhook.alias_id)
         if alias is None or alias.mount_accessor != accessor:
             return None
     if not account or not isinstance(mount.engine, AssignsPolicies):
