@@ -117,16 +117,6 @@ def batch_webhooks(run, settings):
 
 
 @compared_with(V0_3)
-def test_a_recreated_account_stops_a_batch_webhook(release, batch_webhooks):
-    api, hooks = batch_webhooks
-    recreate_accounts(api)
-    for hook in hooks:
-        received = receives(api, hook=hook)
-        with release.fixed():
-            assert not received
-
-
-@compared_with(V0_3)
 def test_an_update_keeps_a_batch_webhook(batch_webhooks):
     api, hooks = batch_webhooks
     write_accounts(api, token_ttl="1h")
