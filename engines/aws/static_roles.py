@@ -120,7 +120,7 @@ class StaticRoleRoutes(ConfigRoutes):
             id = await _user_id(await self.system.transact(self.api), role)
             if id != old.id:
                 raise InvalidRequest("username now refers to a different IAM user: create another static role for it")
-        if "rotation_period" in changes or "rotation_schedule" in changes:
+        if any(getattr(role, name) != getattr(old, name) for name in Schedule.specs()):
             role = replace(role, due=role.next_rotation(self.clock.time()))
         await self.system.transact(partial(self.store_static_role, name=p.name, old=old, new=role))
         return _to_response_data(p.name, role)

@@ -156,7 +156,8 @@ class TidyRoutes(CrlStore):
     @update("config/auto-tidy")
     async def write_auto_tidy(self, req: Request, p: AutoTidyFields) -> Response | dict[str, Any]:
         """Update the auto-tidy settings. Omitted settings keep their values."""
-        settings = await self._auto_tidy_settings(req.storage) | {name: getattr(p, name) for name in p.given}
+        old = await self._auto_tidy_settings(req.storage)
+        settings = old | {name: getattr(p, name) for name in p.given}
         effective = _validate_settings(settings)
         if settings["enabled"] and not any(settings[name] for name in _OPERATION_FLAGS):
             raise InvalidRequest(
@@ -168,7 +169,9 @@ class TidyRoutes(CrlStore):
                 "Can not publish a running storage metrics count to metrics without first maintaining that count. "
                 " Enable `maintain_stored_certificate_counts` to enable `publish_stored_certificate_count_metrics`."
             )
-        self.schedule_tidying(req.storage, settings, (await self.settings(req.storage, SETTINGS)).get("next", 0.0))
+        next_time = (await self.settings(req.storage, SETTINGS)).get("next", 0.0)
+        if settings != old or not next_time:  # a script that repeats its writes must not postpone the tidy forever
+            self.schedule_tidying(req.storage, settings, next_time)
         if not 1 <= effective["min_startup_backoff_duration"] <= effective["max_startup_backoff_duration"]:
             return with_warning(effective, _BACKOFF_WARNING)
         return effective

@@ -42,6 +42,9 @@ async def test_access_key_is_rotated_on_schedule(engine, user):
     assert second["secret_key"] != first["secret_key"]
     await engine("update", "static-roles/app", rotation_period="2h")
     assert (await engine("read", "static-creds/app"))["expiration"] == rfc3339(engine.server.clock.time() + 7200)
+    engine.server.clock.advance(60)
+    await engine("update", "static-roles/app", rotation_period="2h")  # unchanged
+    assert (await engine("read", "static-creds/app"))["expiration"] == rfc3339(engine.server.clock.time() + 7140)
     await engine("delete", "static-roles/app")
     assert access_key_ids(engine) == [first["access_key"]]
     for path in ("static-roles/app", "static-creds/app"):

@@ -114,6 +114,14 @@ async def test_auto_tidy(ca, clock):
     assert not ca.engine.context.system.scheduled
 
 
+async def test_saving_unchanged_settings_does_not_postpone_the_auto_tidy(ca, clock):
+    due = clock.time() + 6 * 3600
+    for _ in range(2):
+        await ca.post("config/auto-tidy", enabled=True, tidy_cert_store=True, interval_duration="6h")
+        assert [when for when, _ in ca.engine.context.system.scheduled] == [due]
+        clock.advance(3600)
+
+
 async def test_overdue_auto_tidy_is_delayed_after_startup(ca, clock):
     await ca.post("config/auto-tidy", enabled=True, tidy_cert_store=True, interval_duration="6h")
     system = ca.engine.context.system
