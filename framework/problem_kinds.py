@@ -53,7 +53,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "storage_no_copy": ProblemKind(
         "This node has no copy from which to heal itself",
-        "Make sure that the disk has free space, and that local snapshots are scheduled. The next one is a new copy.",
+        "Make sure that the disk has free space, and repair any damage. The node then makes a new copy.",
     ),
     "storage_scrub": ProblemKind(
         "The storage could not be verified", "Fix the cause, and then run `caveau operator verify`."
@@ -68,6 +68,11 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "The clocks of the nodes differ", "Synchronize the clocks of all nodes, such as with NTP."
     ),
     "seal": ProblemKind("A seal is failing", "Restore access to the seal's key before you restart the server."),
+    "start_files": ProblemKind(
+        "The server would not start again",
+        "Restore the file, and run `caveau operator verify`. Do not restart before that. If you have no copy of a "
+        "seal's key, export your secrets now.",
+    ),
     "seal_token": ProblemKind(
         "A seal's token is not being renewed", "Check the transit server, or give the seal a new token."
     ),

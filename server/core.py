@@ -46,7 +46,7 @@ from .config.settings import Setting
 from .http.body_budget import BodyBudgets
 from .http.cors import CORS_KEY, Cors
 from .http.ui.headers import UI_HEADERS_KEY, load_sent_headers
-from .installation import BUILD_DATE, CLUSTER_KEY, NO_CLUSTER, load_cluster, upgrade_installation
+from .installation import BUILD_DATE, CLUSTER_KEY, NO_CLUSTER, load_cluster, read_cluster_id, upgrade_installation
 from .maintenance.integrity.lost_writes import LostWrites
 from .maintenance.integrity.monitor import StorageMonitor
 from .maintenance.problems import ProblemReports
@@ -401,6 +401,13 @@ class Core:
             await self.timekeeper.open(store, active=active)
             await self.storage_monitor.report_replaced_files()
             await self.lost_writes.note_time_of_data(self.timekeeper.stored_time)
+            if self.raft is not None:
+                from .maintenance.integrity.rollback import compare_with_snapshots
+
+                await compare_with_snapshots(
+                    self.raft.store, partial(read_cluster_id, store), self.lost_writes, self.timekeeper.stored_time,
+                    self.clock.time(),
+                )  # fmt: skip
             await namespaces.open()
             if active:
                 await upgrade_installation(namespaces, self.config.cluster_name, self.clock)

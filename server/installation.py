@@ -57,6 +57,11 @@ async def load_cluster(view: ReadView, before: Mapping[str, str]) -> Mapping[str
     return stored
 
 
+async def read_cluster_id(view: ReadView) -> str:
+    """Return the cluster's ID, which is empty until a new server first becomes active."""
+    return (await load_cluster(view, NO_CLUSTER))["cluster_id"]
+
+
 async def upgrade_installation(namespaces: Namespaces, cluster_name: str, clock: Clock) -> None:
     """Upgrade the stored data, store the cluster's name and ID if they are missing, and add this version to the version
     history. Call this whenever the server becomes active. A name is generated if ``cluster_name`` is empty.

@@ -29,6 +29,7 @@ _MAX_ATTEMPTS, _WINDOW_SECONDS = 10, 3600.0
 """A disk that damages every new file must not be rewritten constantly. A verification always gets an attempt."""
 _LAST_CHECK_TIMEOUT_SECONDS, _RETRY_SECONDS = 5.0, 300.0
 _NO_COPY = "this node has no exact copy of its data from which it could heal itself"
+_LOG_IS_COMPACTED = "the Raft log no longer has all writes"
 
 
 class LocalHealer:
@@ -40,6 +41,8 @@ class LocalHealer:
         """``Leadership.reload``. The server may have used or skipped damaged entries."""
         self.attempt: asyncio.Task[bool] | None = None
         """The attempt in progress, whose result is whether it has replaced a file."""
+        self.obstacle = ""
+        """Why the node cannot take the snapshot that it needs."""
         self._failure = ""  # of the last attempt
         self._retry: asyncio.TimerHandle | None = None
         self._started = deque([-inf], maxlen=_MAX_ATTEMPTS)
@@ -162,12 +165,21 @@ class LocalHealer:
             problem = str(error)
         self._verified = base, problem
 
-    def _missing_copy(self) -> dict[str, str]:
+    @property
+    def copy_defect(self) -> str:
+        """Why the node is known to have no exact copy, or an empty string."""
         base, problem = self._verified
+        if problem and base == self._engine.retention.base:
+            return problem
+        return "" if self._engine.may_have_exact_copy else _LOG_IS_COMPACTED
+
+    def _missing_copy(self) -> dict[str, str]:
         if not self._engine.is_sole_voter:
             return {}
         if self._failure and self._health.damaged:
             return {"": f"this node cannot heal itself: {self._failure}"}
-        if problem and base == self._engine.retention.base:
-            return {"": f"{_NO_COPY}: {problem}"}
-        return {} if self._engine.may_have_exact_copy else {"": _NO_COPY}
+        defect = self.copy_defect
+        # Every node outgrows its first log segment. That is no problem if its own snapshot follows within seconds.
+        if not defect or (defect == _LOG_IS_COMPACTED and not self.obstacle):
+            return {}
+        return {"": f"{_NO_COPY}: {'; '.join(filter(None, (defect, self.obstacle)))}"}

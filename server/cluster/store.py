@@ -56,6 +56,9 @@ class ClusterStore(RaftStore):
             Driver(self.node, settings.path, self.gate, multiplier=multiplier, critical_keys=_CRITICAL_KEYS)
         )
         self.driver.heal_with(partial(self.heal_state, approve=exists))
+        self.index_at_start: int | None = None
+        """The last index in the log of a sole voter before it was opened, or None if the directory was empty."""
+        self.is_compared_with_snapshots = False
 
     @classmethod
     def from_config(cls, options: Mapping[str, str]) -> Self:
@@ -77,6 +80,8 @@ class ClusterStore(RaftStore):
         await asyncio.to_thread(prepare_single_node, self.location, self.node, is_configured_id=is_configured_id)
         await asyncio.to_thread(apply_peers_file, self.settings.path, self.node)
         await super().open()
+        if self.driver.status.configuration.servers:
+            self.index_at_start = self.driver.status.last_index - 1  # its election has added an entry
         database = self.settings.path / DATABASE_FILE_NAME
         if not self.driver.status.configuration.servers and await asyncio.to_thread(database.exists):
             await self.close()

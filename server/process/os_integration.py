@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import logging
 import os
@@ -19,6 +20,7 @@ from ..telemetry.logs.log_levels import LEVELS
 _log = logging.getLogger("caveau.server.process")
 _MACOS_OPEN_MAX = 10240
 """The number of open files that macOS allows a process without a limit (OPEN_MAX in setrlimit(2))."""
+_EXTENSION_SECONDS, _EXTENSION_INTERVAL_SECONDS = 90, 10.0
 
 
 def set_limits() -> None:
@@ -98,6 +100,25 @@ def print_line(text: str) -> None:
     """
     with contextlib.suppress(OSError):
         os.write(sys.stdout.fileno(), f"{text}\n".encode(errors="surrogateescape"))
+
+
+@contextlib.contextmanager
+def extending_start_timeout() -> Iterator[None]:
+    """Keep systemd from killing the server during the block. Healing on a worn disk can take longer than any fixed
+    timeout, and would begin again after each restart.
+    """
+
+    def extend() -> None:
+        nonlocal timer
+        notify_systemd(f"EXTEND_TIMEOUT_USEC={_EXTENSION_SECONDS * 1_000_000}")
+        timer = loop.call_later(_EXTENSION_INTERVAL_SECONDS, extend)
+
+    loop = asyncio.get_running_loop()
+    timer = loop.call_later(_EXTENSION_INTERVAL_SECONDS, extend)
+    try:
+        yield
+    finally:
+        timer.cancel()
 
 
 def notify_systemd(state: str) -> None:

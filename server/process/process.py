@@ -37,7 +37,15 @@ from ..telemetry.tracing import Tracing, tracing
 from . import parts
 from .banner import banner
 from .frontend import Frontend
-from .os_integration import notify_systemd, pid_file, print_line, set_limits, set_process_title, start_logging
+from .os_integration import (
+    extending_start_timeout,
+    notify_systemd,
+    pid_file,
+    print_line,
+    set_limits,
+    set_process_title,
+    start_logging,
+)
 from .signals import SHUTDOWN_SIGNALS, Signals
 
 if TYPE_CHECKING:
@@ -189,7 +197,9 @@ class _Process:
         if self.shutdown_requested.is_set():
             return
         core = self.new_core() if self.serves_while_waiting else None
-        if not await self.wait_for_storage(self.physical.open(), core):
+        with extending_start_timeout():
+            is_open = await self.wait_for_storage(self.physical.open(), core)
+        if not is_open:
             if core is not None:
                 await self.stop(core)
             await self.close_seals()
@@ -380,7 +390,8 @@ class _Process:
         if not self.frontend.is_serving and (self.dev or not core.seal.uses_shamir):
             # needed immediately, and importing it in a thread is slower
             from .. import unsealed  # noqa: F401
-        await self.unseal_and_initialize(core)
+        with extending_start_timeout():  # unsealing verifies the data, and may heal it
+            await self.unseal_and_initialize(core)
         if self.dev:
             await self.dev.open(core)
         elif core.seal.storage_type == "inmem":
@@ -402,6 +413,10 @@ class _Process:
         with contextlib.suppress(StoreUnreachable):
             if not await core.seal.initialized():
                 _log.info("this server is not initialized%s", _storage_path_hint(self.config))
+                if self.raft is not None:
+                    from ..maintenance.integrity.rollback import warn_of_missing_data
+
+                    await warn_of_missing_data(self.raft.store.location)
 
     async def unseal_and_initialize(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server. If the seal or a shared database is unavailable, retry in the

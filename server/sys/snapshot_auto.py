@@ -89,6 +89,8 @@ class SnapshotAutoRoutes(RouteGroup):
     async def write_schedule(self, req: CoreRequest, p: ScheduleParams) -> Response | None:
         """Create or update a snapshot schedule, and take its first snapshot immediately. Omitted settings keep their
         values.
+
+        Unchanged settings take no snapshot, unless the last one has failed. A request without settings always does.
         """
         schedules = self.schedules
         schedules.check_supported()
@@ -108,8 +110,13 @@ class SnapshotAutoRoutes(RouteGroup):
         fields = {key: values.pop(key) for key in _SCHEDULE_FIELDS}
         schedule = Schedule(**fields, options=values)
         schedule.target()  # validates the options
-        status = await schedules.set(self.area.of(req), schedule)
-        req.on_commit(lambda: schedules.activate(schedule, status))
+        if p.given - {"name"} and schedules.is_in_effect(schedule):
+            # A snapshot would displace an older one. The entry is written anyway, because it may be damaged.
+            self.area.of(req).put(CONFIG_PREFIX + p.name, schedule.dump())
+        else:
+            status = await schedules.set(self.area.of(req), schedule)
+            req.on_commit(lambda: schedules.activate(schedule, status))
+            req.try_setting(Trial("the first snapshot", partial(schedules.wait_for_snapshot, p.name, status), ()))
         others = [
             other.name for other in schedules.all.values() if other.name != p.name and other.conflicts_with(schedule)
         ]
@@ -121,7 +128,6 @@ class SnapshotAutoRoutes(RouteGroup):
             )
         if values["storage_type"] == "local" and p.aws_s3_bucket:
             warnings.append(Advice("aws_s3_bucket is ignored, because storage_type is local."))
-        req.try_setting(Trial("the first snapshot", partial(schedules.wait_for_snapshot, p.name, status), ()))
         return Response(warnings=warnings) if warnings else None
 
     @delete("storage/raft/snapshot-auto/config/{name}", sudo=True, loses="nothing")

@@ -36,6 +36,9 @@ def create_role(core: Core) -> Role:
         if ha is not None:
             role.start_forwarding(ha)
         if raft is not None:
+            from ..maintenance.snapshots.own import OwnSnapshot
+
+            core.schedules.own = OwnSnapshot(raft, core.seal)
             role.healer, raft.healer.transfer_leadership = raft.healer, role.step_down
             raft.healer.local.reload = role.reload
             raft.healer.local.raise_alarm = lambda: core.lost_writes.raise_alarm(core.clock.time())

@@ -73,6 +73,11 @@ class Location:
         )
         return self.path / max(names, default=FIRST_STATE_FILE_NAME)
 
+    @property
+    def own_snapshot_directory(self) -> Path:
+        """Where a single Raft node keeps the snapshot that it has taken for itself."""
+        return self.side_file("own-snapshot")
+
     def side_file(self, name: str) -> Path:
         """Return the path of an additional file. Several ``sqlite`` stores can share a directory."""
         return self.path / name if self.is_raft else Path(f"{self.path}.{name}")

@@ -50,10 +50,14 @@ class Case:
     and aims the damage at the value of a secret, so that a short test behaves the same in every run. It damages the
     newest log of a crashed node, or another file of a stopped node, because the contents of a crashed node's other
     files depend on the timing of its checkpoints.
+
+    With ``has_second_fault``, a single Raft node that has recovered loses its state file on the same day.
     """
 
-    def __init__(self, deployment, seed, *, fault="", file="", seconds=120.0):
+    def __init__(self, deployment, seed, *, fault="", file="", seconds=120.0, has_second_fault=False):
         self._deployment, self._file, self._seconds = deployment, file, seconds
+        self._is_single_raft_node = (deployment.product, deployment.storage, deployment.size) == ("caveau", "raft", 1)
+        self._has_second_fault = has_second_fault and self._is_single_raft_node
         self._rng = random.Random(seed)
         self._victim = self._rng.choice(deployment.nodes)
         # OpenBao makes its system calls without the C library, so its reads cannot be made to fail.
@@ -101,7 +105,7 @@ class Case:
         intact = read_files(deployment.image(image, self._victim))
         self.damaged_files = read_files(data)
         damaged = [name for name, contents in intact.items() if self.damaged_files.get(name) != contents]
-        if (deployment.product, deployment.storage, deployment.size) == ("caveau", "raft", 1) and len(damaged) == 1:
+        if self._is_single_raft_node and len(damaged) == 1:
             newest = max(name for name in intact if name.endswith(".wal"))
             self._must_heal = damaged != [newest] or not has_crashed or fault == faults.FLIPPED_BIT
         self.result.description = f"{fault} in {place} of the {image} node {self._victim.home.name}"
@@ -249,7 +253,27 @@ class Case:
             values = self._repair_files(node) if "repair" in commands else self._repair_entries(node)
         if values is None or not self._accepts_writes(node):
             return self._fail(DOWN, "the server does not serve requests")
-        return self._judge_loss(values)
+        self._judge_loss(values)
+        return self._survive_second_fault(node, values) if self._has_second_fault else None
+
+    def _survive_second_fault(self, node, values):
+        """Check that the node makes a new copy if it needs one, and heals from it without any further loss."""
+        self.result.transcript.append(node.log)
+        had_alarm = _ALARM in node.log
+
+        def has_copy():
+            problems = self._request(node, "GET", "sys/problems")[1]["data"]["problems"]
+            return all(problem["kind"] != "storage_no_copy" for problem in problems)
+
+        self._scrub_finds_damage(node)
+        if not wait_for(has_copy, self._seconds):
+            return self._fail(self.result.outcome, "the node has not made a new copy")
+        node.stop()
+        for file in node.data.glob("state-*"):
+            file.unlink()
+        if self._start_and_read(node) != values or (_ALARM in node.log and not had_alarm):
+            self._fail(DOWN, "the node has not healed itself after a second fault")
+        return None
 
     def _start_and_read(self, node):
         node.start()
@@ -318,7 +342,7 @@ def _committed_part(file):
     """Return the part of a file that belongs to complete commits, given its name and its contents."""
     name, data = file[0], faults.readable_part(file[1])
     if not name.endswith("-wal"):
-        return b"" if name.startswith(("spare", "snapshots/")) else data
+        return b"" if name.startswith(("spare", "snapshots/", "own-snapshot/")) else data
     ends = range(_WAL_HEADER_BYTES + _WAL_FRAME_BYTES, len(data) + 1, _WAL_FRAME_BYTES)
     last = max((end for end in ends if any(data[end - _WAL_FRAME_BYTES + 4 : end - _WAL_FRAME_BYTES + 8])), default=0)
     # Frames are not aligned with blocks. Nothing shows that the rest of a frame was committed if a part is unreadable,

@@ -115,7 +115,7 @@ class Deployment:
     deleted one. ``ciphertexts`` has the final stored value of each secret, for Caveau only.
 
     With ``has_fixed_wal``, the WAL of a crashed ``sqlite`` store has exactly the recent writes. Otherwise, its contents
-    depend on when the checkpoints happen to run.
+    depend on when the checkpoints happen to run. Without ``has_schedule``, a Raft node has only its own snapshot.
     """
 
     product: str
@@ -123,6 +123,7 @@ class Deployment:
     size: int
     directory: Path
     has_fixed_wal: bool = False
+    has_schedule: bool = True
     nodes: list[Node] = field(default_factory=list)
     history: list[dict[str, str | None]] = field(default_factory=lambda: [{}])
     ciphertexts: dict[str, bytes] = field(default_factory=dict)
@@ -205,7 +206,10 @@ class Deployment:
         if self.product == "caveau" and self.size == 1:
             self._fill_log()
             assert wait_for(lambda: not any(self.nodes[0].data.glob(f"{1:016x}.*")), 240)
-            self._take_snapshot()
+            if self.has_schedule:
+                self._take_snapshot()
+            elif self.storage == "raft":
+                assert wait_for((self.nodes[0].data / "log-base").exists, 240), self.nodes[0].log
         self._fill_log()
         if self.has_fixed_wal:
             self._restart_with_empty_wal()
@@ -248,6 +252,7 @@ class Deployment:
         self._call("POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
         status = partial(self._call, "GET", "sys/storage/raft/snapshot-auto/status/daily")
         assert wait_for(lambda: status()["data"].get("last_snapshot_url"), 240), status()
+        assert wait_for(lambda: not any(self.nodes[0].data.glob("own-snapshot/*")), 240)
 
     def _save_image(self, name):
         """Copy the files of all nodes, at a moment when every node has the last write and none is writing."""

@@ -38,7 +38,7 @@ def readable_part(contents):
 
 def file_kind(name):
     """Return the name of a file without its number."""
-    return re.sub(r"[0-9a-f]{16}|(?<=spare)\d", "", name)
+    return re.sub(r"[0-9a-f]{16}|(?<=/)[^/]+(?=\.snap)|(?<=spare)\d", "", name)
 
 
 def choose_file(names, sizes, rng):

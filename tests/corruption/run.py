@@ -31,10 +31,12 @@ def run_setup(product, setup, seeds, options):
     """Run the cases of one setup, print those that break a guarantee of Caveau, and return all results."""
     results = []
     with tempfile.TemporaryDirectory(prefix="caveau-corruption-") as directory:
-        deployment = Deployment(product, *SETUPS[setup], Path(directory))
+        deployment = Deployment(product, *SETUPS[setup], Path(directory), has_schedule=not options.no_schedule)
         deployment.prepare()
         for seed in seeds:
-            case = Case(deployment, seed, fault=options.fault, seconds=options.timeout)
+            case = Case(
+                deployment, seed, fault=options.fault, seconds=options.timeout, has_second_fault=options.two_faults
+            )
             results.append(result := case.run())
             has_failed = result.violations and product == "caveau"
             if has_failed or options.verbose:
@@ -72,6 +74,8 @@ def main():
     parser.add_argument("--first-seed", type=int, default=0)
     parser.add_argument("--setup", action="append", choices=SETUPS, help="by default, all")
     parser.add_argument("--fault", choices=FAULTS, help="by default, all")
+    parser.add_argument("--no-schedule", action="store_true", help="single nodes have no snapshot schedule")
+    parser.add_argument("--two-faults", action="store_true", help="a single Raft node then loses its state file")
     parser.add_argument("--timeout", type=float, default=30.0, help="seconds until a server counts as unusable")
     parser.add_argument("--by-fault", action="store_true", help="print a row for each fault")
     parser.add_argument("--keep", type=Path, metavar="DIRECTORY")

@@ -25,12 +25,13 @@ def deployments(tmp_path_factory):
     """Return a function that prepares each setup on first use."""
     prepared = {}
 
-    def deployment_of(setup, has_fixed_wal=False):
-        if (setup, has_fixed_wal) not in prepared:
-            deployment = Deployment("caveau", *SETUPS[setup], tmp_path_factory.mktemp("corruption"), has_fixed_wal)
+    def deployment_of(setup, has_fixed_wal=False, has_schedule=True):
+        if (key := (setup, has_fixed_wal, has_schedule)) not in prepared:
+            directory = tmp_path_factory.mktemp("corruption")
+            deployment = Deployment("caveau", *SETUPS[setup], directory, has_fixed_wal, has_schedule)
             deployment.prepare()
-            prepared[setup, has_fixed_wal] = deployment
-        return prepared[setup, has_fixed_wal]
+            prepared[key] = deployment
+        return prepared[key]
 
     return deployment_of
 
@@ -64,6 +65,27 @@ def test_a_server_survives_damage(deployments, setup, fault, file, outcome):
     deployment = deployments(setup, has_fixed_wal=setup == SQLITE)
     expected = [outcome] if outcome else [REPAIRED, REPORTED_LOSS]
     assert run(Case(deployment, 1, fault=fault, file=file)).outcome in expected
+
+
+@pytest.mark.parametrize(
+    ("has_schedule", "fault", "file"),
+    [
+        (False, MISSING, STATE),
+        (False, TRUNCATED, "own-snapshot/.snap"),
+        (False, FLIPPED_BIT, LOG),
+        (True, TRUNCATED, "snapshots/.snap"),
+    ],
+)
+def test_a_raft_node_survives_two_faults_on_one_day(deployments, has_schedule, fault, file):
+    deployment = deployments(ONE, has_schedule=has_schedule)
+    assert run(Case(deployment, 1, fault=fault, file=file, has_second_fault=True)).outcome == INTACT
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("seed", range(60))
+@pytest.mark.parametrize("has_schedule", [False, True])
+def test_a_raft_node_survives_random_damage_and_a_second_fault(deployments, has_schedule, seed):
+    run(Case(deployments(ONE, has_schedule=has_schedule), seed, has_second_fault=True))
 
 
 @pytest.mark.long

@@ -126,12 +126,10 @@ def test_a_snapshot_of_damaged_storage_is_taken_after_healing_and_releases_the_l
     assert not list(owner.node.data.glob("*.retained"))
 
 
-def test_a_running_node_replaces_its_damaged_log(owner):
+def test_a_running_node_replaces_its_damaged_log_and_makes_a_new_copy(owner):
     assert owner.start()
     flip(owner.file("*.wal"), 5000)
-    assert owner.problems().keys() == {*HEALED, "storage_no_copy"}
-    owner.take_snapshot()
-    assert owner.problems().keys() == HEALED
+    until(lambda: owner.problems().keys() == HEALED)
     owner.node.stop()
     owner.file().unlink()
     assert owner.start()
@@ -139,11 +137,8 @@ def test_a_running_node_replaces_its_damaged_log(owner):
 
 
 @pytest.mark.parametrize("pattern", ["snapshots/*.snap", "*.retained"])
-def test_a_node_says_that_it_has_no_copy_and_does_not_use_a_part_of_it(owner, pattern):
+def test_a_node_does_not_use_a_part_of_its_copy(owner, pattern):
     overwrite(file := owner.file(pattern), file.stat().st_size * 3 // 4, b"damage" * 9)
-    assert owner.start()
-    assert owner.problems().keys() == {"storage_no_copy"}
-    owner.node.stop(crash=False)
     owner.file().unlink()
     assert not owner.start()
     assert "cannot heal itself" in owner.node.log
@@ -177,7 +172,7 @@ def test_a_difference_that_cannot_be_healed_raises_the_alarm_until_it_is_accepte
     owner.call("DELETE", "kv/secret-02")
     until(lambda: owner.problems().keys() == {"storage_file", "storage_lost_writes", "storage_no_copy"})
     owner.call("DELETE", "sys/storage/lost-writes")
-    until(lambda: owner.problems().keys() == {"storage_no_copy"})
+    until(lambda: not owner.problems())
 
 
 @pytest.mark.parametrize(

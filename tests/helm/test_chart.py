@@ -99,6 +99,8 @@ def test_the_rendered_configuration_is_valid_and_matches_the_pod(values, tmp_pat
     for probe in ("startupProbe", "livenessProbe", "readinessProbe"):
         assert container[probe]["httpGet"]["scheme"] == listener.scheme.upper()
         assert container[probe]["periodSeconds"] * container[probe]["failureThreshold"] >= 10
+    startup = container["startupProbe"]
+    assert startup["periodSeconds"] * startup["failureThreshold"] >= 3600  # healing must not be interrupted
     declared = {volume["name"] for volume in spec["volumes"]} | {
         claim["metadata"]["name"] for claim in objects["StatefulSet/caveau"]["spec"]["volumeClaimTemplates"]
     }

@@ -139,8 +139,10 @@ spec:
           {{- if ne (toString $server.livenessProbe.enabled) "false" }}
           # A node that is sealed, uninitialized, removed from the cluster or on a failing disk counts as alive. A
           # restart would not help, and would discard the key shares submitted so far.
+          # A node that heals its storage responds only afterwards, and would begin again after a restart. Kubernetes
+          # takes no reports of progress, so the start may last six hours.
           startupProbe:
-            {{- include "caveau.probe" (list . dict (include "caveau.alive" .) (dict "periodSeconds" 2 "failureThreshold" 60)) | nindent 12 }}
+            {{- include "caveau.probe" (list . dict (include "caveau.alive" .) (dict "periodSeconds" 2 "failureThreshold" 10800)) | nindent 12 }}
           livenessProbe:
             {{- include "caveau.probe" (list . $server.livenessProbe (include "caveau.alive" .) (dict "periodSeconds" 10 "timeoutSeconds" 5 "failureThreshold" 6)) | nindent 12 }}
           {{- end }}

@@ -68,9 +68,8 @@ class LostWrites:
             with suppress(StoreError):
                 await self._store(alarm)
 
-    async def raise_alarm(self, now: float) -> None:
-        """Raise the alarm for damage in the running server. Raises StoreError."""
-        data_time = "Single entries may be missing or of any age."
+    async def raise_alarm(self, now: float, data_time: str = "Single entries may be missing or of any age.") -> None:
+        """Raise the alarm for a loss that the running server has found. Raises StoreError."""
         alarm = Alarm(rfc3339(int(now)), bool(self._alarm and self._alarm.revoke_tokens), data_time=data_time)
         self._health.report("lost_writes", detail=self._describe(alarm))
         _log.error("%s", self._describe(alarm))

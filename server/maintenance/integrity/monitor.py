@@ -17,7 +17,7 @@ from ....storage.health import MAX_FINDINGS_PER_KIND, Finding
 from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
 from ...mounts.entry_names import EntryNames
-from ...seal.root_key import UNENCRYPTED_KEYS
+from ...seal.root_key import STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
 from .lost_writes import LostWrites
 from .objects import INCOMPLETE, Objects, UncachedView
@@ -132,6 +132,7 @@ class StorageMonitor:
             await scrub.run()
             await self.seal_check.run()
             await self.health.heal(after_scrub=True)
+            await self._check_start_files()
             with suppress(DamagedFile):
                 await self.check_incomplete_again()
             await self.report_replaced_files()
@@ -145,6 +146,15 @@ class StorageMonitor:
         finally:
             self.scrub = None
             self.last_end, self.last_entries, self.last_error = self._seal.clock.time(), scrub.checked, error
+
+    async def _check_start_files(self) -> None:
+        from .start_files import check_start_files
+
+        stored_root = None
+        with suppress(StoreError):  # the scrub has reported it
+            if not self.health.has("entry", STORED_ROOT):
+                stored_root = await self._seal.physical.get(STORED_ROOT)
+        self._problems.replace("start_files", await check_start_files(self._current.config, stored_root))
 
     async def report_replaced_files(self) -> None:
         if location := location_of(self._seal.physical):

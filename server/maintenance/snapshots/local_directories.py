@@ -8,9 +8,10 @@ from __future__ import annotations
 import errno
 import logging
 import os
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 from ....framework.errors import InvalidRequest
 from ....framework.host.files import write_private
@@ -23,6 +24,7 @@ _log = logging.getLogger("caveau.server.snapshots.local_directories")
 
 _FILE_NAME = "snapshot-directories"
 _MAX_DIRECTORIES = 16
+_MAX_RECENT_SNAPSHOTS = 100
 
 
 def remember_directory(location: Location, directory: Path) -> None:
@@ -45,19 +47,19 @@ def remember_directory(location: Location, directory: Path) -> None:
 
 
 def _known_directories(location: Location, on_skipped: Callable[[str], None]) -> list[Path]:
-    """Return the recorded directories, and the one that ``caveau setup`` uses."""
-    default = location.directory.absolute().parent / "snapshots"
+    """Return the recorded directories, the one that ``caveau setup`` uses, and that of the node's own snapshot."""
+    defaults = [location.directory.absolute().parent / "snapshots", location.own_snapshot_directory.absolute()]
     try:
-        return [*_recorded_directories(location), default]
+        return [*_recorded_directories(location), *defaults]
     except OSError as error:  # the file is on the damaged disk, so it must not prevent the repair
         on_skipped(f"{location.side_file(_FILE_NAME)} cannot be read: {error.strerror}")
-        return [default]
+        return defaults
 
 
 def local_snapshots(
     location: Location, log_index: int | None, on_skipped: Callable[[str], None] = _log.warning
 ) -> list[Path]:
-    """Return the scheduled snapshots, newest first. Those of already damaged storage come last.
+    """Return the scheduled snapshots and the node's own, newest first. Those of already damaged storage come last.
 
     The clock may have been wrong, so the number of writes in a snapshot counts more than the time in its name. That
     number starts again in a new store. It is therefore ignored if it is from another ``sqlite`` store, or if it exceeds
@@ -91,6 +93,17 @@ def local_snapshots(
                 "lost entries, or rename or unmount the directory to repair without it"
             ) from error
     return sorted(files, key=rank, reverse=True)
+
+
+def recent_snapshots(location: Location, time: float) -> Iterator[tuple[Path, dict[str, Any]]]:
+    """Yield the last few snapshots that were written after ``time``, newest first, with their unverified metadata."""
+    written: dict[Path, float] = {}
+    for directory in _known_directories(location, _log.warning):
+        with suppress(OSError):  # the directory next to the data may belong to another application
+            written |= {file: file.stat().st_mtime for file in list_directory(directory, "*.snap")}
+    for file in sorted(written, key=written.__getitem__, reverse=True)[:_MAX_RECENT_SNAPSHOTS]:
+        if written[file] > time:
+            yield file, read_meta(file)
 
 
 def _recorded_directories(location: Location) -> list[Path]:

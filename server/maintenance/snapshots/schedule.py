@@ -12,6 +12,7 @@ import contextlib
 import logging
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import field, replace
+from math import inf
 from time import perf_counter
 from typing import TYPE_CHECKING, Any
 
@@ -32,6 +33,7 @@ from ...seal.unseal import SealCore
 from .target import INCOMPLETE_SUFFIX, LocalDirectory, Target, file_name, prune, target_from_options
 
 if TYPE_CHECKING:
+    from .own import OwnSnapshot
     from .server_snapshots import ServerSnapshots
 
 _log = logging.getLogger("caveau.server.snapshots.schedule")
@@ -39,6 +41,7 @@ _log = logging.getLogger("caveau.server.snapshots.schedule")
 CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/"
 _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
+_OWN_SNAPSHOT_CHECK_SECONDS = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +94,8 @@ class Schedules:
     def __init__(self, snapshots: Callable[[], ServerSnapshots], seal: SealCore, metrics: Metrics) -> None:
         self._snapshots, self._seal, self._clock, self._metrics = snapshots, seal, seal.clock, metrics
         self._health = seal.barrier.health
+        self.own: OwnSnapshot | None = None
+        """Set for a Raft node. It shares the scheduler's task, so that only one snapshot is stored at a time."""
         self._store: Store | None = None  # set while the server is unsealed
         self.all: dict[str, Schedule] = {}
         self.statuses: dict[str, Status] = {}
@@ -140,6 +145,13 @@ class Schedules:
         view.put(STATUS_PREFIX + schedule.name, status.dump())
         return status
 
+    def is_in_effect(self, schedule: Schedule) -> bool:
+        """Return whether this exact schedule is running, and has no failure that another snapshot could end."""
+        if self.all.get(schedule.name) != schedule:
+            return False
+        status = self.statuses[schedule.name]
+        return not (status.errors or status.error) or (status.incomplete and self._health.damaged)
+
     def activate(self, schedule: Schedule, status: Status) -> None:
         """Put a committed schedule into effect, and wake the scheduler."""
         self.all[schedule.name], self.statuses[schedule.name] = schedule, status
@@ -182,7 +194,11 @@ class Schedules:
             if self.all:
                 due = min(status.due for status in self.statuses.values())
                 timeout = min(max(due - self._clock.time(), 0.0), _MAX_SLEEP_SECONDS)
+            if self.own is not None:
+                timeout = min(_OWN_SNAPSHOT_CHECK_SECONDS, inf if timeout is None else timeout)
             await tasks.wait_at_most(timeout, self._changed)
+            if self.own is not None and not self._changed.is_set():
+                await self.own.maintain(self._save_to_target)
 
     async def wait_for_snapshot(self, name: str, status: Status) -> None:
         """Wait for the snapshot that is due according to ``status``. Raises StoreError if it reports a problem."""
@@ -243,7 +259,8 @@ class Schedules:
     async def _prune(self, schedule: Schedule, destination: Target, newest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
         try:
-            if schedule.retain and not self._clock.is_in_doubt:
+            # After lost writes, an earlier snapshot may be the only copy of them.
+            if schedule.retain and not (self._clock.is_in_doubt or self._health.has("lost_writes")):
                 await prune(destination, self._clock, schedule.file_prefix, schedule.retain, newest)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,

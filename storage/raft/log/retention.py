@@ -45,6 +45,7 @@ class Retention:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self.base: Base | None = None
+        self._retained_bytes = 0  # when the limit was last enforced
         self.awaits_snapshot = False
         """Whether a snapshot is being taken that will need the segments from now on."""
         self.is_needed: Callable[[], bool] = lambda: False
@@ -60,14 +61,24 @@ class Retention:
 
     def enforce_limit(self) -> None:
         """Give up the copy if it takes too much space. A part of the log would be of no use."""
-        retained_bytes, state_bytes = (
-            sum(file.stat().st_size for file in list_directory(self._directory, pattern))
-            for pattern in (f"*{RETAINED_SUFFIX}", "state-*.sqlite3")
-        )
-        is_scarce = shutil.disk_usage(self._directory).free < _MIN_FREE_BYTES + _MIN_FREE_STATE_COPIES * state_bytes
-        is_unused = not (self.base or self.awaits_snapshot)
-        if retained_bytes > (0 if (is_scarce and not self.is_needed()) or is_unused else MAX_RETAINED_BYTES):
+        is_affordable = self.is_needed() or not self.is_space_scarce()
+        is_used = self.base or self.awaits_snapshot
+        self._retained_bytes = self._size(f"*{RETAINED_SUFFIX}")
+        if self._retained_bytes > (MAX_RETAINED_BYTES if is_affordable and is_used else 0):
             self.set_base(None)
+
+    def is_space_scarce(self) -> bool:
+        """Return whether the disk has no space to spare for a copy."""
+        needed_bytes = _MIN_FREE_BYTES + _MIN_FREE_STATE_COPIES * self._size("state-*.sqlite3")
+        return shutil.disk_usage(self._directory).free < needed_bytes
+
+    @property
+    def is_long(self) -> bool:
+        """Whether the log has used up half of its limit, so that it is time for a new snapshot. This does not block."""
+        return self._retained_bytes > MAX_RETAINED_BYTES // 2
+
+    def _size(self, pattern: str) -> int:
+        return sum(file.stat().st_size for file in list_directory(self._directory, pattern))
 
     def set_base(self, base: Base | None) -> None:
         """Record the snapshot from which the log is retained, and delete the segments that it does not need."""
@@ -76,7 +87,7 @@ class Retention:
         else:
             write_private(self._directory / BASE_FILE_NAME, json.dumps(base).encode())
             sync_path(self._directory)
-        self.base = base
+        self.base, self._retained_bytes = base, 0
         for segment in list_directory(self._directory, f"*{RETAINED_SUFFIX}"):
             if base is None or int(segment.stem, 16) < base.segment:
                 segment.unlink(missing_ok=True)

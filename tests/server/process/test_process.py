@@ -470,7 +470,8 @@ def test_systemd_learns_the_state_of_the_server(start, tmp_path):
         supervisor.bind(str(tmp_path / "notify"))
         supervisor.settimeout(120)
         run = start(*DEV, environ={"NOTIFY_SOCKET": str(tmp_path / "notify")})
-        assert supervisor.recv(100) == b"READY=1"
+        while (message := supervisor.recv(100)) != b"READY=1":
+            assert message.startswith(b"EXTEND_TIMEOUT_USEC=")  # on a slow machine
         run.started()
         run.process.send_signal(signal.SIGHUP)
         assert supervisor.recv(100).startswith(b"RELOADING=1\nMONOTONIC_USEC=")

@@ -101,6 +101,44 @@ async def test_the_newest_snapshots_are_retained(server: Server, tmp_path: Path)
     ]  # fmt: skip
 
 
+async def test_saving_an_unchanged_schedule_costs_no_snapshot(server: Server, tmp_path: Path) -> None:
+    async def save(**fields: Any) -> list[str]:
+        server.clock.advance(1)
+        await configure(server, **fields)
+        await take_due_snapshots(server)
+        return await files(tmp_path / "out")
+
+    first = await save(**local(tmp_path / "out"))
+    await server.seal()
+    await server.unseal()
+    assert await save(**local(tmp_path / "out")) == await save(retain=1) == first
+    requested = await save()  # the button "Take snapshot now"
+    assert requested != first
+    assert len(await save(retain=2)) == 2
+
+
+async def test_saving_a_failing_schedule_again_retries_it(server: Server, tmp_path: Path) -> None:
+    await asyncio.to_thread((tmp_path / "out").touch)
+    await configure(server, **local(tmp_path / "out"))
+    await take_due_snapshots(server)
+    await asyncio.to_thread((tmp_path / "out").unlink)
+    await configure(server, **local(tmp_path / "out"))
+    await take_due_snapshots(server)
+    assert len(await files(tmp_path / "out")) == 1
+
+
+async def test_no_snapshot_is_deleted_until_lost_writes_are_acknowledged(server: Server, tmp_path: Path) -> None:
+    await configure(server, **local(tmp_path / "out"))
+    await server.core.lost_writes.raise_alarm(server.clock.time())
+    for count in (1, 2):
+        await take_due_snapshots(server)
+        assert len(await files(tmp_path / "out")) == count
+        server.clock.advance(3600)
+    await server.call("delete", "sys/storage/lost-writes")
+    await take_due_snapshots(server)
+    assert len(await files(tmp_path / "out")) == 1
+
+
 async def test_schedules_that_would_delete_each_others_snapshots_cause_a_warning(
     server: Server, tmp_path: Path
 ) -> None:

@@ -1,0 +1,164 @@
+"""A single Raft node keeps a snapshot for itself, and compares its data with its snapshots when it starts."""
+
+import shutil
+import socket
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from caveau.tests.support.waiting import until
+
+from .deployment import Node
+from .test_healing import Owner
+
+pytestmark = [pytest.mark.timing, pytest.mark.slow]
+
+_HURRIED = """
+import runpy
+from caveau.server.maintenance.snapshots import own, schedule
+from caveau.server.process import os_integration
+from caveau.storage.raft.log import retention
+schedule._OWN_SNAPSHOT_CHECK_SECONDS = 0.1
+{}
+runpy.run_module("caveau", run_name="__main__")
+"""
+
+
+class NewOwner(Owner):
+    def __init__(self, directory):
+        super().__init__(SimpleNamespace(nodes=[Node("caveau", "raft", directory)], token="", key=""))
+        self.change_constants("")
+
+    def change_constants(self, code):
+        self.node.argv = [sys.executable, "-c", _HURRIED.format(code)]
+
+    def initialize(self):
+        self.node.start()
+        assert self.node.wait_until_listening(120)
+        keys = self.node.request("PUT", "sys/init", body={"secret_shares": 1, "secret_threshold": 1})[1]
+        self.deployment.key, self.deployment.token = keys["keys"][0], keys["root_token"]
+        self.call("PUT", "sys/unseal", {"key": self.deployment.key})
+        self.call("POST", "sys/mounts/kv", {"type": "kv"})
+
+    def restart(self):
+        self.node.stop(crash=False)
+        assert self.start()
+
+    def own_snapshots(self):
+        return sorted(self.node.data.glob("own-snapshot/*.snap"))
+
+    def wait_for_copy(self, other_than=None):
+        def copy():
+            files, base = self.own_snapshots(), self.node.data / "log-base"
+            return len(files) == 1 and files != [other_than] and base.exists() and files[0].name in base.read_text()
+
+        until(copy, problem=lambda: self.node.log)
+        return self.own_snapshots()[0]
+
+    def fill_segment(self):
+        for _ in range(44):
+            self.call("PUT", "kv/filler", {"value": "x" * 250_000})
+
+    def take_scheduled_snapshot(self):
+        """Take a snapshot into the directory next to the data, retaining only one, and return its file."""
+        path = "sys/storage/raft/snapshot-auto"
+        settings = {"storage_type": "local", "path_prefix": str(self.node.home / "snapshots"), "interval": "24h"}
+        self.call("POST", f"{path}/config/daily", settings)
+        return until(lambda: self.call("GET", f"{path}/status/daily")["last_snapshot_url"])
+
+
+@pytest.fixture
+def owner(tmp_path):
+    owner = NewOwner(tmp_path)
+    yield owner
+    owner.node.stop()
+
+
+def test_the_own_snapshot_is_private_follows_a_rekey_and_gives_way_to_a_schedule(owner):
+    owner.initialize()
+    assert owner.problems() == {}
+    assert not owner.own_snapshots()
+    owner.fill_segment()
+    first = owner.wait_for_copy()
+    assert (first.stat().st_mode & 0o777, first.parent.stat().st_mode & 0o777) == (0o600, 0o700)
+    assert "no exact copy" not in owner.node.log
+    owner.restart()
+    assert owner.problems() == {}
+    assert owner.own_snapshots() == [first]
+
+    request = {"secret_shares": 1, "secret_threshold": 1}
+    nonce = owner.node.request("PUT", "sys/rekey/init", owner.deployment.token, request)[1]["nonce"]
+    owner.call("PUT", "sys/rekey/update", {"key": owner.deployment.key, "nonce": nonce})
+    owner.wait_for_copy(other_than=first)
+    owner.take_scheduled_snapshot()
+    until(lambda: not owner.own_snapshots())
+
+
+def test_a_growing_log_gets_new_snapshots_up_to_the_daily_limit(owner):
+    owner.change_constants("retention.MAX_RETAINED_BYTES = 30 << 19; own._MAX_ATTEMPTS = 2")
+    owner.initialize()
+    owner.fill_segment()
+    first = owner.wait_for_copy()
+    owner.fill_segment()
+    owner.wait_for_copy(other_than=first).write_bytes(b"damaged")
+    until(lambda: "limit of 2 snapshots" in owner.problems().get("storage_no_copy", ""))
+
+
+def test_a_node_without_space_says_that_it_has_no_copy(owner):
+    owner.change_constants("retention._MIN_FREE_BYTES = 1 << 60")
+    owner.initialize()
+    owner.fill_segment()
+    until(lambda: "too little free space" in owner.problems().get("storage_no_copy", ""))
+    assert not owner.own_snapshots()
+
+
+def test_an_older_directory_is_served_with_an_alarm_until_that_is_acknowledged(owner, tmp_path):
+    owner.initialize()
+    owner.node.stop(crash=False)
+    shutil.copytree(owner.node.data, tmp_path / "copy")
+    assert owner.start()
+    newer = owner.take_scheduled_snapshot()
+    owner.restart()
+    assert owner.problems() == {}
+
+    owner.node.stop()
+    shutil.rmtree(owner.node.data)
+    (tmp_path / "copy").rename(owner.node.data)
+    assert owner.start()
+    assert newer in owner.problems()["storage_lost_writes"]
+    assert newer in owner.node.log
+    owner.call("DELETE", "sys/storage/lost-writes")
+    owner.restart()
+    assert owner.problems() == {}
+
+
+def test_a_new_server_in_place_of_a_lost_one_reports_it_and_keeps_its_snapshot(owner, tmp_path):
+    owner.initialize()
+    taken = Path(owner.take_scheduled_snapshot())
+    owner.node.stop()
+    earlier = str(taken.rename(taken.with_name("vault-snapshot-20200101T000000Z.snap")))
+    shutil.rmtree(owner.node.data)
+    owner.initialize()
+    assert "do not initialize this node" in owner.node.log
+    assert earlier in owner.problems()["storage_lost_writes"]
+    later = owner.take_scheduled_snapshot()
+    assert {str(file) for file in tmp_path.glob("snapshots/*")} == {earlier, later}
+
+
+def test_the_scrub_notices_a_damaged_configuration(owner):
+    owner.initialize()
+    intact = owner.node.config.read_text()
+    for text, kinds in (("\0" * 64, ["start_files"]), (intact, [])):
+        owner.node.config.write_text(text)
+        owner.problems()
+        assert [problem["kind"] for problem in owner.call("GET", "sys/problems")["problems"]] == kinds
+
+
+def test_systemd_is_asked_for_more_time_while_the_storage_is_opened(owner, tmp_path):
+    owner.change_constants("os_integration._EXTENSION_INTERVAL_SECONDS = 0.001")
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as supervisor:
+        supervisor.bind(str(tmp_path / "notify"))
+        supervisor.settimeout(120)
+        owner.node.start(["env", f"NOTIFY_SOCKET={tmp_path / 'notify'}", *owner.node.argv])
+        assert supervisor.recv(100) == b"EXTEND_TIMEOUT_USEC=90000000"

@@ -1,0 +1,82 @@
+"""The scrub reports the files outside the storage without which the server would not start again."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+
+import pytest
+from caveau.server.config import load
+from caveau.server.maintenance.integrity.start_files import check_start_files
+from caveau.server.process.parts import make_seal
+from caveau.tests.server.conftest import CertificateAuthority
+
+CONFIG = """
+storage "inmem" {{}}
+listener "tcp" {{
+  address = "127.0.0.1:0"
+  tls_cert_file = "{0}/tls.crt"
+  tls_key_file = "{0}/tls.key"
+}}
+seal "static" {{
+  {1}
+}}
+"""
+
+
+def check(config, stored_root):
+    return asyncio.run(check_start_files(config, stored_root))
+
+
+@pytest.fixture
+def config(tmp_path):
+    files = CertificateAuthority(tmp_path).issue("server")
+    (tmp_path / "tls.crt").write_bytes(files.cert.read_bytes())
+    (tmp_path / "tls.key").write_bytes(files.key.read_bytes())
+    (tmp_path / "seal.key").write_text("7" * 64)
+    (tmp_path / "new.key").write_text("8" * 64)
+    seal = f'current_key_id = "1"\ncurrent_key = "file://{tmp_path}/seal.key"'
+    (tmp_path / "server.hcl").write_text(CONFIG.format(tmp_path, seal))
+    return load([str(tmp_path / "server.hcl")])
+
+
+@pytest.fixture
+def stored_root(config):
+    return asyncio.run(make_seal(config).wrap(bytes(32)))
+
+
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("seal.key", bytes(4)),
+        ("seal.key", b"7" * 63 + b"6"),
+        ("seal.key", None),
+        ("server.hcl", bytes(4)),
+        ("tls.crt", bytes(4)),
+        ("tls.key", None),
+    ],
+)
+def test_a_damaged_file_is_named(config, stored_root, tmp_path, name, content):
+    assert check(config, stored_root) == {}
+    file = tmp_path / name
+    file.unlink() if content is None else file.write_bytes(content)
+    (cause,) = check(config, stored_root).values()
+    assert str(file) in cause
+    assert "7777777" not in cause
+
+
+def test_a_prepared_key_rotation_is_no_damage(config, stored_root, tmp_path):
+    (tmp_path / "seal.key").rename(tmp_path / "old.key")
+    seal = (
+        f'current_key_id = "2"\ncurrent_key = "file://{tmp_path}/new.key"\n'
+        f'previous_key_id = "1"\nprevious_key = "file://{tmp_path}/old.key"'
+    )
+    (tmp_path / "server.hcl").write_text(CONFIG.format(tmp_path, seal))
+    assert check(config, stored_root) == {}
+
+
+@pytest.mark.parametrize("name", ["seal.key", "server.hcl", "tls.key"])
+def test_a_pipe_is_not_read_again(config, stored_root, tmp_path, name):
+    (tmp_path / name).unlink()
+    os.mkfifo(tmp_path / name)
+    assert check(config, stored_root) == {}
