@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import time
 from pathlib import Path
 from urllib.parse import urlsplit
 
@@ -20,6 +21,7 @@ from . import (
     address_change,
     certificate_sync,
     configuration,
+    daily_snapshot,
     damaged_data,
     installation,
     own_ca,
@@ -32,6 +34,7 @@ from .endpoint import Endpoint, check_flags
 from .first_login import LocalServer
 from .service import Service, select_service
 from .site import Site, is_port_in_use
+from .snapshot import build_data
 from .snapshot import inspect as inspect_snapshot
 from .undo import undo
 
@@ -148,17 +151,18 @@ def _setup(run: Invocation, site: Site) -> int:
     plan.check_preconditions(site)
     snapshot = Path(run.flags.get_string("restore")) if run.flags.get_string("restore") else None
     complete = configuration.is_generated(site) and not exists(site.password_file)
-    data_lost = complete and not (exists(site.data) and any(site.data.iterdir()))
+    has_data = exists(site.data) and any(site.data.iterdir())
+    data_lost = complete and not has_data
     if data_lost and not snapshot:
         raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
                            "-restore=FILE", 1)  # fmt: skip
-    replaces_data = complete and snapshot is not None and not data_lost
+    replaces_data = complete and snapshot is not None and has_data
     if snapshot and not is_file(snapshot):
         raise CommandError(f"-restore: file not found: {snapshot}", 1)
     endpoint, change = _choose_endpoint(run, site, complete=complete)
     site = site._replace(port=endpoint.port)
     runner = select_service(site)
-    if change or run.flags.get_bool("new-password"):
+    if change or run.flags.get_bool("new-password") or (snapshot and not replaces_data):
         plan.check_can_restart(site, runner)
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, endpoint, snapshot), flush=True)
@@ -170,6 +174,8 @@ def _setup(run: Invocation, site: Site) -> int:
         print("\nThis stops the server. If its data is damaged, it is moved aside and replaced with the snapshot.\n"
               f"To keep the newer writes that are still readable, run this instead: caveau operator repair "
               f"-config={site.config_file}", flush=True)  # fmt: skip
+    elif snapshot and has_data:
+        print("\nThe last setup was interrupted. Its data is moved aside and replaced with the snapshot.", flush=True)
     if run.flags.get_bool("new-password"):
         print("\nThis resets the password of the admin user, removes their authenticator, and revokes their "
               "sessions.",
@@ -184,16 +190,21 @@ def _setup(run: Invocation, site: Site) -> int:
     configuration.write_missing_files(site, endpoint)
     if snapshot:
         change = _prepare_restore(run, site, snapshot, change, keeps_config=complete)
-    if replaces_data:
-        damaged_data.stop_if_damaged(site, runner)
-        print(f"\nThe damaged data was moved to {damaged_data.move_aside(site)}")
-        data_lost = True
-    # If the data is lost, the configuration and the key were kept or restored from a backup.
-    if data_lost or run.flags.get_bool("new-password"):
+        if replaces_data:
+            damaged_data.stop_if_damaged(site, runner)
+        else:
+            damaged_data.stop(runner)
+        if has_data:
+            snapshot, saved = snapshot.resolve(), damaged_data.move_aside(site)
+            print(f"\nThe previous data was moved to {saved}")
+            if snapshot.is_relative_to(data := site.data.resolve()):  # the node's own snapshot
+                snapshot = saved / snapshot.relative_to(data)
+    if snapshot or run.flags.get_bool("new-password"):  # the file also marks a restore as unfinished
         configuration.write_secret(site, site.password_file, configuration.generate_password())
+    is_scheduled = snapshot is not None and build_data(site, snapshot)
     if change:
         _write_endpoint(site, change.new)
-    _start(run, site, snapshot, change, restart=changed or data_lost or bool(change or snapshot))
+    _start(run, site, snapshot, change, restart=changed or bool(change or snapshot), awaits_snapshot=is_scheduled)
     return 0
 
 
@@ -257,13 +268,20 @@ def _write_endpoint(site: Site, endpoint: Endpoint) -> None:
         certificate_sync.set_source(site, None)
 
 
-def _start(run: Invocation, site: Site, snapshot: Path | None, change: AddressChange | None, *, restart: bool) -> None:
-    """Start the configured server, perform the steps that need its API, and print the closing message."""
+def _start(
+    run: Invocation, site: Site, snapshot: Path | None, change: AddressChange | None, *, restart: bool,
+    awaits_snapshot: bool,
+) -> None:  # fmt: skip
+    """Start the configured server, perform the steps that need its API, and print the closing message.
+
+    With ``awaits_snapshot``, the server is about to take its first snapshot of the restored data.
+    """
     site = site._replace(port=Endpoint.from_config(site).port)
     runner, local_server, tasks = select_service(site), LocalServer(site), list[str]()
     if site.system:
         certificate_sync.install_units(site)
     print("\nStarting the server ...", file=sys.stderr)
+    started = time.time()
     runner.start(restart=restart)
     try:
         local_server.wait_until_ready(runner)
@@ -274,13 +292,22 @@ def _start(run: Invocation, site: Site, snapshot: Path | None, change: AddressCh
             installation.remove_old_copies()
         if not change:
             local_server.fetch_address()
-        if exists(site.password_file):
-            _first_login(run, site, local_server, runner, snapshot)
+        if snapshot:
+            print("\nThe snapshot was restored. Use the passwords and recovery keys that were valid when it was taken.")
+            if awaits_snapshot and not daily_snapshot.wait(site, runner, started):
+                tasks.append(f"There is no new snapshot in {site.snapshots} yet. Check the Snapshots page.")
+        elif exists(site.password_file):
+            _first_login(run, site, local_server, runner)
         if change:
             with recovery.root_access(site, local_server, runner):
-                tasks = change.store(local_server.client)
+                tasks += change.store(local_server.client)
+                if snapshot:  # the first one has the old address
+                    daily_snapshot.repeat(site, local_server, runner)
         host = (urlsplit(local_server.address).hostname or "") if local_server.fetch_address() else ""
         tasks += _save_ca_certificate(site, local_server, runner, host)
+        if snapshot:
+            _remove_forbidden_names(site, local_server, runner)
+            site.password_file.unlink()
     finally:
         runner.finish()
     if site.system:
@@ -304,6 +331,14 @@ def _save_ca_certificate(site: Site, local_server: LocalServer, runner: Service,
     return [problem] if problem else []
 
 
+def _remove_forbidden_names(site: Site, local_server: LocalServer, runner: Service) -> None:
+    """Stop requesting the names of this machine that the restored CA does not permit."""
+    forbidden = [name for name in site.names if own_ca.name_problem(site, name)]
+    if local_server.has_own_certificate and configuration.remove_certificate_names(site, forbidden):
+        runner.start(restart=True)
+        local_server.wait_until_ready(runner)
+
+
 def _ask_unseal_key(run: Invocation, site: Site) -> None:
     """Read the unseal key from a prompt or standard input, and save it. Raises CommandError if it is malformed."""
     if sys.stdin.isatty():
@@ -319,26 +354,17 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
     configuration.write_secret(site, site.unseal_key, key)
 
 
-def _first_login(
-    run: Invocation, site: Site, local_server: LocalServer, runner: Service, snapshot: Path | None
-) -> None:
+def _first_login(run: Invocation, site: Site, local_server: LocalServer, runner: Service) -> None:
     """Finish the setup with the saved admin password, and then delete the password file so that this runs once.
 
-    Restores the snapshot if there is one. Otherwise shows the credentials and the recovery key, after resetting the
-    admin's access if the password does not work.
+    Shows the credentials and the recovery key, after resetting the admin's access if the password does not work.
     """
     password = site.password_file.read_text()
-    logged_in = local_server.log_in(password)
-    if snapshot:
-        if logged_in:  # otherwise the snapshot is already restored, with its own passwords
-            local_server.restore(snapshot, allow_incomplete=run.flags.get_bool("allow-incomplete"))
-            runner.start(restart=True)  # restart to get a certificate from the restored CA immediately
-            local_server.wait_until_ready(runner)
-        print("\nThe snapshot was restored. Use the passwords and recovery keys that were valid when it was taken.")
-    elif logged_in:
+    if local_server.log_in(password):
         local_server.create_recovery_key(
             lambda key: report.deliver_credentials(run, site, local_server, password, key, [])
         )
+        daily_snapshot.repeat(site, local_server, runner)  # the first one lacks the recovery key
         local_server.log_out()
     else:
         _recover_admin(run, site, local_server, runner, password)

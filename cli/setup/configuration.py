@@ -9,6 +9,7 @@ import re
 import secrets
 import shutil
 from collections.abc import Iterable
+from functools import reduce
 from ipaddress import ip_address, ip_network
 from pathlib import Path
 from string import Template
@@ -145,6 +146,20 @@ def with_endpoint(site: Site, new: Endpoint) -> str:
         replaced, directives = f"{replaced}|address|{_PROXY_DIRECTIVES}", _address_directives(new) | directives
     kept = re.sub(_DIRECTIVE % replaced, "", listener[1])
     return text[: listener.start(1)] + kept + _format_directives(directives) + text[listener.end(1) :]
+
+
+def remove_certificate_names(site: Site, names: Iterable[str]) -> bool:
+    """Remove ``names`` from the certificate of the server's own CA, and return whether it had any. Raises OSError."""
+    old, quoted = site.config_file.read_text(), [f", {_quote_hcl(name)}" for name in names]
+    new = re.sub(
+        _DIRECTIVE % "tls_acme_domains",
+        lambda match: reduce(lambda line, name: line.replace(name, ""), quoted, match[0]),
+        old,
+        count=1,
+    )
+    if new != old:
+        write_secret(site, site.config_file, new)
+    return new != old
 
 
 def _address_directives(endpoint: Endpoint) -> dict[str, str]:

@@ -17,14 +17,20 @@ ALREADY_SET_UP = (
 )
 
 
-def stop_if_damaged(site: Site, runner: Service) -> None:
-    """Stop the server. Unless its data turns out to be damaged, start it again and raise CommandError."""
+def stop(runner: Service) -> bool:
+    """Stop the server, and return whether it was running. Raises CommandError."""
     was_running = runner.is_running()
     try:
         runner.stop()  # systemd may be about to restart a server that has failed
     except CommandError:
         if was_running:  # otherwise the service is not installed
             raise
+    return was_running
+
+
+def stop_if_damaged(site: Site, runner: Service) -> None:
+    """Stop the server. Unless its data turns out to be damaged, start it again and raise CommandError."""
+    was_running = stop(runner)
     try:
         if not _is_damaged(site):
             raise CommandError(ALREADY_SET_UP, 1)

@@ -208,12 +208,6 @@ class LocalServer:
     def log_out(self) -> None:
         self._client.write("auth/token/revoke-self", {})
 
-    def restore(self, snapshot: Path, *, allow_incomplete: bool) -> None:
-        """Force-restore a snapshot file on the server."""
-        query = {"allow_incomplete": "true"} if allow_incomplete else None
-        with snapshot.open("rb") as content:
-            self._client.upload("sys/storage/raft/snapshot-force", content, query)
-
     def fetch_ca_certificate(self) -> bytes | None:
         """Return the PEM certificate of the CA that issues the server's certificate, empty bytes if there is none, or
         None if damaged storage makes it unreadable.

@@ -1,18 +1,23 @@
-"""Checks the snapshot for ``-restore``, and reads the address of the server that it came from."""
+"""Checks the snapshot for ``-restore``, reads the address of the server that it came from, and builds the data."""
 
 from __future__ import annotations
 
 import asyncio
+import os
+import pwd
+import tempfile
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from ...framework.errors import CaveauError
-from ...framework.host.paths import exists
+from ...framework.host.paths import exists, list_directory
 from ..errors import CommandError
+from . import daily_snapshot
 from .endpoint import Endpoint
 from .external_certificate import certified_names
-from .site import LOCAL_NAMES, Site, authority, load_config
+from .site import LOCAL_NAMES, SERVICE_USER, Site, authority, load_config
 
 if TYPE_CHECKING:
     from ...framework.storage import ReadView
@@ -53,6 +58,70 @@ def inspect(site: Site, snapshot: Path, *, allow_incomplete: bool) -> SavedAddre
     if incomplete and not allow_incomplete:
         raise CommandError(f"{snapshot}: {incomplete}. Restore a complete snapshot, or add -allow-incomplete.", 1)
     return address
+
+
+def build_data(site: Site, snapshot: Path) -> bool:
+    """Fill the empty data directory of a stopped server from a snapshot. Raises CommandError and OSError.
+
+    Returns whether the server is going to save a snapshot in ``site.snapshots`` as soon as it starts.
+    """
+    storage = load_config(site).storage
+    data = Path(storage.options.get("path", "")) if storage and storage.type == "raft" else None
+    if data is None or list_directory(data, "*"):
+        raise CommandError(
+            f"The storage in {site.config_file} was changed by hand. Start the server, and restore with: caveau "
+            "operator raft snapshot restore -force FILE",
+            1,
+        )
+    site.state.mkdir(mode=0o700, parents=True, exist_ok=True)
+    data.mkdir(mode=0o700, parents=True, exist_ok=True)
+    try:
+        with tempfile.TemporaryDirectory(dir=data, prefix="restoring-") as work:
+            return asyncio.run(_write_store(site, snapshot, Path(work)))
+    except CaveauError as error:
+        raise CommandError(f"{snapshot} could not be restored: {error}") from None
+    finally:
+        if site.system:  # systemd gives a new state directory to the service, but not what root adds to it later
+            user = pwd.getpwnam(SERVICE_USER)
+            for _, _, files, directory in os.fwalk(data):
+                for name in (*files, "."):
+                    os.chown(name, user.pw_uid, user.pw_gid, dir_fd=directory, follow_symlinks=False)
+
+
+async def _write_store(site: Site, snapshot: Path, work: Path) -> bool:
+    """Create a single Raft node with the snapshot's entries. For the result, see ``build_data``."""
+    from ...framework.toolkit.intact_reads import IntactView
+    from ...server.cluster.store import ClusterStore
+    from ...server.maintenance.integrity.rollback import accept_snapshots
+    from ...server.maintenance.snapshots.reader import SnapshotReader
+    from ...server.mounts.layout import NO_NAMESPACES
+    from ...server.process.parts import make_seal, make_store
+    from ...storage.snapshots import State
+    from ...storage.snapshots.verification import verify_snapshot
+    from ...storage.store import Store
+
+    config, archive = load_config(site), await verify_snapshot(snapshot, work)
+    reader = SnapshotReader(archive.meta, State(archive.state))
+    try:
+        await reader.unseal(make_seal(config), ())
+        view = IntactView(Store(reader.state, reader.barrier))
+        changes, is_scheduled = await daily_snapshot.adapt_schedules(site, view)
+        changes[NO_NAMESPACES] = None  # as in ``ServerSnapshots``
+        encrypted = {key: value and reader.barrier.encrypt(key, value) for key, value in changes.items()}
+    finally:
+        await reader.state.close()
+    store = make_store(config.storage)
+    assert isinstance(store, ClusterStore)
+    await store.open()
+    try:
+        accept_snapshots(store.location, time.time())  # the owner gives up any newer ones on purpose
+        await store.bootstrap(f"127.0.0.1:{site.port + 1}")  # the server corrects its address when it starts
+        async with store.restoring(str(archive.state)) as switch:
+            await switch()
+        await store.commit(encrypted)
+    finally:
+        await store.close()
+    return is_scheduled
 
 
 async def _read_address(view: ReadView, port: int) -> SavedAddress | None:

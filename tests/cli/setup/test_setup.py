@@ -17,6 +17,7 @@ from caveau.cli.setup import plan
 from caveau.cli.setup.site import Site
 from caveau.framework.totp import Totp
 from caveau.tests.cli.setup.machine import Machine
+from caveau.tests.clients.home_network import HOST_NAME, HomeServer
 from caveau.tests.support.peers import free_port
 
 CAVEAU = Path(sys.executable).with_name("caveau")
@@ -253,6 +254,23 @@ def test_an_interrupted_setup_resumes(manual_setup, home):
     session = subprocess.run(["sh", "-c", script], env=environment, cwd=home, capture_output=True, text=True)
     assert session.stdout == "1", session.stderr
     assert "requires a token for this operation, in addition to key shares" in (home / "refused").read_text()
+
+
+@pytest.mark.slow
+def test_a_restored_machine_has_no_problems_and_can_be_restored_from_its_own_snapshot(tmp_path):
+    def snapshots(name):
+        return sorted((tmp_path / name).glob(".local/share/caveau/snapshots/*.snap"))
+
+    first, second, third = (HomeServer(tmp_path / name) for name in ("first", "second", "third"))
+    first.set_up(f"-name={HOST_NAME}", f"-port={free_port()}")
+    second.restore(first, snapshots("first")[-1].read_bytes())
+    with second.running():
+        assert second.admin().request_data("GET", "sys/problems")["problems"] == []
+    (snapshot,) = snapshots("second")
+    third.restore(second, snapshot.read_bytes())
+    assert third.ca_file.read_bytes() == first.ca_file.read_bytes()
+    with third.running():
+        assert third.admin().request_data("GET", "sys/rotate/recovery/init")["required"] == 1
 
 
 def test_nothing_is_written_without_confirmation(manual_setup, home):
