@@ -107,13 +107,14 @@ def extending_start_timeout() -> Iterator[None]:
     """Keep systemd from killing the server during the block. Healing on a worn disk can take longer than any fixed
     timeout, and would begin again after each restart.
     """
+    loop = asyncio.get_running_loop()
+    timer: asyncio.TimerHandle
 
     def extend() -> None:
         nonlocal timer
         notify_systemd(f"EXTEND_TIMEOUT_USEC={_EXTENSION_SECONDS * 1_000_000}")
         timer = loop.call_later(_EXTENSION_INTERVAL_SECONDS, extend)
 
-    loop = asyncio.get_running_loop()
     timer = loop.call_later(_EXTENSION_INTERVAL_SECONDS, extend)
     try:
         yield

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
-from collections.abc import Iterable
+from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,9 +23,9 @@ async def check_start_files(running: ServerConfig, stored_root: bytes | None) ->
 
     The configuration is read again, so that the files that it names today are checked, as during a key rotation.
     """
-    causes, config = {}, running
+    causes, config = dict[str, str](), running
     try:
-        if running.sources and await asyncio.to_thread(_prepare_rereading, running.sources):
+        if await asyncio.to_thread(_prepare_rereading, running.sources):
             config = await asyncio.to_thread(load, running.sources)
             causes |= await asyncio.to_thread(_check_certificates, config)
     except (ConfigError, OSError) as error:
@@ -35,7 +35,7 @@ async def check_start_files(running: ServerConfig, stored_root: bytes | None) ->
         if seal_config.type == StaticSeal.type and seal_config.name in in_use:
             name, files = seal_config.name or seal_config.type, _key_files(seal_config)
             try:
-                if files and await asyncio.to_thread(_prepare_rereading, files):
+                if await asyncio.to_thread(_prepare_rereading, files):
                     seal = await asyncio.to_thread(StaticSeal.from_config, seal_config.options)
                     if stored_root:
                         await SealGroup({name: seal}).unwrap(stored_root)
@@ -62,8 +62,8 @@ def _check_certificates(config: ServerConfig) -> dict[str, str]:
     return causes
 
 
-def _prepare_rereading(paths: Iterable[str]) -> bool:
-    """Make the next reads come from the disk. Returns False for a pipe or a device, which can be read only once."""
+def _prepare_rereading(paths: Sequence[str]) -> bool:
+    """Make the next reads come from the disk, and return whether there are files. A pipe can be read only once."""
     for path in map(Path, paths):
         with suppress(OSError):  # reading the file reports it
             if path.exists() and not (path.is_file() or path.is_dir()):
@@ -71,4 +71,4 @@ def _prepare_rereading(paths: Iterable[str]) -> bool:
             if hasattr(os, "posix_fadvise"):
                 with path.open("rb") as file:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    return True
+    return bool(paths)

@@ -18,7 +18,6 @@ from ....framework.host.files import write_private
 from ....framework.host.paths import list_directory
 from ....storage.repair.commit_counter import CommitCounter
 from ....storage.repair.location import Location
-from ....storage.snapshots.archive import read_meta
 
 _log = logging.getLogger("caveau.server.snapshots.local_directories")
 
@@ -71,7 +70,7 @@ def local_snapshots(
     counter = None if location.is_raft else CommitCounter.recorded(location)
 
     def rank(file: Path) -> tuple[bool, int, str]:
-        match read_meta(file):
+        match _read_meta(file):
             case {"commits": dict(commits)}:
                 writes = commits.get(str(counter and counter.store))
             case {"index": int(index)} if location.is_raft and (log_index is None or index <= log_index):
@@ -103,7 +102,13 @@ def recent_snapshots(location: Location, time: float) -> Iterator[tuple[Path, di
             written |= {file: file.stat().st_mtime for file in list_directory(directory, "*.snap")}
     for file in sorted(written, key=written.__getitem__, reverse=True)[:_MAX_RECENT_SNAPSHOTS]:
         if written[file] > time:
-            yield file, read_meta(file)
+            yield file, _read_meta(file)
+
+
+def _read_meta(file: Path) -> dict[str, Any]:
+    from ....storage.snapshots.archive import read_meta  # most starts find no snapshot to read
+
+    return read_meta(file)
 
 
 def _recorded_directories(location: Location) -> list[Path]:
