@@ -163,10 +163,14 @@ async def test_a_node_whose_log_is_damaged_while_it_runs_recovers_at_its_restart
 
 async def test_a_node_that_cannot_load_its_data_unseals_after_the_repair(cluster):
     node = await stop_and_damage(cluster, "c", "core/audit/device/%")
+    for name in "ab":  # or the repair could finish before the request does
+        await cluster.nodes[name].stop()
     await node.start()
     status, response = await node.request("POST", "sys/unseal", {"key": cluster.key})
     assert status >= 400
     assert "unseals automatically" in response["errors"][0]
+    for name in "ab":
+        await cluster.start(name)
     await wait_until_readable(node, "wifi")
 
 
