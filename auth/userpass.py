@@ -28,7 +28,6 @@ from .sdk import (
     PageParams,
     Params,
     ReadView,
-    RepairRules,
     Request,
     Response,
     StoredRole,
@@ -104,7 +103,6 @@ class User(StoredRole):
 class Userpass(Engine):
     """Log in with a username and a password."""
 
-    repair_rules = RepairRules(grants=("uid/",))  # a lost user stays damaged, so that an operator can restore them
     _user_cache = Memo(lambda key, raw: User.load(raw), 1000)
 
     @list_("users")

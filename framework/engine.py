@@ -202,7 +202,7 @@ class Engine:
     """Whether a write or delete request may treat the damaged entry that it names as absent. See
     ``server/pipeline/damage.py``."""
     repair_rules: ClassVar[RepairRules] = RepairRules()
-    """What a repair may do with the engine's damaged entries. By default, it neither replaces nor deletes any."""
+    """Which of the engine's entries a repair may take from a snapshot without the owner's consent. By default, none."""
     client_certificates: ClassVar[bool] = False
     """Whether the engine uses ``Request.peer_certificates``. Servers request client certificates only if a mount
     does.

@@ -40,7 +40,6 @@ KINDS: Final[dict[str, ProblemKind]] = {
         ends_with_role=True,
     ),
     # Other storage problems
-    "storage_incomplete": ProblemKind("Stored data is missing", _VERIFY, "storage_damaged", "storage.damaged_entries"),
     "storage_stopped": ProblemKind(
         "This node has stopped writing",
         "Fix the cause. Restart the node if it does not resume.",

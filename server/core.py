@@ -46,12 +46,12 @@ from .config.settings import Setting
 from .http.body_budget import BodyBudgets
 from .http.cors import CORS_KEY, Cors
 from .http.ui.headers import UI_HEADERS_KEY, load_sent_headers
-from .installation import BUILD_DATE, CLUSTER_KEY, NO_CLUSTER, load_cluster, read_cluster_id, upgrade_installation
+from .installation import BUILD_DATE, NO_CLUSTER, load_cluster, read_cluster_id, upgrade_installation
 from .maintenance.integrity.lost_writes import LostWrites
 from .maintenance.integrity.monitor import StorageMonitor
 from .maintenance.problems import ProblemReports
 from .maintenance.snapshots.schedule import Schedules
-from .mounts.layout import restricts_access
+from .mounts.layout import CLUSTER_KEY, restricts_access
 from .namespaces.server import CurrentValues, IntentHolder
 from .seal.generate_root import GenerateRoot
 from .seal.rekey import Rekey

@@ -14,6 +14,7 @@ import orjson
 from .. import VAULT_VERSION, __version__
 from ..framework.clock import Clock, rfc3339
 from ..framework.errors import DamagedEntry
+from .mounts.layout import CLUSTER_KEY
 
 if TYPE_CHECKING:
     from ..framework.storage import ReadView
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 
 BUILD_DATE = rfc3339(int(Path(__file__).stat().st_mtime))
 """When this version was built or installed."""
-CLUSTER_KEY = "core/cluster"
 NO_CLUSTER: Final[Mapping[str, str]] = {"cluster_name": "", "cluster_id": ""}
 VERSIONS_KEY = "core/versions"
 VERSION_SEPARATOR = "+caveau."

@@ -14,12 +14,8 @@ def flip_bit(data: bytes, bit: int) -> bytes:
     return b"".join((data[:position], bytes([data[position] ^ 1 << (bit & 7)]), data[position + 1 :]))
 
 
-def single_bit_variants(data: bytes) -> Iterator[bytes]:
-    """Yield each value that differs from ``data`` in one bit, or nothing if it is too long."""
-    return (flip_bit(data, bit) for bit in range(len(data) * 8 if len(data) <= _MAX_SEARCH_BYTES else 0))
-
-
 def text_variants(key: str) -> Iterator[str]:
     """Yield each key that differs from ``key`` in one bit. Bytes that are not UTF-8 are surrogates."""
     stored = key.encode(errors="surrogateescape")
-    return (variant.decode(errors="surrogateescape") for variant in single_bit_variants(stored))
+    bits = range(len(stored) * 8 if len(stored) <= _MAX_SEARCH_BYTES else 0)
+    return (flip_bit(stored, bit).decode(errors="surrogateescape") for bit in bits)

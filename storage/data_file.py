@@ -43,6 +43,8 @@ class StoredRows:
     def __init__(self, reader: sqlite3.Connection, changes: Batch | None = None, index: int = 0) -> None:
         self.reader, self.index = reader, index
         self._changes = {key.encode(): value for key, value in (changes or {}).items()}
+        self.gaps: list[tuple[bytes, bytes]] = []
+        """After an iteration: the pairs of keys between which rows may be missing."""
         self.owner: object = None
         """An object that must stay alive so that the file is not deleted."""
 
@@ -71,9 +73,11 @@ class StoredRows:
 
     def _file_rows(self) -> Iterator[tuple[bytes, bytes | int]]:
         """Yield the rows of ``kv``, and continue behind each damaged page."""
-        last = b""
+        last, self.gaps = b"", []
         try:
             for row in self.reader.execute(_ALL_SQL):
+                if not row[0] or row[0] <= last:  # a key or a page is in the wrong place, and the right one is unknown
+                    self.gaps = [(b"", _LAST_KEY)]
                 last = row[0] or last
                 yield row
         except sqlite3.DatabaseError as error:
@@ -84,6 +88,11 @@ class StoredRows:
         while last != _LAST_KEY:
             row = self._fetch_one(_AFTER_SQL, last, 1)
             if row and row[0] and row[0] > last:
+                # A damaged interior page can make a search skip rows without an error, so the way back is checked.
+                previous = self._fetch_one(_BELOW_SQL, row[0])
+                is_adjacent = previous and previous[0] and previous[0] <= last
+                if not (is_adjacent or (self.gaps and self.gaps[-1][1] == row[0])):
+                    self.gaps.append((last, row[0]))
                 last = row[0]
                 yield row
                 continue
@@ -91,10 +100,15 @@ class StoredRows:
             # read, and go back from there to the other side of the damage.
             resume = next((key for key in _positions_after(last) if self._fetch_one(_AFTER_SQL, key, 1)), _LAST_KEY)
             row, upper = self._fetch_one(_BEFORE_SQL, resume), resume + b"\0"
+            if resume == _LAST_KEY and row and row[0] == last:
+                return  # this is the last row
             while row and row[0] and last < row[0] < upper:
                 yield row
                 upper = row[0]
                 row = self._fetch_one(_BELOW_SQL, upper)
+            if upper > resume:
+                upper = (self._fetch_one(_AFTER_SQL, resume, 1) or (_LAST_KEY,))[0]
+            self.gaps.append((last, upper))
             last = resume
 
     def _fetch_one(self, statement: str, *values: object) -> tuple[bytes, bytes | int] | None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
@@ -30,19 +30,11 @@ class Scrub:
     """One pass over all entries, which bypasses the cache of decrypted entries.
 
     ``skip_keys`` are the entries that the barrier has not encrypted. ``throttled`` can be changed during the pass.
-    ``inspect`` is called with each other key, for checks that need to know what the entry means.
     """
 
-    def __init__(
-        self,
-        barrier: Barrier,
-        skip_keys: Collection[str],
-        *,
-        throttled: bool,
-        inspect: Callable[[str], Awaitable[None]] | None = None,
-    ) -> None:
+    def __init__(self, barrier: Barrier, skip_keys: Collection[str], *, throttled: bool) -> None:
         self._barrier, self._physical, self._health = barrier, barrier.physical, barrier.health
-        self._skip_keys, self._inspect = skip_keys, inspect
+        self._skip_keys = skip_keys
         self.throttled = throttled
         self.checked = self.total = 0  # entries; the total is 0 until they have been counted
         self._cancelled = False
@@ -133,9 +125,6 @@ class Scrub:
         for key in keys:
             if not await self._decrypts(key):
                 await self._check_entry(key)
-            if self._inspect is not None:
-                with suppress(DamagedFile):  # ``check_file`` reports it
-                    await self._inspect(key)
             await yielder.maybe_yield()
 
     async def _decrypts(self, key: str) -> bool:

@@ -113,40 +113,10 @@ def read_wal(database: Path) -> WalContents:
             else:
                 content = data[_FRAME_HEADER.size :]
                 intact = frame_salt == salt and _checksum(data[:8] + content, previous) == tuple(stored)
-                # After other damage, ``previous`` may be wrong, which looks just like a wrong page number.
-                if not intact and (frames[-1].intact if frames else header_is_intact):
-                    page, database_pages = _correct_frame_header(data, previous) or (page, database_pages)
                 frames.append(Frame(page, database_pages, offset, intact))
                 committed = len(frames) if database_pages else committed
             previous = stored[0], stored[1]
     return WalContents(frames[:committed], header_is_intact)
-
-
-def _correct_frame_header(frame: bytes, previous: Checksum) -> tuple[int, int] | None:
-    """Return a frame's page number and database size if only a flipped bit in them explains its wrong checksum.
-
-    With a wrong page number, a repair would use the previous version of the page. However, SQLite's checksum is weak:
-    some bits of the page change it in the same way as a bit of the header does, and the page is the likelier place.
-    """
-    data = frame[:8] + frame[_FRAME_HEADER.size :]
-    stored, computed = _FRAME_HEADER.unpack_from(frame)[3:], _checksum(data, previous)
-    if _differ_in_one_bit(stored, computed):
-        return None
-    # The checksum is linear, so its error can be traced backwards. At each pair of words, ``first`` and ``second`` are
-    # the amounts by which these two words would have to change to make the checksum match.
-    first, second = stored[0] - computed[0], stored[1] - computed[1]
-    for offset in reversed(range(0, len(data), 8)):
-        second = (second - first) & _MASK
-        words = struct.unpack_from("=II", data, offset)
-        corrected = (words[0] + first) & _MASK, (words[1] + second) & _MASK
-        if _differ_in_one_bit(words, corrected):
-            return None if offset else struct.unpack(">II", struct.pack("=II", *corrected))
-        first = (first - second) & _MASK
-    return None
-
-
-def _differ_in_one_bit(words: tuple[int, ...], other: tuple[int, ...]) -> bool:
-    return (words[0] ^ other[0]).bit_count() + (words[1] ^ other[1]).bit_count() == 1
 
 
 def _checksum(data: bytes, previous: Checksum) -> Checksum:

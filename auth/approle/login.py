@@ -11,7 +11,6 @@ from ...framework.accounts import IssuedInternal
 from ...framework.errors import InvalidCredentials, InvalidRequest
 from ...framework.formats.cidr import address_in
 from ...framework.messages import tidying
-from ...framework.repair import RepairRules
 from ...framework.storage import ReadView
 from ...framework.stored_record import to_stored
 from ..account_uids import token_uid
@@ -31,8 +30,6 @@ class LoginParams(Params):
 
 class AppRole(RoleSettings, SecretIds):
     """Authenticate with a role ID and a secret ID."""
-
-    repair_rules = RepairRules(grants=("",))
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

@@ -34,14 +34,13 @@ def repair(run: Invocation) -> int:
     from ...server.offline.repair import run as steps
 
     try:
-        request = _build_request(run)
-        outcome = steps.repair(request)
+        outcome = steps.repair(_build_request(run))
     except steps.HasPeers as error:
         return run.echo(terminal.wrap(f"{error}. {_ADVICE_FOR_MEMBERS}"))
+    except steps.Declined as error:
+        raise CommandError(terminal.wrap(f"Nothing was changed. {error}"), 1) from error
     except (CaveauError, ConfigError) as error:
         raise CommandError(f"Error repairing the storage: {error}", 1) from error
-    if request.dry_run:
-        _print_report(run, outcome)
     for paragraph in _conclusion(outcome):
         run.echo(f"{terminal.wrap(paragraph)}\n")
     return 0
@@ -80,7 +79,10 @@ def _build_request(run: Invocation) -> Request:
             partial(_read_shares, run, "recovery", "the stored recovery key can be recreated"),
             replaces_recovery_key=run.flags.get_bool("replace-recovery-key"),
         ),
-        should_revoke_tokens=partial(_report_and_offer_revocation, run),
+        should_revoke_tokens=partial(_should_revoke_tokens, run),
+        show_report=partial(_print_report, run),
+        allow_older=run.flags.get_bool("allow-older") if run.flags.is_set("allow-older") else None,
+        confirm_older=lambda: sys.stdin.isatty() and terminal.confirm("Restore the entries that need your consent?"),
         node=ConfiguredNode(
             storage.options.get("node_id", "") if storage else "",
             urlsplit(config.cluster_addr).netloc if config else "",
@@ -115,10 +117,8 @@ def _print_report(run: Invocation, outcome: Outcome) -> None:
         run.echo(f"{report}\n")
 
 
-def _report_and_offer_revocation(run: Invocation, outcome: Outcome) -> bool:
-    """Print the report, and return whether to revoke all tokens."""
-    _print_report(run, outcome)
-    if run.flags.is_set("revoke-tokens") or not (outcome.needs_alarm and sys.stdin.isatty()):
+def _should_revoke_tokens(run: Invocation, outcome: Outcome) -> bool:
+    if run.flags.is_set("revoke-tokens") or outcome.worse_because or not (outcome.needs_alarm and sys.stdin.isatty()):
         return run.flags.get_bool("revoke-tokens")
     run.echo(terminal.wrap(
         "The lost writes may include the revocation of a token. If you revoke all tokens, every user and application "
@@ -140,9 +140,12 @@ def _conclusion(outcome: Outcome) -> list[str]:
             "damage, run the command again with -config, and with -keys-file if the server has unseal keys."
         )
     if outcome.saved_in is None:
+        if outcome.worse_because:
+            paragraphs.append(f"A repair would be worse than restoring the snapshot, because {outcome.worse_because}.")
         return [*paragraphs, f"{'' if outcome.has_damage else 'No damage was found. '}Nothing was changed."]
+    loss = ", but it has lost what the report lists" if outcome.has_loss else ", and nothing was lost"
     paragraphs.append(
-        f"Success! The storage has {outcome.entries:,} entries{'' if outcome.has_loss else ', and nothing was lost'}. "
+        f"Success! The storage has {outcome.entries:,} entries{loss}. "
         f"Start the server. The old files and the full report ({REPORT_FILE_NAME}) are in {outcome.saved_in}"
     )
     if outcome.revokes_tokens:
@@ -171,19 +174,25 @@ def _conclusion(outcome: Outcome) -> list[str]:
 REPAIR = Command(
     "repair",
     repair,
-    "Repairs the damaged raft or sqlite storage of a stopped single node. The command salvages everything that is\n"
-    "readable, and takes lost entries from the newest local snapshot. It reports which entries were lost or were\n"
-    "replaced with an older version, and it keeps the damaged files. It never restores an older version of a token,\n"
-    "a policy, an auth method or a user.\n\n"
+    "Repairs the damaged raft or sqlite storage of a stopped single node. The command keeps what is readable, and\n"
+    "takes lost entries from the newest local snapshot, but never a token. Entries other than secrets and\n"
+    "certificates need your consent. It lists what came from the snapshot and what is gone, and keeps the damaged\n"
+    "files. If restoring the snapshot would be better, it changes nothing.\n\n"
     "    $ caveau operator repair -config=/etc/caveau/caveau.hcl\n\n"
     "You can specify the data directory instead of the configuration. However, the command needs the configuration\n"
-    "or the unseal keys to find damage inside entries:\n\n"
+    "or the unseal keys to find damage inside entries, and to replace lost ones:\n\n"
     "    $ caveau operator repair -keys-file=keys.txt /var/lib/caveau/data\n\n"
     "A member of a cluster needs no repair, because it gets good data from its peers.",
     usage="[options] [DIRECTORY]",
     arity=Arity(0, 1),
     http=False,
     flags=(
+        Flag(
+            "allow-older",
+            "bool",
+            "Restore lost policies, users and other entries that are not secrets or certificates from the snapshot, "
+            "without prompting. This can give back access that you have revoked. With false, they stay damaged.",
+        ),
         Flag("config", "strings", "The server's configuration file or directory. May be repeated."),
         Flag("dry-run", "bool", "Print the report without changing the storage."),
         Flag(

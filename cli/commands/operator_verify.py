@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import sys
 import time
 from collections.abc import Sequence
 from pathlib import Path
@@ -38,7 +39,7 @@ _ACTIONS = {
     "restored": "Restored to its value in the snapshot",
     "discarded": "Deleted",
     "withheld": "Not restored",
-    "rebuilt": "Rebuilt",
+    "rebuilt": "Rebuilt",  # by a server of an earlier release
     "detached": "Kept in sys/deletions",
 }
 _WITHHELD_NOTE = (
@@ -47,8 +48,6 @@ _WITHHELD_NOTE = (
 )
 _NOTES = {
     "withheld": _WITHHELD_NOTE,
-    "rebuilt": "Rebuilt entries may be out of date. For a secret, check its settings, and run `caveau kv undelete` for "
-    "the versions that you need. For a revoked certificate, repeat the revocation.",
     "detached": "The settings of some mounts are lost. To use their data again, run `caveau write "
     "sys/deletions/UUID/restore path=PATH type=TYPE`, and then run this command again.",
 }
@@ -97,8 +96,9 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
     status = _scrub(run)
     had_alarm = any(problem["kind"] == "lost_writes" for problem in status["problems"])
     allow_older = _keys_of_named_entries(run.flags.get_strings("allow-older"), status["problems"])
-    repairs, tried, skipped = dict[str, dict[str, str]](), set[str](), set[str]()
-    # A repair can reveal further damage. For example, the objects of a mount can be checked only once it is back.
+    repairs, tried = dict[str, dict[str, str]](), set[str]()
+    skipped: list[str] = []
+    # A repair can reveal further damage, and the owner's consent needs another round.
     while run.flags.get_bool("repair") and (damaged := _damaged_keys(status)) - tried:
         tried |= damaged
         snapshot = run.flags.get_string("snapshot")
@@ -110,12 +110,14 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
         with run.on_error("Error repairing the storage"):
             result = run.client.request_data("POST", _REPAIR_PATH, body=body)
         repairs |= {entry["subject"]: entry for entry in result["entries"]}
-        skipped.update(result.get("skipped_snapshots", ()))
+        skipped += result.get("skipped_snapshots", ())
+        if consented := _ask_for_consent(run, result["entries"]):
+            allow_older, tried = [*allow_older, *consented], tried - consented
         status = _scrub(run)
     actions = {repair["action"] for repair in repairs.values()}
     notes = [f"The verification was not completed: {status['last_error']}"] if status["last_error"] else []
     notes += [f"Warning: {note}" for note in status.get("notes", ())]
-    notes += [f"Warning: a snapshot was not used: {problem}" for problem in sorted(skipped)]
+    notes += [f"Warning: a snapshot was not used: {reason}" for reason in dict.fromkeys(skipped)]
     notes += [note for action, note in _NOTES.items() if action in actions]
     # The repair has succeeded, even if it has raised the alarm.
     new_alarms = [problem for problem in status["problems"] if problem["kind"] == "lost_writes" and not had_alarm]
@@ -126,6 +128,17 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
         "repairs": [*repairs.values()],
         "problems": [problem for problem in status["problems"] if problem not in new_alarms],
     }
+
+
+def _ask_for_consent(run: Invocation, entries: list[dict[str, str]]) -> set[str]:
+    """On a terminal, offer the older versions of the entries that were withheld. Returns the keys to restore."""
+    withheld = {entry["subject"]: entry["name"] for entry in entries if entry["action"] == "withheld"}
+    if not (withheld and run.is_table and sys.stdin.isatty()) or run.flags.is_set("allow-older"):
+        return set()
+    run.echo(
+        "\n  ".join(["Older versions of these entries can give back access that you have revoked:", *withheld.values()])
+    )
+    return set(withheld) if terminal.confirm("Restore them from the snapshot?") else set()
 
 
 def _scrub(run: Invocation) -> dict[str, Any]:
@@ -272,7 +285,7 @@ VERIFY = Command(
         Flag(
             "allow-older",
             "strings",
-            "With -repair, restore an older version of this policy, user or other entry that controls access. Name "
+            "With -repair, restore an older version of this entry, which is not a secret or a certificate. Name "
             'the entry as the report does, such as "policy kids". May be repeated.',
             placeholder="name",
         ),

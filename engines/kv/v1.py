@@ -19,6 +19,7 @@ from ...framework.errors import InvalidRequest, NotFound, Unavailable, existing
 from ...framework.formats.jsontext import loads
 from ...framework.messages import Caller, Request, Response
 from ...framework.params import Field, Params
+from ...framework.repair import RepairRules
 from ...framework.routes import delete, list_, read, scan, update
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact, is_stored
@@ -26,7 +27,6 @@ from ...framework.toolkit.kv_backend import ExportedSecret, KvBackend
 from ...framework.wire import parse_duration
 from . import paths
 from .records import Secret, SecretWithHistory
-from .repair import RULES
 from .search_cache import SearchTextCache
 from .serialization import serialize_data
 
@@ -49,7 +49,7 @@ class KvV1(KvBackend):
     """
 
     family = "kv"
-    repair_rules = RULES
+    repair_rules = RepairRules(data=(PREFIX,))
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)

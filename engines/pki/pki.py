@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from ...framework.repair import RepairRules
 from .acme import AcmeRoutes
 from .cel import CelRoutes
 from .certs import CertRoutes
@@ -15,11 +16,11 @@ from .issue_routes import IssueRoutes
 from .issuers import IssuerRoutes
 from .keys import KeyRoutes
 from .ocsp import OcspRoutes
-from .repair import RULES
 from .resigning import ResigningRoutes
 from .revocations import RevocationRoutes
 from .roles import RoleRoutes
 from .roots import RootRoutes
+from .store import CERTIFICATES
 from .tidy import TidyRoutes
 from .urls import UrlRoutes
 
@@ -34,7 +35,7 @@ class Pki(
     that clients may request.
     """
 
-    repair_rules = RULES
+    repair_rules = RepairRules(data=(CERTIFICATES,))
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert the type and internal data of a Vault PKI lease during migration. Returns None for other types."""

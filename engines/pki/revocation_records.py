@@ -48,14 +48,6 @@ class Revocation:
         shared = [{_SHARED: revocations}] if len(revocations) > 1 or first.certificate else []
         return to_stored([first.time, first.authority, first.reason, *shared])
 
-    @classmethod
-    def from_index(cls, key: str, value: bytes = _NO_CERTIFICATE) -> Revocation:
-        """Parse an index entry that is not a copy. It has the time in whole seconds."""
-        _, authority, name = key.split("/")
-        _, time, *reason = name.split(".")
-        certificate = "" if value == _NO_CERTIFICATE else value.decode()
-        return cls(int(time), authority, int(reason[0]) if reason else 0, certificate)
-
     def index_key(self, serial: str, authority: str = "") -> str:
         """Return the key that lists ``serial`` in the CRL of ``authority``, by default the revocation's own."""
         reason = f".{self.reason}" if self.reason else ""

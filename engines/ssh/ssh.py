@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from ...framework.repair import RepairRules
 from .ca import CaRoutes
 from .passwords import PasswordRoutes
 from .roles import RoleRoutes
@@ -14,5 +13,3 @@ class Ssh(CaRoutes, RoleRoutes, SigningRoutes, PasswordRoutes):
 
     A role of type ``ca`` signs the SSH keys of users or hosts. A role of type ``otp`` issues one-time passwords.
     """
-
-    repair_rules = RepairRules(grants=("otp/",))

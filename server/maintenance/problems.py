@@ -21,7 +21,6 @@ _REFRESH_INTERVAL_SECONDS = 5.0
 _MAX_LISTED_PER_KIND = 20
 _MAX_EVENTS_PER_ORIGIN = 20
 _EVENT_WINDOW_SECONDS = 3600.0
-_KINDS_ABOUT_KEYS = ("storage_entry", "storage_incomplete")
 
 
 def status_fields(problems: Problems) -> dict[str, Any]:
@@ -94,8 +93,7 @@ class ProblemReports:
         return {"problems": listed, "total": len(problems)}
 
     def _describe(self, problem: Problem) -> dict[str, str]:
-        is_key = problem.kind in _KINDS_ABOUT_KEYS
-        subject = self._entry_name(problem.subject) if is_key else problem.subject
+        subject = self._entry_name(problem.subject) if problem.kind == "storage_entry" else problem.subject
         return {
             "kind": problem.kind,
             "title": KINDS[problem.kind].title,

@@ -45,6 +45,7 @@ from ...framework.stored_record import StoredRecord
 ROOT_NAMESPACE_ID = "root"
 AMBIGUOUS_POLICIES = "core/ambiguous-policies/"
 TOKEN_SALT_KEY = f"namespaces/{ROOT_NAMESPACE_ID}/sys/token/salt"
+CLUSTER_KEY = "core/cluster"
 NAMESPACES = "core/namespaces/"
 NO_NAMESPACES = "core/no-namespaces"
 """Stores from before this entry do not have it, so for them it is unknown whether there were namespaces."""

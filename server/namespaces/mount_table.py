@@ -30,7 +30,6 @@ from ..mounts.layout import ROOT
 from ..mounts.mounts import SINGLETONS, InFlightCounter, Mount, MountConfig, MountEntry, stored_mounts
 from .deletions import KIND, Deletion
 from .intents import Intents
-from .lost_mounts import complete_objects
 from .shared import SharedServices
 
 _log = logging.getLogger("caveau.server.node")
@@ -344,9 +343,7 @@ class MountTable:
         if entry.type == (token_mount := self._router["auth/token/"]).entry.type:
             await self._replace_token_mount(view, token_mount, entry)
             return
-        mount = await self.enable(view, entry)
-        if entry.type != deletion.type:
-            await complete_objects(mount.engine.repair_rules, PrefixView(view, mount.prefix), self._shared.clock.time())
+        await self.enable(view, entry)
 
     async def _replace_token_mount(self, view: View, substitute: Mount, entry: MountEntry) -> None:
         """Restore a lost ``auth/token`` in place of the one that the server has created. Raises InvalidRequest."""

@@ -51,11 +51,7 @@ class StorageHealthRoutes(RouteGroup):
     async def verification_status(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Show the storage problems that this node knows of, and the progress of its verification."""
         monitor = self.monitor
-        names = (
-            await EntryNames.load(root_view(req))
-            if monitor.health.count("entry") or monitor.incomplete
-            else EntryNames()
-        )
+        names = await EntryNames.load(root_view(req)) if monitor.health.count("entry") else EntryNames()
         scrub = monitor.scrub
         return {
             "running": scrub is not None,
@@ -95,7 +91,7 @@ class StorageHealthRoutes(RouteGroup):
         names, skipped = await EntryNames.load(root_view(req)), list[str]()
         actions = await repair_entries(
             self.seal, self.monitor, self.namespaces, self.lost_writes, older_entries,
-            allow_older=p.allow_older, discard=p.discard, skipped_snapshots=skipped,
+            allow_older=p.allow_older, discard=p.discard, on_skipped=skipped.append,
         )  # fmt: skip
         if set(actions.values()) - {"withheld"}:
             await self._reload()

@@ -10,19 +10,17 @@ from __future__ import annotations
 import os
 import sqlite3
 import struct
-from contextlib import closing, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 from zlib import crc32
 
 from ...framework.host.paths import exists
 from ..schema import SQLITE_APPLICATION_ID
-from ..sqlite_wal import Frame, WalContents, describe_foreign_wal, has_wal, read_only, read_wal, wal_path
+from ..sqlite_wal import WalContents, describe_foreign_wal, has_wal, read_only, read_wal, wal_path
 from ..table import is_corruption
-from .btree import only_looks_empty
-from .header import has_damaged_header
+from .header import has_damaged_header, only_looks_empty
 from .location import Location
-from .pages import PageFile
 
 CREATE_COUNTER = (
     "CREATE TABLE IF NOT EXISTS commits (store INTEGER NOT NULL, count INTEGER NOT NULL)",
@@ -32,13 +30,12 @@ CREATE_COUNTER = (
     " UPDATE commits SET count = count + 1; END",
 )
 READ_COUNTER = "SELECT store, count, (SELECT rootpage FROM sqlite_schema WHERE name = 'kv') FROM commits"
-_READ_COUNTER_AND_PAGE = READ_COUNTER.replace("'kv'", "'commits'")
 _RECORD = struct.Struct("<qqI")
 
 
 class CommitCounter(NamedTuple):
-    """The random ID of a store, and the number of its commits. A repair needs ``kv_root``, the root page of the table
-    ``kv``, if the schema is destroyed."""
+    """The random ID of a store, and the number of its commits. Only the repair of earlier releases uses
+    ``kv_root``, the root page of the table ``kv``."""
 
     store: int
     commits: int
@@ -73,28 +70,26 @@ class Loss(NamedTuple):
     is_damage: bool
 
 
-def find_foreign_wal(database: Path, wal: WalContents) -> list[Frame] | None:
-    """Return None if ``wal`` continues the database, and otherwise those of its frames that are newer. Raises OSError.
-
-    SQLite would combine their pages without noticing. A WAL starts again only after all its commits are in the database
-    file, so that file can lack no more commits than the WAL has.
-    """
-    if not (frames := wal.accepted().frames):
-        return None
-    with suppress(sqlite3.Error, UnicodeDecodeError), read_only(database, with_wal=False) as connection:
-        match connection.execute(_READ_COUNTER_AND_PAGE).fetchone():
-            case [int(store), int(commits), int(number)]:
-                with closing(PageFile(database, frames)) as file:
-                    page = file.page(number)
-                    row = file.row(page.cells[0]) if page and page.cells else []
-                match row:
-                    case [int(other), int()] if (other ^ store).bit_count() > 1:  # not merely a flipped bit
-                        return []
-                    case [int(), int(last)] if last + wal.dropped_commits < commits:  # it would undo commits
-                        return []
-                    case [int(), int(last)] if last - commits > sum(1 for frame in frames if frame.database_pages):
-                        return frames
+def read_counter(database: Path, *, with_wal: bool = True) -> tuple[int, int] | None:
+    """Return the ID and the number of commits of a database that nobody is using, or None if they are unreadable."""
+    with suppress(sqlite3.Error, UnicodeDecodeError), read_only(database, with_wal=with_wal) as connection:
+        match connection.execute("SELECT store, count FROM commits").fetchone():
+            case [int(store), int(commits)]:
+                return store, commits
     return None
+
+
+def has_foreign_wal(database: Path, wal: WalContents) -> bool:
+    """Return whether ``wal`` does not continue the database. SQLite would combine their pages without noticing.
+
+    A WAL starts again only after all its commits are in the database file, so that file can lack no more commits than
+    the WAL has.
+    """
+    in_wal = sum(1 for frame in wal.accepted().frames if frame.database_pages)
+    if not (in_wal and (own := read_counter(database, with_wal=False)) and (last := read_counter(database))):
+        return False
+    is_other_store = (own[0] ^ last[0]).bit_count() > 1  # not merely a flipped bit
+    return is_other_store or not -wal.dropped_commits <= last[1] - own[1] <= in_wal
 
 
 def find_loss(location: Location) -> Loss | None:
@@ -104,7 +99,7 @@ def find_loss(location: Location) -> Loss | None:
         state = "empty" if exists(database) else "missing"
         had_data = recorded is not None or has_wal(database)
         return Loss(f"{database}: the file had data, and is now {state}", is_damage=False) if had_data else None
-    if find_foreign_wal(database, wal := read_wal(database)) is not None:
+    if has_foreign_wal(database, wal := read_wal(database)):
         return Loss(describe_foreign_wal(database), is_damage=True)
     # Each commit is synced before the next one starts, so a crash can tear only the last one.
     if (dropped := wal.dropped_commits) > 1:

@@ -8,9 +8,10 @@ from __future__ import annotations
 import hashlib
 import logging
 import sqlite3
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from zlib import crc32
 
 from ...framework.errors import InvalidRequest, RequestTooLarge, StoreError
@@ -19,11 +20,13 @@ from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log.commands import NO_OP
 from ..raft.log.retention import Base
+from ..raft.log.salvage import SalvagedLog
 from ..raft.log.wal import Entry
 from ..raft.state_machine import state_file
 from ..raft.state_machine.base import INITIAL_INDEX, to_updates
 from ..raft.state_machine.sqlite import SqliteStateMachine
 from .location import Location
+from .logged_writes import last_writes
 from .raft_files import read_segments, segment_numbers_on_disk
 
 _log = logging.getLogger(__name__)
@@ -41,6 +44,33 @@ def describe_snapshot(location: Location, file: Path, index: int) -> Base:
         if entry := next(read_segments(location, number)).entries.get(index):
             return Base(str(file.absolute()), _sha256(file), index, _checksum(entry), number)
     raise NoExactCopy("the Raft log no longer goes back to the snapshot")
+
+
+def find_base(
+    location: Location, log: SalvagedLog, files: Iterable[Path], work: Path, on_skipped: Callable[[str], object]
+) -> Base | None:
+    """Return the first snapshot that ``log`` continues, although the node has no record of that.
+
+    Each ciphertext is unique. A snapshot therefore belongs to this log if it has the last writes before its index.
+    """
+    from ..snapshots import unpack
+    from ..snapshots.archive import read_meta
+    from ..snapshots.state import read_entries
+
+    for file in files:
+        index = (meta := read_meta(file)).get("index", 0)
+        if meta and (meta.get("incomplete") or not (isinstance(index, int) and log.has_everything_after(index))):
+            continue  # one without readable metadata fails below, and is reported
+        logged = dict(last_writes(log, index))
+        try:
+            with TemporaryDirectory(dir=work) as directory:
+                stored = read_entries(unpack(file, Path(directory)).state, *logged)
+        except InvalidRequest as error:
+            on_skipped(f"{file}: {error}")
+            continue
+        if any(stored) and stored == [*logged.values()]:
+            return describe_snapshot(location, file, index)
+    return None
 
 
 def verify(location: Location, base: Base | None, last_index: int) -> None:

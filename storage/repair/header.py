@@ -1,4 +1,4 @@
-"""Checks the parts of an SQLite file that SQLite's integrity check does not cover: its header and its schema."""
+"""Checks whether an SQLite file can be opened as a store: its header, its schema, and whether it is really empty."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ...framework.errors import InvalidRequest
+from .. import digest
 from ..schema import FORMAT, has_expected_schema, version
 from ..sqlite_wal import read_only
 
@@ -43,3 +44,14 @@ def has_damaged_header(database: Path, connection: sqlite3.Connection, applicati
         and 1 <= version(connection) <= FORMAT
         and has_expected_schema(connection)
     )
+
+
+def only_looks_empty(database: Path) -> bool:
+    """Return whether a store has had entries although SQLite finds none, as after a dropped write of its root page.
+
+    A server would offer to initialize such a store, which would overwrite the entries. Raises OSError.
+    """
+    with suppress(sqlite3.Error, UnicodeDecodeError), read_only(database) as connection:
+        if connection.execute("SELECT 1 FROM kv LIMIT 1").fetchone() is None:
+            return connection.execute("PRAGMA quick_check(1)").fetchone() != ("ok",) or not digest.matches(connection)
+    return False

@@ -22,12 +22,10 @@ from ..raft.log.witness import witnessed_index
 from ..raft.quarantine import is_caused_by_damage
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID, POSITION
-from ..sqlite_wal import describe_foreign_wal, has_wal, read_only, read_wal
+from ..sqlite_wal import describe_foreign_wal, has_wal, read_only
 from .bad_blocks import read_segment
-from .btree import TreeReader, only_looks_empty
-from .header import has_damaged_header
+from .header import has_damaged_header, only_looks_empty
 from .location import Location
-from .pages import PageFile
 
 _SUFFIXES = SEGMENT_SUFFIX, RETAINED_SUFFIX
 
@@ -42,7 +40,7 @@ class StatePosition(NamedTuple):
 
     @classmethod
     def parse(cls, row: Sequence[object]) -> StatePosition | None:
-        """Return None if ``row`` is damaged, or is from another table."""
+        """Return None if ``row`` is damaged."""
         match row:
             case [bytes(position), int(snapshot_index), bytes(members), int(index)] if len(position) == POSITION.size:
                 if (configuration := _decode_configuration(members, index)) is not None:
@@ -167,9 +165,6 @@ def find_lost_end(location: Location, log: SalvagedLog, rebuilt: Path) -> str:
     """Describe why the log, from which the state ``rebuilt`` results, may lack its last entries, or return ""."""
     end, witnessed = log.last_written_index, witnessed_index(location.directory)
     positions = [read_position(location.database, with_wal=with_wal) for with_wal in (True, False)]
-    if positions[0] is None:  # the page with the position may have survived
-        with suppress(OSError), closing(PageFile(location.database, read_wal(location.database).frames)) as file:
-            positions += map(StatePosition.parse, TreeReader(file).other_rows)
     applied = max((position.applied for position in positions if position), default=None)
     if applied is not None and applied > end:
         with suppress(sqlite3.Error), read_only(location.database) as damaged, read_only(rebuilt) as state:

@@ -9,13 +9,10 @@ from __future__ import annotations
 
 import logging
 import os
-import shutil
-import sqlite3
-from contextlib import suppress
 
 from ...framework.host.files import sync_path
-from ...framework.host.paths import exists, is_directory
-from ..sqlite_wal import has_wal, read_only, wal_path
+from ...framework.host.paths import exists
+from ..sqlite_wal import has_wal, wal_path
 from .alarm import ALARM_FILE_NAME, Alarm
 from .commit_counter import find_loss
 from .location import Location, RepairNeeded
@@ -40,33 +37,14 @@ def prepare_sqlite(location: Location) -> None:
     except OSError as error:  # a server with a full disk can still serve reads
         _log.error("%s. Failed to record that writes may have been lost: %s", loss.description, error)
     if is_new:
-        _keep_orphaned_files(location)
+        _keep_orphaned_wal(location)
 
 
-def _orphaned_location(location: Location) -> Location:
-    return Location(location.side_file(_ORPHANED_DIRECTORY_NAME) / location.path.name, is_raft=False)
-
-
-def _keep_orphaned_files(location: Location) -> None:
-    """Move the WAL and the commit counter of a missing database to where a repair can read them.
-
-    SQLite would delete the WAL when it creates the new database.
-    """
-    orphaned, lock = _orphaned_location(location), location.side_file("lock")
-    orphaned.directory.mkdir(mode=0o700, exist_ok=True)
-    shutil.copy(lock, orphaned.side_file("lock"))
+def _keep_orphaned_wal(location: Location) -> None:
+    """Move the WAL of a missing database aside. SQLite would delete it when it creates the new database."""
     if has_wal(location.path):
-        wal_path(location.path).rename(wal_path(orphaned.path))
-    else:  # one from an earlier time belongs to another database
-        wal_path(orphaned.path).unlink(missing_ok=True)
-    sync_path(orphaned.directory)
-    os.truncate(lock, 0)  # with a counter, a crash while the database is being created would look like damage
-
-
-def files_to_salvage(location: Location) -> Location:
-    """Return ``location``, or the remains of its missing database if the new database is still empty."""
-    if not location.is_raft and is_directory((orphaned := _orphaned_location(location)).directory):
-        with suppress(sqlite3.Error, UnicodeDecodeError), read_only(location.path) as connection:
-            if connection.execute("SELECT 1 FROM kv LIMIT 1").fetchone() is None:
-                return orphaned
-    return location
+        (directory := location.side_file(_ORPHANED_DIRECTORY_NAME)).mkdir(mode=0o700, exist_ok=True)
+        wal_path(location.path).rename(wal_path(directory / location.path.name))
+        sync_path(directory)
+    # With a counter, a crash while the database is being created would look like damage.
+    os.truncate(location.side_file("lock"), 0)

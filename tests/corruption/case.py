@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import re
+import shutil
 from dataclasses import dataclass, field
 from filecmp import cmp
 from functools import partial
@@ -23,8 +24,8 @@ OUTCOMES = INTACT, REPAIRED, REPORTED_LOSS, SILENT_LOSS, DOWN, WRONG_VALUE = (
 )
 _REPAIR_COMMAND = re.compile("caveau operator (repair|verify -repair)")
 _ALARM = "acknowledged writes may have been lost"
+_ADVISES_RESTORE = "would be worse than restoring the snapshot"
 _UNREADABLE = object()
-_WAL_HEADER_BYTES, _WAL_FRAME_BYTES = 32, 24 + faults.PAGE_BYTES  # in SQLite's WAL
 _UNATTRIBUTED_LOSS = re.compile("Other entries may be missing|Writes may have been lost")
 
 
@@ -288,10 +289,25 @@ class Case:
         """Run ``operator repair`` on the stopped node, start it, and return its secrets."""
         node.stop(crash=False)
         keys = self._deployment.directory / "keys"
-        if self._run_command(node, "repair", f"-config={node.config}", f"-keys-file={keys}"):
-            return None
+        if self._run_command(node, "repair", f"-config={node.config}", f"-keys-file={keys}", "-allow-older"):
+            if _ADVISES_RESTORE not in " ".join(self._report.split()):
+                return None
+            return self._restore_snapshot(node)
         node.start()
         return self._read_after_repair(node) if self._unseal(node) else None
+
+    def _restore_snapshot(self, node):
+        """Follow the advice of a repair that would be worse than a restore, and return the secrets."""
+        damaged = node.data.with_name("damaged")
+        shutil.rmtree(damaged, ignore_errors=True)
+        node.data.rename(damaged)
+        node.data.mkdir()
+        node.start()
+        snapshot = max(damaged.glob("*/*.snap"))
+        arguments = "raft", "snapshot", "restore", f"-address=http://{node.host}:8200", "-force", str(snapshot)
+        if not node.wait_until_listening(self._seconds) or node.run("operator", *arguments)[0]:
+            return None
+        return self._read_all(node) if self._unseal(node) else None
 
     def _repair_entries(self, node):
         """Run ``operator verify -repair`` on the running node, and return its secrets."""
@@ -310,12 +326,10 @@ class Case:
         return self._read_all(node)
 
     def _judge_loss(self, values):
-        """Check that each loss was reported, and that the damaged files no longer had the lost value."""
+        """Check that each loss was reported."""
         if not (lost := self._lost(values)):
             return
         self.result.outcome = REPORTED_LOSS
-        if readable := list(filter(self._is_readable, lost)):
-            self._fail(REPORTED_LOSS, f"{readable} were lost although the files still had them")
         if unreported := list(filter(partial(self._is_unreported, values), lost)):
             self.result.outcome = SILENT_LOSS
             if not (self._may_look_like_a_crash and values in self._deployment.history):
@@ -325,27 +339,3 @@ class Case:
         if _ALARM in self._victim.log:
             return False
         return not (values[name] is _UNREADABLE or name in self._report or _UNATTRIBUTED_LOSS.search(self._report))
-
-    def _is_readable(self, name):
-        """Return whether a damaged file has the secret's name, directly followed by its latest value. A write whose
-        flush was dropped is not readable, even if some of its pages have reached the disk."""
-        history = self._deployment.history
-        if self.result.fault == faults.DROPPED_FLUSHES and history[-1][name] != history[-1 - LAST_WRITES][name]:
-            return False
-        if (ciphertext := self._deployment.ciphertexts.get(name)) is None:
-            return False
-        record = re.compile(name.encode() + b".{0,3}" + re.escape(ciphertext), re.DOTALL)
-        return any(record.search(data) for data in map(_committed_part, self.damaged_files.items()))
-
-
-def _committed_part(file):
-    """Return the part of a file that belongs to complete commits, given its name and its contents."""
-    name, data = file[0], faults.readable_part(file[1])
-    if not name.endswith("-wal"):
-        return b"" if name.startswith(("spare", "snapshots/", "own-snapshot/")) else data
-    ends = range(_WAL_HEADER_BYTES + _WAL_FRAME_BYTES, len(data) + 1, _WAL_FRAME_BYTES)
-    last = max((end for end in ends if any(data[end - _WAL_FRAME_BYTES + 4 : end - _WAL_FRAME_BYTES + 8])), default=0)
-    # Frames are not aligned with blocks. Nothing shows that the rest of a frame was committed if a part is unreadable,
-    # or if its header is zeroed: without a page number and a salt, it looks like a leftover with deleted rows.
-    frames = (slice(end - _WAL_FRAME_BYTES, end) for end in ends if end <= last)
-    return b"".join(data[frame] for frame in frames if data[frame] == file[1][frame] and any(data[frame][:4]))

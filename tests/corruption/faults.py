@@ -31,11 +31,6 @@ def with_unreadable_blocks(argv, directory):
     return ["env", f"LD_PRELOAD={library}", *argv]
 
 
-def readable_part(contents):
-    """Return the contents of a file with zeros in place of the blocks that have the fault ``UNREADABLE``."""
-    return contents.replace(_BAD_MARK, bytes(len(_BAD_MARK)))
-
-
 def file_kind(name):
     """Return the name of a file without its number."""
     return re.sub(r"[0-9a-f]{16}|(?<=/)[^/]+(?=\.snap)|(?<=spare)\d", "", name)

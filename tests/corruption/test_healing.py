@@ -200,16 +200,6 @@ def test_healing_raises_the_alarm_only_if_a_request_may_have_missed_an_entry(own
     owner.assert_data()
 
 
-def test_a_state_without_a_header_still_shows_that_the_log_and_its_witness_are_old(owner):
-    for name in (owner.file("*.wal").name, "log-end"):
-        shutil.copy(owner.deployment.image("crashed-2", owner.node) / name, owner.node.data)
-    overwrite(owner.file(), 0, bytes(100))
-    assert not owner.start()
-    owner.repair()
-    assert owner.start()
-    owner.assert_data()
-
-
 def test_a_damaged_log_heals_the_state_before_it_is_replaced(owner):
     flip(owner.file("*.wal"), owner.deployment.ciphertexts["secret-06"], 20)
     owner.garble("secret-03")

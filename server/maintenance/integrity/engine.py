@@ -1,58 +1,78 @@
-"""Decides what replaces each lost entry, for ``operator verify -repair`` and for ``operator repair`` alike.
+"""The one rule for a lost entry, for ``operator verify -repair`` and for ``operator repair`` alike.
 
-The first step that works is used:
+An exact copy is used if there is one. Otherwise:
 
-1. The exact value: one flipped bit is corrected, or a copy of the last write is found.
-2. The owner of the entry rebuilds it from the rest of its object.
-3. An older version is used, if the owner has declared that this cannot grant access.
-4. The entry stays damaged, so that the requests that depend on it fail.
+1. A token is revoked.
+2. A secret or a certificate comes from the snapshot. So does any other entry, but only with the owner's consent.
+3. Any other entry stays damaged, so that the requests that depend on it fail, until the owner discards it.
 
-See ``framework/repair.py`` for the declarations, and docs/backup.md for the contract.
+See docs/backup.md for what this guarantees.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
-from ....framework.errors import CorruptEntry
-from ....framework.records import dataclass
-from ....framework.repair import Fate, LostEntry, Risk
+from ....framework.errors import DamagedEntry
+from ....framework.repair import Fate, Risk
 from ....framework.storage import View
-from ....storage.bit_flips import single_bit_variants
+from ....framework.toolkit.intact_reads import Decrypt, decrypt_intact
 from ....storage.damaged_keys import original_key
-from ....storage.prefix import PrefixView
-from ...namespaces.lost_mounts import MOUNT_DATA_KEY, MOUNT_ENTRY_KEY
-from .objects import Objects, UncachedView
-
-PLACEHOLDER = b"lost in a repair"
-"""The value of an entry that may have been deleted on purpose, or may be lost. It does not decrypt."""
+from ...mounts.layout import NAMESPACES
+from ...namespaces.lost_mounts import MOUNT_ENTRY_KEY, can_return, detach_mount, detach_namespace
+from .lost_tokens import revoke_lost_token
+from .risks import Risks
 
 _NONCE, TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
-_MAX_SEARCHED_BITS = 2_000_000
-"""Limits the search for flipped bits in one repair. So many damaged entries have another cause."""
+MAX_KEY_SEARCHES = 100
+"""Limits the search for flipped bits in keys. So many damaged entries have another cause."""
 
 Step = Callable[[View], Awaitable[Fate | None]]
 
 
-class Copy(NamedTuple):
-    """A ciphertext that an entry has had, and what it means to use it. ``REPAIRED`` marks that of its last write."""
+class Ciphertexts(Protocol):
+    """Reads entries as they are stored."""
 
-    value: bytes
-    fate: Fate
+    def get(self, key: str) -> Awaitable[bytes | None]: ...
+
+    def list(self, prefix: str, after: str, limit: int) -> Awaitable[list[str]]: ...
+
+
+class UncachedView:
+    """Decrypts what it reads, without a cache and without reporting damage. Raises DamagedEntry."""
+
+    def __init__(self, stored: Ciphertexts, decrypt: Decrypt) -> None:
+        self.stored, self.decrypt = stored, decrypt
+
+    async def get(self, key: str) -> bytes | None:
+        entry = await self.stored.get(key)
+        value = None if entry is None else decrypt_intact(self.decrypt, key, entry)
+        if entry is not None and value is None:
+            raise DamagedEntry(key)
+        return value
+
+    def is_intact(self, key: str, ciphertext: bytes) -> bool:
+        return decrypt_intact(self.decrypt, key, ciphertext) is not None
+
+    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
+        return await self.stored.list(prefix, after, limit)
 
 
 class Target(Protocol):
-    """The storage of a running or a stopped server. Without keys, ``view`` returns ciphertexts."""
+    """The storage of a running or a stopped server. A copy is a ciphertext, which may be damaged, or empty if there is
+    none."""
 
     view: UncachedView
-    has_keys: bool
 
-    def copies(self, key: str) -> Sequence[Copy]:
-        """Return the other versions of an entry, the likeliest first. They may be damaged too."""
+    def exact_copy(self, key: str) -> bytes: ...
+
+    def older_copy(self, key: str) -> bytes: ...
+
+    def allows_older(self, key: str, risk: Risk) -> bool:
+        """Return whether the owner consents to the older version of an entry that is not a secret or a certificate."""
 
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None: ...
 
@@ -63,118 +83,76 @@ class Target(Protocol):
         """Record that a revocation or a restriction may be lost. This precedes the commit of the current step."""
 
 
-@dataclass(frozen=True, slots=True)
-class Choices:
-    """The keys for which the operator accepts an older version, and those that may be deleted as a last resort."""
-
-    allow_older: Collection[str] = ()
-    discard: Collection[str] = ()
-
-
 class RepairEngine:
     """One repair. Afterwards, ``fates`` has the result for each storage key."""
 
-    def __init__(self, target: Target, now: float, choices: Choices) -> None:
-        self._target, self._view, self._now, self._choices = target, target.view, now, choices
-        self._objects = Objects()
-        self._remaining_bits = _MAX_SEARCHED_BITS
-        self._as_requested: set[str] = set()
+    def __init__(self, target: Target, now: float, discard: Collection[str] = ()) -> None:
+        """``discard`` has the keys that may be deleted as a last resort."""
+        self._target, self._view, self._now, self._discard = target, target.view, now, discard
+        self._risks, self._remaining_key_searches = Risks(), MAX_KEY_SEARCHES
         self.fates: dict[str, Fate] = {}
         self.withheld: set[str] = set()
         """The keys that are still damaged, although an older version exists."""
 
-    async def repair(self, damaged: Iterable[str], incomplete: Mapping[str, str]) -> None:
-        """Repair the entries that do not decrypt, and those in ``incomplete``, each with a key that needs it."""
-        pending = dict(incomplete)
-        for key in sorted(damaged):
-            if fate := await self._target.run(key, partial(self._recover_exactly, key)):
-                self.fates[key] = fate
-            else:
-                pending.setdefault(key, "")
-        while pending:
-            # The mounts come first, because they determine the rules for their data.
-            for key in sorted(pending, key=lambda key: (not MOUNT_ENTRY_KEY.fullmatch(key), key)):
-                if fate := await self._target.run(key, partial(self._replace_and_warn, key, pending[key])):
-                    self.fates[key] = fate
-            # An entry that is back may need others, as a revocation needs its line in the CRL.
-            pending = {
-                needed: key
-                for key in pending
-                if key in self.fates and self._target.has_keys
-                for needed in await self._objects.confirmed_missing(self._view, key)
-                if needed not in self.fates and needed not in pending
-            }
+    async def restore_exactly(self, damaged: Iterable[str]) -> list[str]:
+        """Restore the entries that have an exact copy, and return the keys of the others."""
+        return [key for key in sorted(damaged) if not await self._run(key, self._restore_exactly)]
 
-    async def _recover_exactly(self, key: str, storage: View) -> Fate | None:
-        stored = await self._view.stored.get(key)
-        if stored is None or stored == PLACEHOLDER or self._view.is_intact(key, stored):
-            return None
-        exact = next((copy.value for copy in self._intact_copies(key) if is_same_write(stored, copy.value)), None)
-        if exact is None and self._target.has_keys and self._remaining_bits > 0:
-            self._remaining_bits -= 8 * min(len(stored), _MAX_SEARCHED_BITS // 16)
-            if original := await asyncio.to_thread(original_key, self._view.decrypt, key.encode(), stored):
-                if await self._view.stored.get(original) is None:  # otherwise the server has written a newer one
-                    self._target.restore(storage, original, stored)
-                storage.delete(key)
-                return Fate.REPAIRED
-            corrected = filter(partial(self._view.is_intact, key), single_bit_variants(stored))
-            exact = await asyncio.to_thread(next, corrected, None)
-        if exact is None:
-            return None
-        self._target.restore(storage, key, exact)
-        return Fate.REPAIRED
+    async def replace(self, lost: Iterable[str]) -> None:
+        # The mounts come first, because their types show which entries are secrets.
+        for key in sorted(lost, key=lambda key: (not MOUNT_ENTRY_KEY.fullmatch(key), key)):
+            await self._run(key, self._replace)
 
-    async def _replace_and_warn(self, key: str, needed_by: str, storage: View) -> Fate | None:
-        fate = await self._replace(key, needed_by, storage)
-        if fate not in (None, Fate.REPAIRED, Fate.REVOKED, Fate.LOST) and key not in self._as_requested:
-            await self._target.raise_alarm()
+    async def _run(self, key: str, replace: Callable[[str, bytes, View], Awaitable[Fate | None]]) -> Fate | None:
+        async def step(storage: View) -> Fate | None:
+            stored = await self._view.stored.get(key)  # a request may have replaced it
+            return None if stored is None or self._view.is_intact(key, stored) else await replace(key, stored, storage)
+
+        if fate := await self._target.run(key, step):
+            self.fates[key] = fate
         return fate
 
-    async def _replace(self, key: str, needed_by: str, storage: View) -> Fate | None:
-        """Replace an entry whose value is lost. Returns None if it turns out to be fine."""
-        stored, copies = await self._view.stored.get(key), self._intact_copies(key)
-        is_damaged = stored is not None and not self._view.is_intact(key, stored)
-        if not (is_damaged or (needed_by and key in await self._objects.confirmed_missing(self._view, needed_by))):
-            return None
-        if copies and copies[0].fate is Fate.REPAIRED and copies[0].value != stored:
-            self._target.restore(storage, key, copies[0].value)
+    async def _restore_exactly(self, key: str, stored: bytes, storage: View) -> Fate | None:
+        older = self._target.older_copy(key)
+        copies = self._target.exact_copy(key), older if is_same_write(stored, older) else b""
+        if exact := next(filter(partial(self._view.is_intact, key), copies), None):
+            self._target.restore(storage, key, exact)
             return Fate.REPAIRED
-        if stored is not None and not is_damaged:  # it is out of date
-            copies.insert(0, Copy(stored, Fate.OLDER))
-        older, existed = next(iter(copies), None), stored != PLACEHOLDER
-        rules, prefix = await self._objects.rules(self._view, key) if self._can_load_rules(key) else (None, "")
-        own_storage, own_key = PrefixView(storage, prefix), key.removeprefix(prefix)
-        if rules and self._target.has_keys:
-            value = older and self._view.decrypt(key, older.value)
-            with suppress(CorruptEntry):
-                if fate := await rules.rebuild(LostEntry(own_storage, own_key, value, existed, self._now)):
-                    return fate
-        risk = rules.risk(own_key) if rules else Risk.RESTRICTS
-        if older and (risk in (Risk.DATA, Risk.ESSENTIAL) or key in self._choices.allow_older):
-            self._target.restore(storage, key, older.value)
-            self._as_requested |= {key}.intersection(self._choices.allow_older)
-            return Fate.OLDER
-        if risk is Risk.ESSENTIAL or (risk is Risk.GRANTS and not existed):
-            storage.delete(key)
-            return Fate.DISCARDED
-        if rules and key in self._choices.discard:
-            if risk is not Risk.RESTRICTS:
-                self._as_requested.add(key)
-            await rules.discard(own_storage, own_key)
-            return Fate.DISCARDED
-        if older:
+        # The entry may be intact under a key with a flipped bit. Without its real key, a policy would seem absent.
+        self._remaining_key_searches -= 1
+        search = partial(original_key, self._view.decrypt, key.encode(), stored)
+        if self._remaining_key_searches < 0 or not (original := await asyncio.to_thread(search)):
+            return None
+        if await self._view.stored.get(original) is None:  # otherwise the server has written a newer one
+            self._target.restore(storage, original, stored)
+        storage.delete(key)
+        return Fate.REPAIRED
+
+    async def _replace(self, key: str, stored: bytes, storage: View) -> Fate:
+        if revoke_lost_token(storage, key, self._now):
+            return Fate.REVOKED
+        risk, copy = await self._risks.of(self._view, key), self._target.older_copy(key)
+        older, is_mount = decrypt_intact(self._view.decrypt, key, copy), MOUNT_ENTRY_KEY.fullmatch(key)
+        is_usable = older is not None and (not is_mount or await can_return(storage, key, older))
+        if is_usable and (risk is Risk.DATA or self._target.allows_older(key, risk)):
+            self._target.restore(storage, key, copy)
+            fate = Fate.OLDER
+        elif is_usable and key not in self._discard:
             self.withheld.add(key)
-        elif risk is Risk.RESTRICTS and existed:
-            # No copy confirms the key. If the key itself is damaged, the real entry seems absent.
+            return Fate.LOST
+        elif risk is not Risk.ESSENTIAL and key not in self._discard:
+            fate = Fate.LOST
+        elif is_mount:
+            fate = await detach_mount(storage, key, older, self._now)
+        else:
+            storage.delete(key)
+            if key.startswith(NAMESPACES):
+                await detach_namespace(storage, key)
+            fate = Fate.DISCARDED
+        # Even a restriction that stays damaged may be lost, because no copy confirms that its key is intact.
+        if fate is not Fate.LOST or risk is not Risk.DATA:
             await self._target.raise_alarm()
-        return Fate.LOST
-
-    def _can_load_rules(self, key: str) -> bool:
-        """Without keys, the mount table is unreadable, so the rules for the data of a mount are unknown."""
-        return self._target.has_keys or not MOUNT_DATA_KEY.match(key)
-
-    def _intact_copies(self, key: str) -> list[Copy]:
-        return [copy for copy in self._target.copies(key) if self._view.is_intact(key, copy.value)]
+        return fate
 
 
 def is_same_write(damaged: bytes, intact: bytes) -> bool:

@@ -13,14 +13,13 @@ from ....framework.errors import CaveauError, DamagedFile, StoreError
 from ....framework.metrics import Metrics, Value, value
 from ....storage.data_file import HasDataFile
 from ....storage.digest import DigestMismatch
-from ....storage.health import MAX_FINDINGS_PER_KIND, Finding
+from ....storage.health import Finding
 from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
 from ...mounts.entry_names import EntryNames
 from ...seal.root_key import STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
 from .lost_writes import LostWrites
-from .objects import INCOMPLETE, Objects, UncachedView
 from .seal_check import SealCheck
 
 if TYPE_CHECKING:
@@ -55,16 +54,11 @@ class StorageMonitor:
         self.health = seal.barrier.health
         self.seal_check = SealCheck(seal)
         self.scrub: Scrub | None = None
-        self.incomplete: dict[str, str] = {}
-        """The entries that are absent or out of date, each with a key that needs it. They are not in ``health``,
-        because the peers of a node usually lack them too, so that it would try to heal itself forever."""
-        self._objects = Objects()
         self.last_end, self.last_entries, self.last_error = 0.0, 0, ""
         self._scheduler: asyncio.Task[None] | None = None
         self._scrubbing: asyncio.Task[None] | None = None
         self.health.subscribe(self._on_change)
         self._problems = self.health.problems
-        self._problems.derive("storage_incomplete", lambda: dict.fromkeys(self.incomplete, INCOMPLETE))
         self._problems.derive("storage_stopped", self._stop_reason)
         metrics.gauges("storage health", self._gauges)
 
@@ -92,23 +86,10 @@ class StorageMonitor:
     def verify(self, *, throttled: bool = False) -> asyncio.Task[None]:
         """Start a pass, and return its task. A pass that is already in progress continues instead."""
         if self.scrub is None or self._scrubbing is None:
-            self._objects = Objects()
-            self.scrub = Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=throttled, inspect=self._check_object)
+            self.scrub = Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=throttled)
             self._scrubbing = asyncio.create_task(self._run_scrub(self.scrub), name="storage scrub")
         self.scrub.throttled &= throttled
         return self._scrubbing
-
-    async def _check_object(self, key: str) -> None:
-        barrier = self._seal.barrier
-        for needed in await self._objects.confirmed_missing(UncachedView(barrier.physical, barrier.decrypt), key):
-            if needed not in self.incomplete and len(self.incomplete) < MAX_FINDINGS_PER_KIND:
-                self.incomplete[needed] = key
-
-    async def check_incomplete_again(self) -> None:
-        """Forget the incomplete objects that have been repaired, overwritten or deleted."""
-        keys, self.incomplete, self._objects = set(self.incomplete.values()), {}, Objects()
-        for key in keys:
-            await self._check_object(key)
 
     async def _run_schedule(self, is_checked: bool) -> None:
         """Scrub soon after the unseal, and then regularly. The time is not stored, so that nothing is written."""
@@ -127,14 +108,10 @@ class StorageMonitor:
         try:
             with suppress(DamagedFile):  # the scrub reports it
                 await self._seal.barrier.check_keyring()
-            with suppress(DamagedFile):
-                await self.check_incomplete_again()
             await scrub.run()
             await self.seal_check.run()
             await self.health.heal(after_scrub=True)
             await self._check_start_files()
-            with suppress(DamagedFile):
-                await self.check_incomplete_again()
             await self.report_replaced_files()
             await self._report_unhealed_difference()
             error = ""
@@ -182,9 +159,7 @@ class StorageMonitor:
 
     def findings(self) -> list[Finding]:
         """Return all findings, including that a Raft node has stopped writing, for example on a full disk."""
-        findings = self.health.findings()
-        findings += [Finding("entry", key, INCOMPLETE, 0.0) for key in self.incomplete]
-        return findings + [Finding("writes", "", reason, 0.0) for reason in self._stop_reason().values()]
+        return self.health.findings() + [Finding("writes", "", reason, 0.0) for reason in self._stop_reason().values()]
 
     def entry_name(self, key: str) -> str:
         """Describe a storage key to an operator, without reading the storage."""

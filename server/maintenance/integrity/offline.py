@@ -15,9 +15,7 @@ from ....storage.repair.location import Location
 from ....storage.repair.readable_copy import copy_readable_rows
 from ....storage.snapshots.archive import incomplete_reason
 from ....storage.snapshots.scratch import temporary_directory
-from ...mounts.entry_names import EntryNames
 from ..snapshots.reader import SnapshotReader, open_snapshot
-from .objects import INCOMPLETE, Objects, UncachedView
 
 Unseal = Callable[[SnapshotReader], Awaitable[None]]
 """Unseals a state if the keys are available, and otherwise leaves it sealed."""
@@ -101,12 +99,4 @@ async def _decrypt_entries(result: Verification, state: SnapshotReader, unseal: 
         result.decrypted = True
         result.problems += [
             {"kind": "entry", "subject": key, "name": name, "detail": ""} for key, name in damaged.items()
-        ]
-        view, objects = UncachedView(state.state, state.barrier.decrypt), Objects()
-        keys = await asyncio.to_thread(lambda: [key for key, _ in state.state.sizes()])
-        missing = {needed for key in keys for needed in await objects.missing(view, key)}
-        names = await EntryNames.load(view)
-        result.problems += [
-            {"kind": "entry", "subject": key, "name": names.describe(key), "detail": INCOMPLETE}
-            for key in sorted(missing)
         ]

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import base64
 import logging
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -22,13 +22,12 @@ from ....storage.repair.location import file_errors, location_of
 from ....storage.repair.replacement import new_damaged_directory
 from ....storage.seals.shamir import ShamirSeal
 from ....storage.store import MAX_ATTEMPTS, Transaction
-from ...access.tokens.repair import TOKEN_KEY
 from ...mounts.layout import TOKEN_SALT_KEY
 from ...seal.root_key import SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
-from .engine import Choices, Copy, RepairEngine, Step
+from .engine import RepairEngine, Step, UncachedView
+from .lost_tokens import TOKEN_KEY
 from .monitor import StorageMonitor
-from .objects import Objects, UncachedView
 
 if TYPE_CHECKING:
     from ...namespaces.shared import SharedServices
@@ -43,7 +42,6 @@ _ACTIONS: Final = {
     Fate.OLDER: "restored",
     Fate.DISCARDED: "discarded",
     Fate.LOST: "withheld",
-    Fate.REBUILT: "rebuilt",
     Fate.DETACHED: "detached",
 }
 """The names of the fates in the API. Only ``repaired`` is sure to have lost nothing. ``withheld`` is still damaged."""
@@ -52,10 +50,16 @@ _ACTIONS: Final = {
 class _RunningServer:
     """The ``Target`` of the engine. Each step is a transaction."""
 
-    has_keys = True
-
-    def __init__(self, namespaces: SharedServices, lost_writes: LostWrites, copies: Mapping[str, list[Copy]]) -> None:
-        self._namespaces, self._barrier, self._copies = namespaces, namespaces.barrier, copies
+    def __init__(
+        self,
+        namespaces: SharedServices,
+        lost_writes: LostWrites,
+        exact: Mapping[str, bytes],
+        older: Mapping[str, bytes],
+        allow_older: Collection[str],
+    ) -> None:
+        self._namespaces, self._barrier = namespaces, namespaces.barrier
+        self._exact, self._older, self._allow_older = exact, older, allow_older
         self._lost_writes, self._has_raised_alarm = lost_writes, False
         self.view = UncachedView(self._barrier.physical, self._barrier.decrypt)
         self._saved_in: Path | None = None
@@ -63,10 +67,16 @@ class _RunningServer:
         self.restored: set[tuple[str, bytes]] = set()
         """The keys and ciphertexts of the copies that were used. An index entry has no value, so it needs none."""
 
-    def copies(self, key: str) -> list[Copy]:
+    def exact_copy(self, key: str) -> bytes:
         if key == TOKEN_SALT_KEY:  # like the keyring, it is still in memory
-            return [Copy(self._barrier.encrypt(key, self._namespaces.tokens.salt), Fate.REPAIRED)]
-        return self._copies.get(key, [])
+            return self._barrier.encrypt(key, self._namespaces.tokens.salt)
+        return self._exact.get(key, b"")
+
+    def older_copy(self, key: str) -> bytes:
+        return self._older.get(key, b"")
+
+    def allows_older(self, key: str, risk: Risk) -> bool:
+        return key in self._allow_older
 
     async def raise_alarm(self) -> None:
         if not self._has_raised_alarm:
@@ -120,14 +130,14 @@ async def repair_entries(
     *,
     allow_older: Collection[str],
     discard: bool,
-    skipped_snapshots: list[str],
+    on_skipped: Callable[[str], None],
 ) -> dict[str, str]:
     """Repair the entries that are known to be lost, and return what was done to each, by storage key.
 
-    ``older_entries`` are ciphertexts from a snapshot. Without any, the newest scheduled snapshot on disk is used.
-    ``skipped_snapshots`` receives a message for each one that cannot be read.
+    ``older_entries`` are ciphertexts from a snapshot. Without any, the newest scheduled snapshot on disk is used, and
+    ``on_skipped`` receives the reason for each one that is unusable.
     """
-    from .copies import find_copies  # Few servers ever need it, and it loads the Raft log.
+    from .copies import IDENTIFYING_KEYS, find_copies  # Few servers ever need it, and it loads the Raft log.
 
     barrier, fates = seal.barrier, dict[str, Fate]()
     damaged = {finding.subject for finding in barrier.health.findings("entry")}
@@ -136,25 +146,22 @@ async def repair_entries(
     if lost_keys := damaged & {KEYRING, ROOT}:
         await barrier.rewrite_keys()
         fates |= dict.fromkeys(lost_keys, Fate.REPAIRED)
-    keys = damaged - UNENCRYPTED_KEYS - {ROOT}
-    lost = sorted({*keys, *monitor.incomplete})
-    copies = await asyncio.to_thread(find_copies, barrier, lost, older_entries, skipped_snapshots)
-    if SHAMIR_KEY in copies:
-        values = [copy.value for copy in copies[SHAMIR_KEY] if await _is_current_unseal_key(barrier, copy.value)]
-        copies[SHAMIR_KEY] = [Copy(value, Fate.REPAIRED) for value in values]
-    target, objects = _RunningServer(namespaces, lost_writes, copies), Objects()
+    keys = sorted(damaged - UNENCRYPTED_KEYS - {ROOT})
+    identity = None if older_entries else {key: await barrier.physical.get(key) for key in IDENTIFYING_KEYS}
+    exact, older = await asyncio.to_thread(find_copies, barrier.physical, keys, identity, on_skipped)
+    older |= older_entries
+    if (unseal_key := older.pop(SHAMIR_KEY, None)) and await _is_current_unseal_key(barrier, unseal_key):
+        exact[SHAMIR_KEY] = unseal_key
+    target = _RunningServer(namespaces, lost_writes, exact, older, allow_older)
     # The unseal key is needed for every rotation of the root key, and nothing would create it again. An operator who
     # passes a snapshot that has a policy expects to get the policy back, not to lose its deny rules.
-    kept = {key for key in older_entries.keys() & lost if await objects.risk(target.view, key) is Risk.RESTRICTS}
-    choices = Choices(allow_older, {*lost} - kept - {SHAMIR_KEY} if discard else ())
-    engine = RepairEngine(target, namespaces.clock.time(), choices)
-    before = {key: await barrier.physical.get(key) for key in lost}
-    await engine.repair(keys, monitor.incomplete)
+    engine = RepairEngine(target, namespaces.clock.time(), {*keys} - {SHAMIR_KEY, *older_entries} if discard else ())
+    before = {key: await barrier.physical.get(key) for key in keys}
+    await engine.replace(await engine.restore_exactly(keys))
     # The commits have subtracted the damaged values from the digest, instead of those that were once added.
     error = sum(of_value(target.intact[key]) - of_value(before[key]) for key in before.keys() & target.intact)
     if error and isinstance(barrier.physical, HasDataFile):
         await barrier.physical.reset_digest(error)
-    await monitor.check_incomplete_again()
     fates |= {key: fate for key, fate in engine.fates.items() if fate is not Fate.LOST or key in engine.withheld}
     if STORED_ROOT in damaged:
         async with seal.lock:

@@ -19,9 +19,9 @@ from ...access.requests.quotas import CONFIG_KEY, GROUPS, LeaseCount, Quota, Quo
 from ...cluster.autopilot import SETTINGS_KEY, AutopilotSettings
 from ...http.cors import CORS_KEY, HEADERS, Cors
 from ...http.ui.headers import UI_HEADERS_KEY
-from ...installation import CLUSTER_KEY
 from ...mounts import catalog
 from ...mounts.external_keys.external_keys import StoredKey
+from ...mounts.layout import CLUSTER_KEY
 from ...seal.rotation import configure_rotation
 from ...seal.unseal import SealCore
 from .old_namespace import OldNamespace

@@ -13,7 +13,6 @@ from ....framework.records import dataclass
 from ....framework.toolkit.intact_reads import decrypt_intact
 from ....storage import shamir
 from ....storage.barrier import KEYRING, ROOT, Barrier, WrongRootKey
-from ....storage.bit_flips import single_bit_variants, text_variants
 from ....storage.inmem import InmemStore
 from ....storage.keyring import KEY_SIZE
 from ....storage.raft.state_machine.unseal_copy import UnsealCopy
@@ -21,13 +20,13 @@ from ....storage.repair.salvage import Salvage
 from ....storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
 from ....storage.seals.group import ServerSeal
 from ....storage.seals.shamir import ShamirSeal
+from ...maintenance.integrity.copies import FallbackSnapshot
 from ...maintenance.integrity.engine import TAG, is_same_write
-from ...maintenance.integrity.seal_config import is_known_seal_type, parse_seal_config
+from ...maintenance.integrity.seal_config import parse_seal_config
 from ...process.seal_entries import REQUIRED_KEYS
 from ...seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.shares import decode_share
 from .outcome import Fate, Outcome
-from .snapshots import FallbackSnapshot
 
 Version = tuple[bytes, Fate | None]
 """A possible value of an entry, and what using it means. None stands for the stored value."""
@@ -59,7 +58,7 @@ class KeyRecovery:
 
     def run(self, credentials: Credentials) -> Barrier | None:
         """Return the unsealed barrier, or None without credentials. Raises CaveauError for wrong or lost keys."""
-        for key in sorted(UNENCRYPTED_KEYS):
+        for key in sorted(UNENCRYPTED_KEYS - {RECOVERY_KEY}):
             self._recover_if_missing(key)
         if lost := [key for key in (KEYRING, STORED_ROOT) if self._salvage.get(key) is None]:
             raise StorageDamaged(
@@ -99,33 +98,24 @@ class KeyRecovery:
 
     def _seal_config(self) -> dict[str, Any] | None:
         """Return the best seal configuration that is valid. It is not encrypted, so it cannot be authenticated."""
-        for value, _ in self._versions(SEAL_CONFIG):
-            if config := parse_seal_config(value):
+        for version in self._versions(SEAL_CONFIG):
+            if config := parse_seal_config(version[0]):
+                self._use(SEAL_CONFIG, version)
                 return config
-        variants = map(parse_seal_config, single_bit_variants(self._salvage.get(SEAL_CONFIG) or b""))
-        return next((config for config in variants if config and is_known_seal_type(config["type"])), None)
+        return None
 
     def _recover_if_missing(self, key: str) -> None:
-        salvage = self._salvage
-        for damaged_key in text_variants(key):
-            if (value := salvage.get(damaged_key)) is not None:
-                salvage.put(damaged_key, None)
-                self._use(key, (salvage.get(key) or value, Fate.REPAIRED))
-        if salvage.get(key) is not None or key == RECOVERY_KEY:
-            return
-        is_lost = key in REQUIRED_KEYS or key in salvage.unreadable or salvage.may_be_missing(key)
+        stored = self._salvage.get(key)
+        is_lost = not stored and (key in REQUIRED_KEYS or stored == b"" or self._salvage.may_be_missing(key))
         if is_lost and (version := next(self._versions(key), None)):
             self._use(key, version)
 
-    def _versions(self, key: str, *, flips: bool = False) -> Iterator[Version]:
+    def _versions(self, key: str) -> Iterator[Version]:
         """Yield the values that an entry may have, best first."""
-        if (stored := self._salvage.get(key)) is not None:
+        if stored := self._salvage.get(key):
             yield stored, None
-            if flips:
-                yield from ((variant, Fate.REPAIRED) for variant in single_bit_variants(stored))
         if key in self._copied:
             yield self._copied[key]
-        yield from ((value, Fate.OLDER) for value in self._salvage.earlier_versions(key) if value is not None)
         if (value := self._snapshot.get(key)) is not None:
             yield value, Fate.OLDER
 
@@ -135,6 +125,8 @@ class KeyRecovery:
             self._salvage.put(key, value)
             self._outcome.fates[key] = fate
             self._outcome.is_uncertain |= fate is not Fate.REPAIRED
+            if fate is Fate.OLDER:
+                self._outcome.needs_consent.add(key)
 
     def _store_seal_config(self, config: dict[str, object] | None) -> None:
         if config is None:
@@ -143,26 +135,18 @@ class KeyRecovery:
             self._use(SEAL_CONFIG, (orjson.dumps(config), Fate.REPAIRED))
 
     def _unseal(self, seals: Sequence[ServerSeal]) -> tuple[Barrier, ServerSeal]:
-        """Find the best root key and keyring that fit together, and store them.
-
-        Only a local seal tries every flipped bit, because any other would need thousands of requests.
-        """
+        """Find the best root key and keyring that fit together, and store them."""
         unreachable: StoreError | None = None
         for seal in seals:
-            for stored_root in self._versions(STORED_ROOT, flips=seal.type in LOCAL_SEAL_TYPES):
+            for stored_root in self._versions(STORED_ROOT):
                 try:
                     root_key = self._runner.run(seal.unwrap(stored_root[0]))
                 except (CaveauError, ValueError, KeyError, TypeError) as error:
                     if stored_root[1] is None and isinstance(error, StoreError) and not isinstance(error, WrongSealKey):
                         unreachable = error
                     continue
-                for keyring in self._versions(KEYRING, flips=True):
+                for keyring in self._versions(KEYRING):
                     if barrier := self._runner.run(_open_barrier(keyring[0], root_key)):
-                        if keyring[1] not in (None, Fate.REPAIRED) and (newer := self._follow_rotation(barrier)):
-                            self._use(
-                                STORED_ROOT, (self._runner.run(seal.wrap(newer.keyring.root_key)), stored_root[1])
-                            )
-                            return newer, seal
                         self._use(STORED_ROOT, stored_root)
                         self._use(KEYRING, keyring)
                         return barrier, seal
@@ -171,43 +155,27 @@ class KeyRecovery:
             "name a snapshot with -snapshot"
         )
 
-    def _follow_rotation(self, older: Barrier) -> Barrier | None:
-        """Open the stored keyring with the help of an older one, if the root key was rotated in between."""
-        if (root_key := decrypt_intact(older.decrypt, ROOT, self._salvage.get(ROOT) or b"")) is None:
-            return None
-        return self._runner.run(_open_barrier(self._salvage.get(KEYRING) or b"", root_key))
-
     def _repair_copies(self, barrier: Barrier, shares: Sequence[bytes]) -> None:
         """Write the encrypted copies of the root key and the unseal key again."""
         copies = {ROOT: barrier.keyring.root_key} | ({SHAMIR_KEY: _combine(shares)} if shares else {})
         for key, plaintext in copies.items():
-            if decrypt_intact(barrier.decrypt, key, stored := self._salvage.get(key) or b"") == plaintext:
-                self._salvage.put(key, stored)  # discards conflicting versions, which may predate a rekey
-            else:
+            if decrypt_intact(barrier.decrypt, key, self._salvage.get(key) or b"") != plaintext:
                 self._use(key, (barrier.encrypt(key, plaintext), Fate.REPAIRED))
         if not shares:
             self._salvage.deleted.add(SHAMIR_KEY)  # a snapshot from before a seal migration still has it
 
     def _is_recovery_key_damaged(self, seal: ServerSeal) -> bool:
-        """Correct a flipped bit in the stored recovery key, and return whether the seal still cannot unwrap it.
+        """Return whether the seal cannot unwrap the stored recovery key.
 
         An older version is never used. The server unseals without this key, and shares from before a rekey could
         generate a root token.
         """
-        if self._salvage.get(RECOVERY_KEY) is None:
-            return False
-        for version in self._versions(RECOVERY_KEY, flips=seal.type in LOCAL_SEAL_TYPES):
-            if version[1] not in (None, Fate.REPAIRED):
-                break
-            try:
-                self._runner.run(seal.unwrap(version[0]))
-            except (CaveauError, ValueError, KeyError, TypeError) as error:
-                if seal.type in LOCAL_SEAL_TYPES or isinstance(error, WrongSealKey):
-                    continue
-                return False  # the seal may only be unreachable
-            self._use(RECOVERY_KEY, version)
-            return False
-        return True
+        try:
+            if (stored := self._salvage.get(RECOVERY_KEY)) is not None:
+                self._runner.run(seal.unwrap(stored))
+        except (CaveauError, ValueError, KeyError, TypeError) as error:
+            return seal.type in LOCAL_SEAL_TYPES or isinstance(error, WrongSealKey)  # another may only be unreachable
+        return False
 
     def _lacks_recovery_key(self, config: dict[str, Any] | None) -> bool:
         """Return whether the seal configuration describes recovery shares, but no recovery key is stored."""

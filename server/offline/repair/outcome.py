@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import field
 from pathlib import Path
 
 from ....framework.records import dataclass
 from ....framework.repair import Fate as Fate
-from ....storage.repair.btree import KeyRange
+from ....storage.repair.salvage import KeyRange
 from ...mounts.entry_names import EntryNames
 from ...seal.root_key import STORED_ROOT
 
@@ -17,6 +17,10 @@ REKEY_WARNING = "WARNING: Unseal keys or a root key that you have replaced may b
 REKEY_ADVICE = (
     "Only an older copy of the sealed root key could decrypt the data.",
     'As soon as the server is unsealed, run "caveau operator rekey".',
+)
+_CONSENT_HEADING = (
+    "Restored to an earlier version only with your consent, because this can undo a deny rule, a revocation, a new "
+    "password, a disabled user or an MFA requirement"
 )
 
 
@@ -27,7 +31,10 @@ class Outcome:
     problems: list[str] = field(default_factory=list)
     fates: dict[str, Fate] = field(default_factory=dict)
     gaps: list[KeyRange] = field(default_factory=list)
-    absent: list[str] = field(default_factory=list)
+    needs_consent: set[str] = field(default_factory=set)
+    """The keys that get an older version, but are not secrets or certificates."""
+    worse_because: str = ""
+    """Why restoring the snapshot would be better than this repair, if it would."""
     lost_writes: list[str] = field(default_factory=list)
     names: EntryNames = field(default_factory=EntryNames)
     entries: int = 0
@@ -59,17 +66,22 @@ class Outcome:
 
     def sections(self) -> Iterator[tuple[str, list[str]]]:
         """Yield the heading and the lines of each part of the report that is not empty."""
+        skipped = [*dict.fromkeys(self.skipped_snapshots)]
         sections = {REKEY_WARNING: [*REKEY_ADVICE]} if self.needs_rekey else {}
-        sections |= {"Damaged files": self.problems, "Snapshots that could not be used": self.skipped_snapshots}
+        sections |= {"Damaged files": self.problems, "Snapshots that could not be used": skipped}
         sections["Snapshot"] = [self.snapshot] if self.snapshot else []
         for fate in Fate:
-            names = Counter(self.names.describe(key) for key in sorted(self.fates) if self.fates[key] is fate)
-            sections[fate] = [name if count == 1 else f"{name} ({count} entries)" for name, count in names.items()]
+            sections[fate] = self._names(
+                key for key in self.fates.keys() - self.needs_consent if self.fates[key] is fate
+            )
+        sections[_CONSENT_HEADING] = self._names(self.needs_consent)
         sections["Other entries may be missing, in the order of storage keys"] = [*map(self._describe, self.gaps)]
-        absent = sorted({*map(self.names.describe, self.absent)})
-        sections["Only in the snapshot, because they were lost, or deleted on purpose"] = absent
         sections["Writes may have been lost, and it is unknown which entries they changed"] = self.lost_writes
         return ((heading, lines) for heading, lines in sections.items() if lines)
+
+    def _names(self, keys: Iterable[str]) -> list[str]:
+        names = Counter(map(self.names.describe, sorted(keys)))
+        return [name if count == 1 else f"{name} ({count} entries)" for name, count in names.items()]
 
     def _describe(self, gap: KeyRange) -> str:
         if gap == KeyRange():
@@ -80,10 +92,10 @@ class Outcome:
 
 
 def format_sections(outcome: Outcome, max_lines: int | None = None) -> str:
-    """Return the report as text, with at most ``max_lines`` lines in each section."""
+    """Return the report as text, with at most ``max_lines`` lines in each section that needs no decision."""
     parts = []
     for heading, lines in outcome.sections():
-        shown = lines[:max_lines]
+        shown = lines if heading == _CONSENT_HEADING else lines[:max_lines]
         omitted = [f"... and {len(lines) - len(shown)} more"] if len(shown) < len(lines) else []
         parts.append("\n  ".join([f"{heading}:", *shown, *omitted]))
     return "\n\n".join(parts)

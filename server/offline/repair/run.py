@@ -4,38 +4,37 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from pathlib import Path
 
-from ....framework.errors import InvalidRequest
+from ....framework.errors import InvalidRequest, StorageDamaged
 from ....framework.host.files import write_private
 from ....framework.host.paths import list_directory
 from ....framework.records import dataclass
 from ....storage.raft import quarantine
 from ....storage.raft.interface import Configuration, Server
 from ....storage.raft.log.retention import Base
+from ....storage.raft.log.salvage import SalvagedLog
 from ....storage.raft.log.wal import INCOMPLETE_MARKER
 from ....storage.raft.log.witness import WITNESS_FILE_NAME
 from ....storage.raft.node_storage import REMOVED_MARKER
 from ....storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
 from ....storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from ....storage.repair.bad_blocks import copy_readable, find_unreadable
-from ....storage.repair.btree import KeyRange
 from ....storage.repair.check import UNREADABLE, check_location
-from ....storage.repair.exact_copy import NoExactCopy, is_intact, rebuild
+from ....storage.repair.exact_copy import NoExactCopy, find_base, is_intact, rebuild, verify
 from ....storage.repair.header import reject_later_version
 from ....storage.repair.location import Location, file_errors
 from ....storage.repair.raft_files import find_lost_end, latest_configuration, read_log, read_position
 from ....storage.repair.replacement import finish_replacement, replace_files, work_directory
 from ....storage.repair.salvage import Salvage
-from ....storage.repair.sqlite_files import files_to_salvage
 from ...cluster.settings import NODE_ID_FILE_NAME
+from ...maintenance.integrity.copies import FallbackSnapshot, snapshots_to_try
 from . import membership
 from .entries import EntryRecovery
 from .keys import Credentials, KeyRecovery
 from .membership import ConfiguredNode
 from .outcome import Fate, Outcome, format_sections
-from .snapshots import FallbackSnapshot
 
 _COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME = "readable", "rebuilt"
 _CLUSTER_FILE_PATTERNS = (WITNESS_FILE_NAME, REMOVED_MARKER, INCOMPLETE_MARKER)
@@ -50,13 +49,24 @@ class NoData(InvalidRequest):
     """The files contain no entries, and no sign that they ever did."""
 
 
+class Declined(InvalidRequest):
+    """The repair needs keys or the owner's consent, or its result would be worse than restoring the snapshot."""
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Request:
-    """``should_revoke_tokens`` is called with the outcome, before anything is changed."""
+    """The functions are called before anything is changed, starting with ``show_report``.
+
+    ``allow_older`` is the owner's consent to older entries. With False, they stay damaged, and with None,
+    ``confirm_older`` is called if there are any.
+    """
 
     location: Location
     credentials: Credentials
     should_revoke_tokens: Callable[[Outcome], bool]
+    show_report: Callable[[Outcome], object] = lambda outcome: None
+    allow_older: bool | None = None
+    confirm_older: Callable[[], bool] = lambda: False
     node: ConfiguredNode = ConfiguredNode()
     snapshot: Path | None = None
     without_peers: bool = False
@@ -70,28 +80,26 @@ def repair(request: Request) -> Outcome:
         finish_replacement(location)
         if request.without_peers and location.is_raft and not request.dry_run:
             quarantine.take_back(location.directory)
-        source = files_to_salvage(location)
         with work_directory(location) as work:
-            unreadable = find_unreadable(source)
-            readable = copy_readable(source, work / _COPY_DIRECTORY_NAME) if unreadable else source
+            unreadable = find_unreadable(location)
+            readable = copy_readable(location, work / _COPY_DIRECTORY_NAME) if unreadable else location
             reject_later_version(readable.database)
             outcome = Outcome([f"{file}: {UNREADABLE}" for file in unreadable])
             rebuilt = _rebuild(request, readable, work / _REBUILT_DIRECTORY_NAME, outcome) if location.is_raft else None
             with closing(Salvage(readable, work, rebuilt)) as salvage:
                 if not unreadable:
-                    outcome.problems = [str(finding) for finding in check_location(source)] or salvage.corrections
+                    outcome.problems = [str(finding) for finding in check_location(location)] or salvage.corrections
                 for name in (_COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME):
                     shutil.rmtree(work / name, ignore_errors=True)
-                return _repair(request, source, salvage, work, outcome)
+                return _repair(request, salvage, work, outcome)
 
 
 def _rebuild(request: Request, location: Location, directory: Path, outcome: Outcome) -> Path | None:
     """Return the state at the end of the log, unless there is no exact copy, or the state file may be newer."""
-    log, position, base = read_log(location), read_position(location.database), Base.load(location.directory)
-    if base and request.snapshot and is_intact(moved := base._replace(file=str(request.snapshot))):
-        base = moved
+    log, position = read_log(location, with_retained=True), read_position(location.database)
     directory.mkdir(mode=0o700)
     try:
+        base = _choose_base(request, location, log, directory, outcome)
         members = latest_configuration(position, log) or Configuration()
         rebuilt = rebuild(location, base, log.last_written_index, members, directory, lambda progress: None)
     except NoExactCopy:
@@ -104,27 +112,35 @@ def _rebuild(request: Request, location: Location, directory: Path, outcome: Out
     return rebuilt
 
 
-def _repair(request: Request, source: Location, salvage: Salvage, work: Path, outcome: Outcome) -> Outcome:
+def _choose_base(request: Request, location: Location, log: SalvagedLog, work: Path, outcome: Outcome) -> Base | None:
+    """Return the snapshot that the node has recorded for healing, or else another one that the log continues."""
+    base, skip = Base.load(request.location.directory), outcome.skipped_snapshots.append
+    if base and not is_intact(base):
+        skip(f"{base.file}: it is missing, or has changed since it was taken")
+    with suppress(NoExactCopy):
+        verify(location, base, log.last_written_index)
+        return base
+    files = [request.snapshot] if request.snapshot else snapshots_to_try(request.location, None, skip)
+    return find_base(location, log, files, work, skip)
+
+
+def _repair(request: Request, salvage: Salvage, work: Path, outcome: Outcome) -> Outcome:
     location = request.location
     copy = UnsealCopy.load(location.side_file(UNSEAL_COPY))
     own = _plan_membership(request, salvage, outcome) if location.is_raft else None
-    if not (salvage.gaps or salvage.vanished or salvage.unreadable or any(salvage.entries())):
+    if not (salvage.gaps or any(salvage.entries())):
         raise NoData(f"the server in {location.directory} is not initialized, so it has no data to repair")
-    with closing(FallbackSnapshot(location, request.snapshot, salvage, work, outcome)) as snapshot:
-        if snapshot.is_newer_than_salvage():  # a missing entry may then be lost, rather than deleted
-            salvage.gaps = [KeyRange()]
-        barrier = KeyRecovery(salvage, copy, snapshot, outcome).run(request.credentials)
-        EntryRecovery(salvage, snapshot, barrier, outcome).recover()
-    outcome.gaps, outcome.was_decrypted = salvage.gaps, barrier is not None
-    outcome.lost_writes += salvage.lost_writes
-    outcome.entries = sum(1 for _ in salvage.entries())
+    with closing(_fallback_snapshot(request, salvage, work, outcome)) as snapshot:
+        _recover(request, salvage, copy, snapshot, outcome)
+    request.show_report(outcome)
     if request.dry_run:
         return outcome
+    _check_conditions(request, salvage, outcome)
     outcome.revokes_tokens = request.should_revoke_tokens(outcome)
     if not (outcome.has_damage or outcome.revokes_tokens):
         return outcome
     salvage.finish(own)
-    old_files = location.state_files() + location.log_files() + ([] if source == location else [source.directory])
+    old_files = location.state_files() + location.log_files()
     if copy and (copy.has_peers or outcome.was_decrypted):  # otherwise a second repair, with the keys, may need it
         old_files.append(location.side_file(UNSEAL_COPY))
     if own:
@@ -135,6 +151,81 @@ def _repair(request: Request, source: Location, salvage: Salvage, work: Path, ou
     _save_alarm(location, work, outcome)
     outcome.saved_in = replace_files(location, old_files, format_sections(outcome))
     return outcome
+
+
+def _fallback_snapshot(request: Request, salvage: Salvage, work: Path, outcome: Outcome) -> FallbackSnapshot:
+    """Return the snapshot that the owner has named, which must be usable, or else the newest usable local one."""
+
+    def find_files() -> list[Path]:
+        log_index = None if salvage.lost_writes else salvage.index
+        return [request.snapshot] if request.snapshot else snapshots_to_try(request.location, log_index, skip)
+
+    skip = outcome.skipped_snapshots.append
+    snapshot = FallbackSnapshot(find_files, work / "snapshot", salvage.get, skip)
+    if request.snapshot and not snapshot.unpack():
+        raise InvalidRequest(outcome.skipped_snapshots[-1])
+    return snapshot
+
+
+def _recover(
+    request: Request, salvage: Salvage, copy: UnsealCopy | None, snapshot: FallbackSnapshot, outcome: Outcome
+) -> None:
+    """Apply the rule to the salvaged entries, and complete the outcome. Raises CaveauError."""
+    try:
+        if not (any(salvage.entries()) or snapshot.unpack()):
+            raise StorageDamaged(
+                "neither the files nor a snapshot contain a readable entry. If you have a snapshot elsewhere, name it "
+                "with -snapshot"
+            )
+        barrier = KeyRecovery(salvage, copy, snapshot, outcome).run(request.credentials)
+    except (InvalidRequest, StorageDamaged):
+        request.show_report(Outcome(skipped_snapshots=outcome.skipped_snapshots))  # they may be the cause
+        raise
+    if barrier is not None:
+        copied, withholds_older = copy.rows if copy else {}, request.allow_older is False
+        EntryRecovery(salvage, snapshot, copied, barrier, outcome, withholds_older=withholds_older).recover()
+    outcome.gaps, outcome.was_decrypted = salvage.gaps, barrier is not None
+    outcome.lost_writes = [*dict.fromkeys(outcome.lost_writes + salvage.lost_writes)]
+    outcome.entries = sum(1 for _ in salvage.entries())
+    if outcome.lost_writes and snapshot.unpack() and _is_ahead(snapshot, salvage):
+        outcome.worse_because = "the files lack writes that the snapshot has"
+    if snapshot.file:
+        outcome.snapshot_time = str(snapshot.meta.get("time"))
+        outcome.snapshot = f"{snapshot.file}, taken at {outcome.snapshot_time}"
+
+
+def _is_ahead(snapshot: FallbackSnapshot, salvage: Salvage) -> bool:
+    """Return whether the snapshot has commits of this store, or entries of the Raft log, that the files lack."""
+    match snapshot.meta, salvage.commit_count:
+        case {"commits": dict(commits)}, (store, own):
+            return isinstance(count := commits.get(str(store)), int) and count > own
+        case {"index": int(index)}, _:
+            return 0 < salvage.complete_index < index
+    return False
+
+
+def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> None:
+    """Raise Declined unless the result of the repair may replace the files."""
+    # An owner who revokes all tokens has no use for those in the snapshot, and must not be held up.
+    if outcome.worse_because and not request.should_revoke_tokens(outcome):
+        raise Declined(
+            f"A repair would be worse than restoring the snapshot {outcome.snapshot}, because {outcome.worse_because}. "
+            'To restore it, run "caveau setup -restore=FILE" if that command installed the server. Otherwise, move the '
+            'data directory aside, start the server, and run "caveau operator raft snapshot restore -force FILE". To '
+            "repair the files anyway, add -revoke-tokens."
+        )
+    if not outcome.was_decrypted and (salvage.gaps or salvage.matches_digest() is False):
+        raise Declined(
+            "Entries may be lost, and the repair needs the keys to replace them. Run the command again with -config, "
+            "and with -keys-file if the server has unseal keys."
+        )
+    is_allowed = request.allow_older
+    if outcome.needs_consent and not (request.confirm_older() if is_allowed is None else is_allowed):
+        raise Declined(
+            "Without the entries that need your consent, a repair could lock you out, which is worse than restoring "
+            "the snapshot. To take them from the snapshot, run the command again with -allow-older."
+            + (" With -allow-older=false, they stay damaged." if is_allowed is None else " Unsealing needs them.")
+        )
 
 
 def _save_alarm(location: Location, work: Path, outcome: Outcome) -> None:

@@ -5,6 +5,8 @@ import subprocess
 
 import hvac
 import pytest
+from caveau.cli import terminal
+from caveau.tests.server.offline.repair.conftest import record_history
 from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.support.peers import CAVEAU, free_port, server_at
 from caveau.tests.support.waiting import until
@@ -41,7 +43,9 @@ def test_the_command_that_the_error_names_gets_the_server_running(tmp_path, cave
             client.write("kv/wifi", password="correct-horse")
             assert "in use by another process" in caveau("operator", "repair", str(tmp_path / "data")).err
         (database,) = (tmp_path / "data").glob("*.sqlite3")
-        overwrite(database, 0, bytes(4096))
+        overwrite(database, 0, bytes(4096)) if kind == "raft" else overwrite(
+            database, 68, bytes(4)
+        )  # its application ID
         (tmp_path / "data" / "unseal-copy").unlink(missing_ok=True)  # otherwise a Raft node heals itself
         command = [*CAVEAU, "server", f"-config={tmp_path / 'server.hcl'}"]
         error = subprocess.run(command, capture_output=True, text=True, timeout=120).stderr
@@ -51,3 +55,21 @@ def test_the_command_that_the_error_names_gets_the_server_running(tmp_path, cave
             until(is_active)
             assert client.read("kv/wifi")["data"] == {"password": "correct-horse"}
             client.write("kv/new", a="b")
+
+
+@pytest.mark.parametrize("consent", ["flag", "prompt"])
+def test_an_older_policy_needs_consent(tmp_path, caveau, monkeypatch, consent):
+    history = record_history(tmp_path)
+    location, key = history.write("sqlite", tmp_path / "data"), history.key("/policy/kept")
+    overwrite(location.database, history.entries[key], bytes(len(history.entries[key])))
+    (tmp_path / "keys").write_text("\n".join(history.keys))
+    command = "operator", "repair", f"-keys-file={tmp_path}/keys", f"-snapshot={history.snapshot}"
+    declined = caveau(*command, str(location.path))
+    assert (declined.code, "policy kept" in declined.out, "Success" in declined.out) == (1, True, False)
+    assert "Nothing was changed" in declined.err
+    if consent == "flag":
+        repaired = caveau(*command, "-allow-older", str(location.path))
+    else:
+        monkeypatch.setattr(terminal, "confirm", lambda question: "consent" in question)
+        repaired = caveau(*command, str(location.path), typed="")
+    assert (repaired.code, history.stored(location)[key]) == (0, history.entries[key])

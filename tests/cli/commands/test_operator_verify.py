@@ -139,6 +139,8 @@ def test_a_running_server_is_verified_and_repaired_from_a_snapshot(caveau, tmp_p
 
         uuid = caveau("read", "-field=uuid", "sys/mounts/kv-v2").out
         with closing(sqlite3.connect(tmp_path / "data/caveau.sqlite3", isolation_level=None)) as database:
-            database.execute("UPDATE kv SET v = zeroblob(50) WHERE k LIKE ?", (f"%/core/mounts/{uuid}",))
-            database.execute("DELETE FROM kv WHERE k LIKE '%/metadata/door'")
-        assert "kv-v2/door, metadata" in caveau(*repair).out, "its loss shows only once the mount is back"
+            for suffix in (f"core/mounts/{uuid}", "metadata/door"):
+                database.execute("UPDATE kv SET v = zeroblob(50) WHERE k LIKE ?", (f"%/{suffix}",))
+        monkeypatch.setattr("caveau.cli.terminal.confirm", lambda question: True)
+        caveau(*repair, typed="")
+        assert caveau("kv", "get", "-field=code", "kv-v2/door").out == "2"

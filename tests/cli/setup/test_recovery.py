@@ -66,12 +66,13 @@ def test_the_administrator_logs_in_although_their_entity_is_damaged(home):
     with home.serving():
         home.log_in()
         old_session = home.caveau("print", "token").stdout.strip()
+        assert home.caveau("operator", "raft", "snapshot", "save", "old.snap").returncode == 0
     home.damage("*/identity/entity/*", mask=1)
     result = home.setup("-new-password")
     assert (result.returncode, "disable the old entity" in result.stdout) == (0, True), result.stderr
     with home.serving():
         assert home.log_in().returncode == 0
-        assert "Repaired: the entity" in home.caveau("operator", "verify", "-repair").stdout
+        assert "snapshot: the entity" in home.caveau("operator", "verify", "-repair", "-snapshot=old.snap").stdout
         assert "Code: 403" in home.caveau("token", "lookup", VAULT_TOKEN=old_session).stderr
 
 
@@ -82,12 +83,15 @@ def test_a_root_token_replaces_the_login_that_a_damaged_enforcement_blocks(home)
         home.log_in()
         entity = home.caveau("write", "-field=id", "identity/entity", "name=ann").stdout
         home.caveau("write", enforcement, "mfa_method_ids=passkey", f"identity_entity_ids={entity}")
+        assert home.caveau("operator", "raft", "snapshot", "save", "old.snap").returncode == 0
     home.damage("*/identity/mfa/*/others", mask=1)
     result = home.setup("-new-password")
     assert (result.returncode, "cannot log in" in result.stderr) == (2, True), result.stderr
     with home.serving():
-        repaired = home.caveau("operator", "verify", "-repair", VAULT_TOKEN=home.shown["Root token"])
-        assert (repaired.returncode, repaired.stdout.startswith("Repaired: ")) == (0, True)
+        repaired = home.caveau(
+            "operator", "verify", "-repair", "-snapshot=old.snap", VAULT_TOKEN=home.shown["Root token"]
+        )
+        assert (repaired.returncode, repaired.stdout.startswith("Restored to")) == (0, True)
         assert home.log_in().returncode == 0
         assert entity in home.caveau("read", enforcement).stdout
 

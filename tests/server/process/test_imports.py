@@ -13,7 +13,7 @@ from caveau.tests.server.running import ServerProcess, port_of
 UNUSED = """
     aiohttp aiosqlite Crypto cryptography.x509 jwt psutil pysyncobj sqlalchemy
     caveau.auth caveau.clouds caveau.framework.clients caveau.framework.help
-    caveau.storage.raft caveau.storage.repair.btree caveau.storage.snapshots
+    caveau.storage.raft caveau.storage.repair.salvage caveau.storage.snapshots
     caveau.server.audit.entry caveau.server.cluster.leadership caveau.server.events caveau.server.http.ui.files
     caveau.server.identity.grants caveau.server.identity.mfa.login caveau.server.identity.oidc
     caveau.server.identity.passkeys caveau.server.offline caveau.server.process.workers

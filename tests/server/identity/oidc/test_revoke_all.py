@@ -7,7 +7,6 @@ from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from caveau.storage.repair.location import Location
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
-from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair, verify
 
 
 async def authorize(provider):
@@ -58,14 +57,3 @@ async def test_a_damaged_index_of_refresh_tokens_does_not_prevent_the_unseal(pro
     await damage_session_index(provider.server)
     await revoke_all(provider.server, tmp_path)
     assert not await provider.server.alive(provider.ada)
-
-
-async def test_a_logout_revokes_refresh_tokens_after_their_index_was_repaired(provider):
-    server, tokens = provider.server, await authorize(provider)
-    await damage_session_index(server)
-    await server.store.commit({"namespaces/root/identity/refresh-session/without-grants": bytes(60)})
-    await verify(server)
-    assert list((await repair(server, discard=True)).values()) == ["repaired", "repaired"]
-    assert len(await server.keys_stored("namespaces/root/identity/refresh-session/")) == 1
-    await server.call("update", "auth/token/revoke", {"token": provider.ada})
-    assert (await provider.refresh(tokens)).get("error") == "invalid_grant"

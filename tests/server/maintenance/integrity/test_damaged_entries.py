@@ -258,7 +258,7 @@ async def test_repair_restores_or_discards_only_on_request(server):
     assert await repair(server, entries={key: older} | wrong_entry) == {"policy deny": "restored"}
     assert (await data(server, "sys/policies/acl/deny"))["policy"] == DENY
     assert await repair(server, discard=True) == {"kv/wifi": "discarded"}
-    await server.call("delete", "sys/storage/lost-writes")  # at first, nothing confirmed the key of the policy
+    await server.call("delete", "sys/storage/lost-writes")
     await server.seal()
     await server.unseal()
     assert await verify(server) == []

@@ -5,9 +5,10 @@ import pytest
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
 from caveau.server.mounts.layout import NAMESPACES, Namespace
 from caveau.server.namespaces.deletions import FOLDER, Deletion
-from caveau.server.namespaces.lost_mounts import FOREVER, MountRules
+from caveau.server.namespaces.lost_mounts import FOREVER, detach_mount
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server
+from caveau.tests.support.waiting import eventually
 
 from .test_damaged_entries import data, repair, verify
 from .test_older_versions import snapshot_entry
@@ -51,9 +52,8 @@ async def test_mounts_can_be_enabled_after_the_id_of_the_last_change_was_lost(se
     await server.call("update", "sys/mounts/first", {"type": "kv"})
     await damage(server, "/core/mounts-changed")
     await verify(server)
-    assert list((await repair(server)).values()) == ["repaired"]
+    assert list((await repair(server)).values()) == ["discarded"]
     await server.call("update", "sys/mounts/secret", {"type": "kv"})
-    assert await verify(server) == []
 
 
 async def enable_with_user(server, path):
@@ -170,17 +170,13 @@ async def test_the_data_of_another_auth_method_does_not_become_that_of_the_token
             await server.call("update", restore, {"path": "token", "type": kind})
 
 
-@pytest.mark.parametrize("is_missing", [False, True])
-async def test_a_discarded_namespace_comes_back_locked_under_another_name(server, is_missing):
+async def test_a_discarded_namespace_comes_back_locked_under_another_name(server):
     id_ = (await server.call("update", "sys/namespaces/home")).data["id"]
     await server.call("update", "home/sys/namespaces/kids")
     for namespace in ("home", "home/kids"):
         await server.call("update", f"{namespace}/sys/mounts/secret", {"type": "kv"})
         await server.call("update", f"{namespace}/secret/wifi", {"password": namespace})
-    if is_missing:
-        await server.tenant.store.remove(await key_ending(server, f"core/namespaces/{id_}"))
-    else:
-        await damage(server, f"core/namespaces/{id_}")
+    await damage(server, f"core/namespaces/{id_}")
     assert len(await verify(server)) == 1
     assert list((await repair(server, discard=True)).values()) == ["discarded"]
     assert await verify(server) == [""]  # only the alarm
@@ -194,23 +190,19 @@ async def test_a_discarded_namespace_comes_back_locked_under_another_name(server
     assert await data(server, "home/kids/secret/wifi") == {"password": "home/kids"}
 
 
-@pytest.mark.parametrize("is_deletion_damaged", [False, True])
-async def test_a_repair_does_not_revive_a_deleted_namespace(server, is_deletion_damaged):
+async def test_a_repair_does_not_revive_a_deleted_namespace(server):
     id_ = (await server.call("update", "sys/namespaces/home")).data["id"]
     await server.call("update", "home/sys/mounts/secret", {"type": "kv"})
     await server.call("update", "home/secret/wifi", {"password": "1"})
-    assert await MountRules().missing(server.tenant.store, await key_ending(server, "/wifi")) == []
-    older = await snapshot_entry(server, NAMESPACES + id_)
 
     async def delete_all_but_the_data(txn):
         txn.delete(NAMESPACES + id_)
         txn.put(FOLDER + id_, Deletion(id_, Namespace(id_).prefix, "home/", "namespace", 0, FOREVER, "").dump())
 
     await server.tenant.store.run(delete_all_but_the_data)
-    if is_deletion_damaged:
-        await damage(server, FOLDER + id_)
-    assert len(await verify(server)) == is_deletion_damaged
-    assert await repair(server, entries=older, allow_older=[*older]) == {}
+    await server.store.commit({NAMESPACES + id_: bytes(60)})
+    await verify(server)
+    await repair(server, discard=True)
     assert await server.store.get(NAMESPACES + id_) is None
 
 
@@ -238,12 +230,11 @@ async def test_a_lock_applies_below_a_discarded_namespace(server):
 async def test_the_tokens_of_a_lost_auth_method_survive_only_if_it_returns_to_its_path(server, outcome):
     await enable_with_user(server, "userpass")
     token = (await log_in(server)).auth["client_token"]
-    uuid = (await data(server, "sys/auth/userpass"))["uuid"]
-    older = await snapshot_entry(server, f"core/auth/{uuid}")
-    await server.call("update", "sys/auth/userpass/tune", {"description": "changed after the snapshot"})
-    await damage(server, f"core/auth/{uuid}")
-    await verify(server)
-    assert list((await repair(server, entries=older)).values()) == ["detached"]
+    uuid, store = (await data(server, "sys/auth/userpass"))["uuid"], server.tenant.store
+    older = await store.get(key := await key_ending(server, f"core/auth/{uuid}"))
+    await store.run(lambda txn: detach_mount(txn, key, older, server.clock.time()))  # as if its path had been taken
+    await server.seal()
+    await server.unseal()
 
     if outcome == "restored":
         await server.call("update", f"sys/deletions/{uuid}/restore", {"path": "userpass"})
@@ -257,20 +248,6 @@ async def test_the_tokens_of_a_lost_auth_method_survive_only_if_it_returns_to_it
     else:
         await server.call("delete", f"sys/deletions/{uuid}")
     assert (await server.alive(token), await server.alive(newer)) == (False, True)
-
-
-async def test_a_token_mount_from_a_snapshot_does_not_conflict_with_its_substitute(server):
-    await server.call("update", "auth/token/roles/people", {"orphan": True})
-    uuid = (await data(server, "sys/auth/token"))["uuid"]
-    older = await snapshot_entry(server, f"core/auth/{uuid}")
-    await server.tenant.store.remove(*older)
-    await server.seal()
-    await server.unseal()
-    await verify(server)
-    assert list((await repair(server, entries=older)).values()) == ["detached"]
-    await server.call("update", f"sys/deletions/{uuid}/restore")
-    assert (await data(server, "auth/token/roles/people"))["orphan"]
-    assert await verify(server) == [""]  # only the alarm
 
 
 async def test_correcting_the_type_keeps_the_accessor_and_the_settings(server):
@@ -303,3 +280,26 @@ async def test_the_owner_of_a_discarded_namespace_cannot_unlock_it(server):
     with pytest.raises(InvalidRequest, match="token of the root namespace"):
         await server.call("update", f"{path}sys/namespaces/api-lock/unlock", token=owner)
     await server.call("update", f"{path}sys/namespaces/api-lock/unlock")
+
+
+@pytest.mark.parametrize(("since", "action"), [("tuned", "restored"), ("disabled", "discarded"), ("moved", "detached")])
+async def test_an_older_mount_returns_only_with_consent_and_if_it_still_fits(since, action):
+    server = await Server(keep_deleted_for=3600).start(("kv",))
+    await server.call("update", "kv/wifi", {"password": "1"})
+    uuid = (await data(server, "sys/mounts/kv"))["uuid"]
+    (key,) = older = await snapshot_entry(server, f"core/mounts/{uuid}")
+    if since == "disabled":
+        await server.call("delete", "sys/mounts/kv")
+    elif since == "moved":
+        await server.call("update", "sys/remount", {"from": "kv", "to": "moved"})
+        await eventually(lambda: "moved/" in [mount.point for mount in server.tenant.router])
+        await server.call("update", "sys/mounts/kv", {"type": "kv"})
+    await server.store.commit({key: bytes(60)})
+    await verify(server)
+    if since == "tuned":
+        assert list((await repair(server, entries=older)).values()) == ["withheld"]
+    assert list((await repair(server, entries=older, allow_older=[key])).values()) == [action]
+    if since != "tuned":
+        await server.call("update", f"sys/deletions/{uuid}/restore", {"path": "back"})
+    assert await data(server, "kv/wifi" if since == "tuned" else "back/wifi") == {"password": "1"}
+    await server.seal()

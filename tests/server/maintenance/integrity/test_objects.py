@@ -1,41 +1,26 @@
-"""The verification and the repair work on objects that span several entries."""
+"""The verification and the repair of a running server, with concurrent changes and with plugins."""
 
 import asyncio
 import base64
 
 import pytest
+from caveau.engines.kv.secrets import SecretStore
+from caveau.framework import RepairRules
 from caveau.framework.errors import DamagedEntry
 from caveau.server.mounts.layout import ROOT
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server, SlowStore
-from cryptography import x509
 
-from .test_damaged_entries import data, repair, token_with, verify
+from .test_damaged_entries import repair, token_with, verify
+from .test_older_versions import snapshot_entry
 
 
 @pytest.fixture
 async def server():
-    server = await Server(SlowStore()).start(("kv-v2", "pki"))
+    server = await Server(SlowStore()).start(("kv-v2",))
     yield server
     await server.seal()
-
-
-async def crl_number(server):
-    crl = x509.load_pem_x509_crl((await data(server, "pki/cert/crl"))["certificate"].encode())
-    return crl.extensions.get_extension_for_class(x509.CRLNumber).value.crl_number
-
-
-async def test_the_crl_number_does_not_decrease(server):
-    await server.call("update", "pki/root/generate/internal", {"common_name": "CA", "key_type": "ec"})
-    await server.call("read", "pki/crl/rotate")
-    for key in [key for key in await server.keys_stored() if "/crl/" in key]:
-        await server.call("read", "pki/crl/rotate")
-        before = await crl_number(server)
-        await damage(server, key)
-        await verify(server)
-        assert list((await repair(server)).values()) == ["repaired"]
-        assert await crl_number(server) > before, key
 
 
 async def test_changes_during_a_verification_are_not_reported_as_damage(server):
@@ -90,3 +75,16 @@ async def test_a_caller_who_may_not_replace_an_entry_does_not_reach_the_handler(
     with pytest.raises(DamagedEntry):
         await server.call("update", path, {"orphan": True}, token)
     assert calls == []
+
+
+@pytest.mark.parametrize(
+    ("rules", "action"), [(RepairRules(data=("meta",)), "restored"), (RepairRules(grants=("",)), "withheld")]
+)
+async def test_an_engine_declares_which_entries_need_no_consent(server, monkeypatch, rules, action):
+    monkeypatch.setattr(SecretStore, "repair_rules", rules)
+    await server.call("update", "kv-v2/data/wifi", {"data": {"value": "1"}})
+    older = await snapshot_entry(server, "metadata/wifi")
+    await server.call("update", "kv-v2/data/wifi", {"data": {"value": "2"}})
+    await damage(server, "metadata/wifi")
+    await verify(server)
+    assert await repair(server, entries=older) == {"kv-v2/wifi, metadata": action}

@@ -76,4 +76,4 @@ async def test_a_secret_id_does_not_get_its_spent_uses_back(server):
     assert list((await repair(server, entries=older)).values()) == ["withheld"]
     with pytest.raises(DamagedEntry):
         await server.call("update", "auth/approle/login", login, "")
-    assert list((await repair(server, entries=older, discard=True)).values()) == ["discarded"]
+    assert list((await repair(server, discard=True)).values()) == ["discarded"]

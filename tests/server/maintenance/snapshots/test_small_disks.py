@@ -5,7 +5,7 @@ import os
 import tempfile
 
 import pytest
-from caveau.framework.errors import RequestTooLarge
+from caveau.framework.errors import InvalidRequest, RequestTooLarge
 from caveau.server.maintenance.integrity.offline import verify_snapshot_file
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.maintenance.integrity.test_damaged_entries import verify
@@ -97,8 +97,12 @@ async def test_a_repair_uses_the_local_snapshots_or_says_why_not(tmp_path, tempo
         await damage(server, "wifi/1")
         await verify(server)
         with small_disk(tmp_path if fault == "no space" else temporary, 1000):
+            if fault == "no space":  # without the snapshot, the repair could give up entries that it has
+                with pytest.raises(InvalidRequest, match=r"daily-2\.snap: .*does not fit"):
+                    await server.call("update", "sys/storage/repair")
+                return
             result = (await server.call("update", "sys/storage/repair")).data
-    assert bool(result["entries"]) == (fault != "no space")
+    assert result["entries"]
     if fault == "small tmp":
         assert result["skipped_snapshots"] == []
     else:

@@ -52,6 +52,7 @@ class History:
 
     def repair(self, location, *, keys=None, revoke=False, **options):
         credentials = Credentials([], lambda threshold: self.keys if keys is None else keys)
+        options.setdefault("allow_older", True)
         return repair(
             Request(location=location, credentials=credentials, should_revoke_tokens=lambda _: revoke, **options)
         )
@@ -133,6 +134,11 @@ def write_snapshot(path, rows, **fields):
             member = tarfile.TarInfo(name)
             member.size = len(content)
             tar.addfile(member, io.BytesIO(content))
+
+
+def snapshot_of(directory, entries, **fields):
+    write_snapshot(directory / "old.snap", sorted((key.encode(), value) for key, value in entries.items()), **fields)
+    return directory / "old.snap"
 
 
 @pytest.fixture(scope="session")

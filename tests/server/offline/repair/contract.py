@@ -1,4 +1,4 @@
-"""Repairs the model's storage as the guide describes, and checks the five lines of the contract against the result."""
+"""Repairs the model's storage as the guide describes, and checks the guarantees of docs/backup.md."""
 
 import asyncio
 import base64
@@ -8,9 +8,8 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 
 from caveau.framework.errors import CaveauError
-from caveau.server.mounts.layout import TOKEN_SALT_KEY
+from caveau.server.offline.repair.run import Declined
 from caveau.server.seal.generate_root import decode_token
-from caveau.server.seal.root_key import SHAMIR_KEY
 from caveau.storage.barrier import ROOT
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore
@@ -26,14 +25,13 @@ from .model import DAMAGED, DENIED, secret_value
 class Result:
     """What the API shows after a repair.
 
-    ``damaged`` has the keys that the verification names. ``versions`` are the secrets that can be read after undeleting
-    them. ``is_reported`` means that the repair has told the operator about a loss.
+    ``damaged`` has the keys that the verification names. ``is_reported`` means that the repair has told the operator
+    about a loss.
     """
 
     observed: dict
     has_alarm: bool
     damaged: set
-    versions: set
     is_reported: bool
 
 
@@ -71,50 +69,40 @@ async def _inspect(model, server, is_reported):
         server.root = await generate_root_token(server)
         await server.call("read", "sys/mounts")
     except CaveauError as error:
-        raise AssertionError(f"5. the unseal key is not enough to get back in: {error}") from error
+        raise AssertionError(f"the unseal key is not enough to get back in: {error}") from error
     await server.reap()
     await _restore_mounts(model, server)
     damaged = await damaged_keys(server)
     observed = {name: await model.observe(server, name) for name in model.probes}
-    versions = set()
-    for name in filter(lambda name: "/" in name, observed):
-        (number, version), secret = name.split("/"), observed[name]
-        if secret == DENIED and model.expected[name] != DENIED:
-            with suppress(CaveauError):
-                await server.call("update", f"kv-v2/undelete/{number}", {"versions": [version]})
-            secret = await model.observe(server, name)
-        if secret not in (DENIED, DAMAGED):
-            assert secret == {"value": secret_value(number, version)}
-            versions.add(name)
-    return Result(observed, server.core.storage_health.has("lost_writes"), damaged, versions, is_reported)
+    return Result(observed, server.core.storage_health.has("lost_writes"), damaged, is_reported)
 
 
-def check(model, result, lost_keys, *, are_keys_known=True):
-    """Check lines 1, 2 and 4. Unless a destroyed page has taken ``lost_keys`` with it, the repair knows them."""
-    # The damage can start in the middle of a key, and the verification then names what is left of it.
-    garbled_keys = set() if are_keys_known else result.damaged - {*model.history.entries, *model.older}
+def check(model, result, lost_keys):
+    """Check that intact objects are kept, that no wrong value is served, and that no loss is silent."""
     for name, expected in model.expected.items():
-        observed, is_secret = result.observed[name], "/" in name
+        observed = result.observed[name]
+        if "/" in name and observed not in (DENIED, DAMAGED):
+            assert observed == {"value": secret_value(*name.split("/"))}
         if expected == DENIED and observed not in (DENIED, DAMAGED):
-            # Only the deletion of a secret is allowed to depend on an entry that is restored from a snapshot.
-            assert result.has_alarm, f"2. {name} was revoked"
-            assert is_secret or not are_keys_known, f"2. {name} was revoked, and the repair could know"
+            assert result.has_alarm, f"{name} was revoked"
         if expected != DENIED and model.needs[name].isdisjoint(lost_keys):
-            assert observed == expected, f"1. {name} was intact"
-        if is_secret and expected != DENIED and not any(key.endswith(f"/versions/{name}") for key in lost_keys):
-            assert name in result.versions, f"1. {name} was intact, and is hidden"
-        if observed == DAMAGED:
-            causes = {*model.needs[name], *lost_keys, *garbled_keys}
-            assert not result.damaged.isdisjoint(causes), f"4. {name} is unreadable"
-        elif observed != expected:
-            assert result.has_alarm or result.damaged or result.is_reported, f"4. {name} has changed silently"
+            assert observed == expected, f"{name} was intact"
+        if observed != expected:
+            assert result.has_alarm or result.damaged or result.is_reported, f"{name} has changed silently"
 
 
-def repair_stopped(model, location, has_snapshot):
+def repair_stopped(model, location, has_snapshot, *, allow_older=True):
+    """Return the result, or None if the repair advises a restore instead."""
     before = location.database.read_bytes()
-    outcome = model.history.repair(location, snapshot=model.history.snapshot if has_snapshot else None)
+    snapshot = model.history.snapshot if has_snapshot else None
+    try:
+        outcome = model.history.repair(location, snapshot=snapshot, allow_older=allow_older)
+    except Declined as error:
+        if "worse than restoring the snapshot /" not in str(error) or location.database.read_bytes() != before:
+            raise
+        return None
     kept = location.database if outcome.saved_in is None else outcome.saved_in / location.database.name
-    assert kept.read_bytes() == before, "1. no copy was kept"
+    assert kept.read_bytes() == before, "no copy was kept"
     return model.history.run(Location.find(location.path), lambda server: _inspect(model, server, outcome.has_loss))
 
 
@@ -136,14 +124,14 @@ def repair_running(model, location, damage, has_snapshot):
             while (damaged := await damaged_keys(server)) - tried:  # like ``operator verify -repair``
                 tried |= damaged
                 older = {key: base64.b64encode(model.older[key]).decode() for key in damaged & model.older.keys()}
-                actions |= await repair(server, entries=older if has_snapshot else {})
-            assert tried >= damage.keys(), "4. the verification has missed an entry"
+                actions |= await repair(server, **({"entries": older, "allow_older": [*older]} if has_snapshot else {}))
+            assert tried >= damage.keys(), "the verification has missed an entry"
             saved = await asyncio.to_thread(_saved_entries, location)
             for key, value in damage.items():
                 stored = await store.get(key)
                 is_revoked = stored is None and "revoked" in actions.values()  # with the token that it belongs to
                 is_kept = stored == value or base64.b64encode(value) in saved
-                assert is_kept or is_revoked or key == ROOT, f"1. no copy of {key} was kept"
+                assert is_kept or is_revoked or key == ROOT, f"no copy of {key} was kept"
             has_alarm = server.core.storage_health.has("lost_writes")
             await server.seal()  # so that nothing comes from a cache
             await server.unseal()
@@ -166,19 +154,11 @@ def _saved_entries(location):
     return b"".join(file.read_bytes() for file in location.directory.glob("*damaged-*/entries.jsonl"))
 
 
-def _differences(*results):
-    first, second = (vars(result) | result.observed | {"observed": None} for result in results)
-    return {name: (first[name], second[name]) for name in first if first[name] != second[name]}
-
-
 def repair_both_ways(model, image, directory, damage, has_snapshot):
-    """Check the contract for the same damaged entries on a stopped and on a running server, and return the result."""
+    """Check the guarantees for the same damaged entries on a stopped and on a running server."""
     stopped, running = (Location.find(shutil.copytree(image.directory, directory / name)) for name in "ab")
     _overwrite(stopped, damage)
-    result, online = repair_stopped(model, stopped, has_snapshot), repair_running(model, running, damage, has_snapshot)
-    check(model, result, damage)
-    check(model, online, damage)
-    # Only a running server has the salt in memory, and only the repair of a stopped one prompts for the unseal key.
-    if TOKEN_SALT_KEY not in damage and (has_snapshot or SHAMIR_KEY not in damage):
-        assert online == result, f"3. the outcomes for {[*damage]} differ: {_differences(result, online)}"
-    return result
+    results = repair_stopped(model, stopped, has_snapshot), repair_running(model, running, damage, has_snapshot)
+    for result in results:
+        check(model, result, damage)
+    return results

@@ -19,13 +19,14 @@ ROOT = "namespaces/root/"
         (f"{ROOT}logical/pki/acme/eab/consumed", Fate.LOST),
         (f"{ROOT}logical/pki/role/declared-by-nobody", Fate.LOST),
         (f"{ROOT}logical/x/v1/otp/secret", Fate.OLDER),
-        (f"{ROOT}sys/token/batch-keys", Fate.LOST),
-        (f"{ROOT}identity/refresh-grant/entity/rotated", Fate.LOST),
+        (f"{ROOT}logical/pki/cert/01", Fate.OLDER),
+        (f"{ROOT}logical/pki/revoked/01", Fate.LOST),
+        (f"{ROOT}logical/x/config", Fate.LOST),
         (f"{ROOT}identity/mfa/enforcement/admins", Fate.LOST),
         ("core/declared-by-nobody", Fate.LOST),
     ],
 )
-def test_an_entry_comes_from_a_snapshot_only_if_that_cannot_widen_access(history, files, tmp_path, key, fate):
+def test_only_secrets_and_certificates_come_from_a_snapshot_without_consent(history, files, tmp_path, key, fate):
     async def encrypt(server):
         return [server.core.seal.barrier.encrypt(key, value) for value in (b"old", b"new")]
 
@@ -33,12 +34,11 @@ def test_an_entry_comes_from_a_snapshot_only_if_that_cannot_widen_access(history
     write_snapshot(tmp_path / "old.snap", [(key.encode(), old)])
     location = replace(history, batches=[history.entries | {key: new}]).write("sqlite", tmp_path / "damaged")
     overwrite(location.database, new, bytes(len(new)))
-    assert history.repair(location, snapshot=tmp_path / "old.snap").fates == {key: fate}
+    assert history.repair(location, snapshot=tmp_path / "old.snap", allow_older=False).fates == {key: fate}
     assert history.stored(location).get(key) == (old if fate is Fate.OLDER else bytes(len(new)))
 
 
-@pytest.mark.parametrize("has_keys", [True, False])
-def test_the_unseal_key_from_before_a_rekey_does_not_come_back(history, files, tmp_path, has_keys):
+def test_the_unseal_key_from_before_a_rekey_does_not_come_back(history, files, tmp_path):
     """It would wrap the next root key, so that the replaced key shares would unseal the server again."""
 
     async def encrypt(server):
@@ -47,8 +47,5 @@ def test_the_unseal_key_from_before_a_rekey_does_not_come_back(history, files, t
     write_snapshot(tmp_path / "old.snap", [(SHAMIR_KEY.encode(), history.run(files("sqlite"), encrypt))])
     location = replace(history, batches=[history.entries]).write("sqlite", tmp_path / "damaged")
     overwrite(location.database, history.entries[SHAMIR_KEY], bytes(len(history.entries[SHAMIR_KEY])))
-    outcome = history.repair(location, snapshot=tmp_path / "old.snap", keys=None if has_keys else [])
-    assert outcome.fates == {SHAMIR_KEY: Fate.REPAIRED if has_keys else Fate.LOST}
-    if not has_keys:
-        assert history.repair(location).fates == {SHAMIR_KEY: Fate.REPAIRED}
+    assert history.repair(location, snapshot=tmp_path / "old.snap").fates == {SHAMIR_KEY: Fate.REPAIRED}
     history.run(location, lambda server: server.call("update", "sys/rotate/root"))

@@ -3,11 +3,10 @@
 from dataclasses import replace
 
 import pytest
-from caveau.framework.errors import DamagedEntry
 from caveau.server.mounts.layout import ROOT
 from caveau.tests.storage.repair.stores import overwrite
 
-from .test_outdated_pages import rename, snapshot_of
+from .conftest import snapshot_of
 from .test_run import zero_page_of
 
 GENERATION = "namespaces/root/sys/token/batch-generation"
@@ -38,32 +37,17 @@ def assert_only_new_tokens_work(history, location, revoked_tokens):
 
 
 @pytest.mark.parametrize("has_snapshot", [False, True])
-@pytest.mark.parametrize("damage", ["value", "page", "two versions"])
+@pytest.mark.parametrize("damage", ["value", "page"])
 def test_revoked_batch_tokens_stay_revoked(history, revocations, tmp_path, damage, has_snapshot):
     tokens, old, new = revocations
-    neighbor = f"{GENERATION[:-1]}z"
-    entries = {GENERATION: old, neighbor: new} if damage == "two versions" else {GENERATION: new}
-    location = replace(history, batches=[history.entries | entries]).write("sqlite", tmp_path / "damaged")
+    location = replace(history, batches=[history.entries | {GENERATION: new}]).write("sqlite", tmp_path / "damaged")
     if damage == "value":
         overwrite(location.database, new, bytes(len(new)))
-    elif damage == "page":
-        zero_page_of(location, new)
     else:
-        rename(location, neighbor, GENERATION, new)
+        zero_page_of(location, new)
     snapshot = history.snapshot if damage == "page" else None  # the page also has the token salt
     if has_snapshot:
-        snapshot = snapshot_of(tmp_path, history.entries | {GENERATION: old})
+        snapshot = snapshot_of(tmp_path, history.entries | {GENERATION: old, history.key("/030"): b"older"})
     outcome = history.repair(location, snapshot=snapshot)
     assert_only_new_tokens_work(history, location, tokens)
-    assert "revokes all batch tokens" in outcome.fates[GENERATION]
-
-
-def test_without_keys_batch_tokens_fail_until_the_next_repair(history, revocations, tmp_path):
-    tokens, _, new = revocations
-    location = replace(history, batches=[history.entries | {GENERATION: new}]).write("sqlite", tmp_path / "damaged")
-    overwrite(location.database, new, bytes(len(new)))
-    history.repair(location, keys=[])
-    with pytest.raises(DamagedEntry):
-        history.run(location, lambda server: server.lookup(tokens[0]))
-    history.repair(location)
-    assert_only_new_tokens_work(history, location, tokens)
+    assert "all batch tokens" in outcome.fates[GENERATION]

@@ -8,7 +8,7 @@ import pytest
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core
 from caveau.server.offline.repair.keys import Credentials, KeysDoNotFit
-from caveau.server.offline.repair.outcome import Fate, format_sections
+from caveau.server.offline.repair.outcome import format_sections
 from caveau.server.offline.repair.run import Request, repair
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import Rekey
@@ -20,7 +20,7 @@ from caveau.storage.shamir import combine
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.repair.stores import overwrite
 
-from .test_outdated_pages import rename, snapshot_of
+from .conftest import snapshot_of
 from .test_run import zero_page_of
 
 
@@ -38,7 +38,13 @@ def auto_unseal_server(entries):
 def repair_with_seal(location, snapshot, **credentials):
     credentials = Credentials([static_seal()], lambda threshold: [], **credentials)
     return repair(
-        Request(location=location, credentials=credentials, should_revoke_tokens=lambda _: False, snapshot=snapshot)
+        Request(
+            location=location,
+            credentials=credentials,
+            should_revoke_tokens=lambda outcome: bool(outcome.worse_because),
+            snapshot=snapshot,
+            allow_older=True,
+        )
     )
 
 
@@ -61,7 +67,7 @@ async def rekey_recovery_key():
     return before, old_share, server.store.copy(), new_share
 
 
-@pytest.mark.parametrize("damage", ["value", "file", "file, and no seal"])
+@pytest.mark.parametrize("damage", ["value", "file"])
 def test_a_lost_recovery_key_comes_from_the_operator_and_not_from_the_snapshot(history, tmp_path, damage):
     before, old_share, after, new_share = asyncio.run(rekey_recovery_key())
     location, snapshot = (
@@ -72,10 +78,7 @@ def test_a_lost_recovery_key_comes_from_the_operator_and_not_from_the_snapshot(h
         overwrite(location.database, after[RECOVERY_KEY], bytes(len(after[RECOVERY_KEY])))
     else:
         location.database.unlink()
-    if "no seal" in damage:
-        outcome = history.repair(location, snapshot=snapshot, keys=[])
-    else:
-        outcome = repair_with_seal(location, snapshot)
+    outcome = repair_with_seal(location, snapshot)
     assert not is_accepted(history.stored(location), old_share)
     assert "-keys-file" in format_sections(outcome)
 
@@ -111,27 +114,6 @@ def test_the_report_starts_with_a_warning_if_the_sealed_root_key_is_older(histor
     assert "caveau operator rekey" in warning
 
 
-@pytest.mark.parametrize("is_old_first", [True, False])
-def test_of_two_versions_of_the_unseal_key_the_current_one_is_kept(history, files, tmp_path, is_old_first):
-    async def encrypt(server):
-        return server.core.seal.barrier.encrypt(SHAMIR_KEY, bytes(32))
-
-    old, current, neighbor = history.run(files("sqlite"), encrypt), history.entries[SHAMIR_KEY], f"{SHAMIR_KEY[:-1]}z"
-    first, second = (old, current) if is_old_first else (current, old)
-    entries = history.entries | {SHAMIR_KEY: first, neighbor: second}
-    location = replace(history, batches=[entries]).write("sqlite", tmp_path / "damaged")
-    rename(location, neighbor, SHAMIR_KEY, second)
-    assert history.repair(location).fates.get(SHAMIR_KEY, Fate.REPAIRED) is Fate.REPAIRED
-
-    async def rotate_and_unseal(server):
-        await server.call("update", "sys/rotate/root")
-        await server.seal()
-        await server.unseal()
-        return server.core.sealed
-
-    assert not history.run(location, rotate_and_unseal)
-
-
 def test_an_unseal_key_is_not_missed_after_a_migration_to_auto_unseal(history, tmp_path):
     async def migrate():
         server = auto_unseal_server(history.entries)
@@ -145,5 +127,5 @@ def test_an_unseal_key_is_not_missed_after_a_migration_to_auto_unseal(history, t
     location = replace(history, batches=[migrated]).write("sqlite", tmp_path / "damaged")
     zero_page_of(location, migrated[STORED_ROOT])
     outcome = repair_with_seal(location, snapshot_of(tmp_path, migrated | {SHAMIR_KEY: history.entries[SHAMIR_KEY]}))
-    assert any(gap.contains(SHAMIR_KEY) for gap in outcome.gaps)
+    assert any(gap.after < SHAMIR_KEY < gap.before for gap in outcome.gaps)
     assert SHAMIR_KEY not in {*outcome.fates, *history.stored(location)}

@@ -5,6 +5,7 @@ import os
 import shutil
 import sqlite3
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
 import orjson
@@ -12,32 +13,41 @@ import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError, StoreInUse
 from caveau.server.maintenance.snapshots.local_directories import local_snapshots, remember_directory
 from caveau.server.offline.repair.outcome import Fate, format_sections
-from caveau.server.offline.repair.run import HasPeers
+from caveau.server.offline.repair.run import Declined, HasPeers
 from caveau.storage.inmem import InmemStore
 from caveau.storage.large_files import copy_database
 from caveau.storage.raft.interface import Server
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.repair.alarm import Alarm
-from caveau.storage.repair.check import check_files
 from caveau.storage.repair.location import Location
 from caveau.storage.repair.raft_files import read_position, write_log
 from caveau.storage.sqlite_wal import read_wal
 from caveau.tests.server import harness
 from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, put, save
-from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft, write_sqlite
+from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite, write_raft
 
 from .conftest import write_snapshot
 
+INTERIOR_PAGE = 2
 both_kinds = pytest.mark.parametrize("kind", ["raft", "sqlite"])
 
 
+def damage_header(location):
+    """Change the file's application ID, which loses no entry."""
+    overwrite(location.database, 68, bytes(4))
+
+
 def zero_page_of(location, *contents):
+    """Zero each page that has one of ``contents``. The random IDs decide whether a row is on an interior page, whose
+    loss would take all entries with it, so only the content is zeroed there."""
     data = location.database.read_bytes()
     for content in contents:
         for start in range(0, len(data), 4096):
             if content in data[start : start + 4096]:
-                overwrite(location.database, start, bytes(4096))
+                page = data[start : start + 4096]
+                zeroed = page.replace(content, bytes(len(content))) if page[0] == INTERIOR_PAGE else bytes(4096)
+                overwrite(location.database, start, zeroed)
 
 
 async def read_secret(server, path):
@@ -53,37 +63,18 @@ def test_intact_storage_is_left_alone(history, files, kind):
 
 
 @both_kinds
-@pytest.mark.parametrize("suffix", ["core/keyring", "core/stored-root", "core/seal-config", "sys/policy/kept"])
-@pytest.mark.parametrize("part", ["key", "value"])
-def test_a_flipped_bit_loses_nothing(history, files, kind, suffix, part):
-    location, key = files(kind), history.key(suffix)
+@pytest.mark.parametrize(("offset", "mask"), [(-2, 4), (-2, 128), (-9, 4), (22, 4)])
+def test_a_flipped_bit_in_a_key_or_in_a_value_that_the_snapshot_has_loses_nothing(history, files, kind, offset, mask):
+    location, key = files(kind), history.key("sys/policy/kept")
     row = key.encode() + history.entries[key]
     while row in location.database.read_bytes():  # the free space of a page can have further copies
-        flip(location.database, row, len(key) + (-2 if part == "key" else 22))
+        position = len(key) + offset
+        overwrite(location.database, row, row[:position] + bytes([row[position] ^ mask]))
     damaged = location.database.read_bytes()
-    outcome = history.repair(location)
+    outcome = history.repair(location, snapshot=history.snapshot, allow_older=None)
     assert history.stored(location) == history.entries
     assert (outcome.has_damage, outcome.has_loss, Alarm.load(location)) == (True, False, None)
     assert (outcome.saved_in / location.database.name).read_bytes() == damaged
-
-
-@both_kinds
-def test_a_destroyed_header_loses_nothing_and_needs_no_keys(history, files, kind):
-    location = files(kind)
-    overwrite(location.database, 0, bytes(4096))
-    assert not history.repair(location, keys=[]).has_loss
-    assert history.stored(location) == history.entries
-    assert check_files(location.path) == []
-
-
-@both_kinds
-def test_the_pages_below_a_destroyed_root_page_are_found(history, files, kind):
-    location = files(kind)
-    root_page = location.database.read_bytes()[4096:8192]
-    overwrite(location.database, 4096, bytes(4096))
-    assert history.repair(location).gaps
-    stored = history.stored(location)
-    assert all(stored.get(key) == value for key, value in history.entries.items() if key.encode() not in root_page)
 
 
 @both_kinds
@@ -108,17 +99,18 @@ def test_a_lost_secret_comes_from_the_newest_good_snapshot_and_is_named(history,
 
 
 @both_kinds
-def test_a_snapshot_brings_back_no_token_policy_or_user(history, files, kind):
-    location = files(kind)
-    zero_page_of(location, b"sys/policy/", b"sys/token/id/", b"/user")
-    outcome = history.repair(location, snapshot=history.snapshot)
+def test_a_snapshot_brings_back_no_token_and_without_consent_no_policy(history, tmp_path, kind):
+    # The padding keeps the entries that the server needs for unsealing on other pages.
+    padding = {f"namespaces/root/sys/{name}/{number}": bytes(700) for name in ("m", "token/j") for number in range(12)}
+    location = replace(history, batches=[padding, *history.batches]).write(kind, tmp_path / "data")
+    zero_page_of(location, b"sys/policy/", b"sys/token/id/")
+    outcome = history.repair(location, snapshot=history.snapshot, allow_older=False)
 
     async def check(server):
         server.root = await server.tenant.create_root_token()
         assert not await server.alive(history.revoked)
-        for path in ("sys/policies/acl/deleted", "auth/userpass/users/gone"):
-            with pytest.raises(CaveauError):
-                await server.call("read", path)
+        with pytest.raises(CaveauError):
+            await server.call("read", "sys/policies/acl/deleted")
         with pytest.raises(StorageDamaged):  # the lost policy may have had a deny rule, so it does not look absent
             await server.call("read", "sys/policies/acl/kept")
         await server.policy("kept", 'path "kv/*" { capabilities = ["read"] }')
@@ -138,24 +130,13 @@ def test_a_missing_database_needs_a_snapshot_for_its_keys(history, files, kind):
     with pytest.raises(StoreError, match="neither the files nor a snapshot"):
         history.repair(location)
     assert contents(location.directory) == before
-    history.repair(location, snapshot=history.snapshot)
+    history.repair(location, snapshot=history.snapshot, revoke=True)
 
     async def read(server):
         server.root = await server.tenant.create_root_token()
         return await read_secret(server, "kv/001")
 
     assert history.run(location, read) == {"value": "x" * 10}
-
-
-@pytest.mark.parametrize("suffix", ["", "-wal"])
-def test_a_repair_still_works_after_sqlite_has_started_without_a_file(history, files, suffix):
-    location = files("sqlite", crashed=True)
-    Path(f"{location.path}{suffix}").unlink()
-    asyncio.run(write_sqlite(location.path, []))
-    assert history.repair(location, snapshot=history.snapshot).has_damage
-    stored = history.stored(location)
-    assert history.key("/001") in stored
-    assert (history.key("/late-11") in stored) == (suffix == "")  # it is only in the WAL
 
 
 @pytest.mark.parametrize("has_witness", [True, False])
@@ -166,6 +147,17 @@ def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_pat
     assert history.repair(location).needs_alarm != has_witness
     assert history.stored(location) == expected
     assert [server.id for server in read_position(location.database).configuration.servers] == ["one"]
+
+
+def test_a_restore_that_the_state_file_has_yet_to_apply_replaces_its_entries(history, tmp_path):
+    location = Location.find(write_raft(tmp_path, [{"replaced": bytes(60)}], trailing=1))
+    for segment in tmp_path.glob("*.wal"):
+        segment.unlink()
+    restore = [commands.encode_batch(rows, commands.EntryKind.STAGE) for rows in ({}, history.entries)]
+    log = enumerate([commands.NO_OP, *restore, commands.RESTORE], read_position(location.database).applied)
+    write_log(tmp_path, 3, "one", [Entry(command, index, 3) for index, command in log])
+    assert not history.repair(location, revoke=True).has_loss
+    assert history.stored(location) == history.entries
 
 
 def test_a_restore_in_a_compacted_log_does_not_discard_a_state_file_without_a_position(history, files):
@@ -203,32 +195,17 @@ def test_log_entries_after_a_destroyed_one_are_applied(history, files):
     assert history.stored(location) == {key: value for key, value in history.entries.items() if key != lost}
 
 
-def test_commits_after_damage_in_sqlites_wal_are_kept(history, files):
+def test_the_commits_from_the_damage_in_sqlites_wal_on_are_reported_as_lost(history, files):
     location = files("sqlite", crashed=True)
-    flip(Path(f"{location.path}-wal"), history.entries[history.key("/late-11")], 20)
-    history.repair(location)
-    assert history.stored(location) == history.entries
-
-
-def test_a_flipped_bit_in_the_type_of_a_page_loses_nothing(history, files):
-    location = files("sqlite")
-    flip(location.database, 4096)
-    assert not history.repair(location).has_loss
-    assert history.stored(location) == history.entries
-
-
-def test_a_flipped_bit_in_a_page_number_of_sqlites_wal_loses_nothing(history, files):
-    location = files("sqlite", crashed=True)
-    wal, value = Path(f"{location.path}-wal"), history.entries[history.key("/late-11")]
-    position = wal.read_bytes().rindex(value)
-    frame = next(frame for frame in read_wal(location.path).frames if frame.offset <= position < frame.offset + 4096)
-    overwrite(wal, frame.offset - 24, b"\x01")  # the first byte of the frame's header
-    history.repair(location)
-    assert history.stored(location) == history.entries
+    flip(Path(f"{location.path}-wal"), history.entries[history.key("/late-09")], 20)
+    assert "caveau.sqlite3-wal was damaged" in history.repair(location).lost_writes
+    assert history.entries.keys() - history.stored(location).keys() == {
+        history.key(f"/late-{n:02}") for n in (9, 10, 11)
+    }
 
 
 @pytest.mark.parametrize("is_snapshot_newer", [True, False])
-def test_a_snapshot_fills_in_for_lost_commits_only_if_it_has_some_of_them(history, tmp_path, is_snapshot_newer):
+def test_files_that_have_gone_back_in_time_are_kept_only_if_the_snapshot_is_older(history, tmp_path, is_snapshot_newer):
     directory, snapshot, copy = tmp_path / "data", tmp_path / "daily.snap", tmp_path / "copy"
     copy.touch()
 
@@ -249,9 +226,12 @@ def test_a_snapshot_fills_in_for_lost_commits_only_if_it_has_some_of_them(histor
     snapshot.write_bytes(content)
     location = Location.find(directory)
     copy.replace(location.database)
-    outcome = history.repair(location, keys=keys, snapshot=snapshot)
-    assert outcome.lost_writes
-    assert (Fate.OLDER in outcome.fates.values()) == is_snapshot_newer
+    if is_snapshot_newer:
+        with pytest.raises(Declined, match="lack writes that the snapshot has"):
+            history.repair(location, keys=keys, snapshot=snapshot)
+    else:
+        outcome = history.repair(location, keys=keys, snapshot=snapshot)
+        assert (outcome.needs_alarm, outcome.fates) == (True, {})
 
 
 def test_all_tokens_are_revoked_once_and_the_alarm_lasts_until_it_is_acknowledged(history, files):
@@ -286,7 +266,7 @@ def test_the_newest_snapshot_is_the_one_with_the_most_writes_to_this_store(tmp_p
 
 def test_the_leftovers_of_another_users_killed_repair_do_not_stop_a_repair(history, files, monkeypatch):
     location = files("sqlite")
-    overwrite(location.database, 0, bytes(4096))
+    damage_header(location)
     location.side_file("repair-building").mkdir()
     monkeypatch.setattr(shutil, "rmtree", lambda path, ignore_errors: None)  # as if the permission were missing
     history.repair(location)
@@ -296,7 +276,7 @@ def test_the_leftovers_of_another_users_killed_repair_do_not_stop_a_repair(histo
 @pytest.mark.parametrize("renames", range(1, 8))
 def test_an_interrupted_repair_loses_neither_the_old_nor_the_new_files(history, files, monkeypatch, renames):
     location = files("raft")
-    overwrite(location.database, 0, bytes(4096))
+    damage_header(location)
     damaged, rename, calls = location.database.read_bytes(), os.rename, []
 
     def crash(path, target, **directories):

@@ -12,8 +12,6 @@ from caveau.tests.server.maintenance.integrity.test_damaged_entries import repai
 from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.support.waiting import eventually
 
-from .test_run import zero_page_of
-
 each_marker = pytest.mark.parametrize("prefix", [FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX], ids=["tree", "mount"])
 
 
@@ -66,44 +64,25 @@ def test_the_repair_of_a_running_server_does_not_discard_a_marker(history, files
 
 
 @each_marker
-@pytest.mark.parametrize("first_without_keys", [False, True])
-def test_an_offline_repair_writes_a_damaged_marker_again(history, files, tmp_path, prefix, first_without_keys):
+def test_an_offline_repair_writes_a_damaged_marker_again(history, files, tmp_path, prefix):
     token, marker, entries = stop_during_revocation(history, files, prefix)
     location = replace(history, batches=[entries]).write("sqlite", tmp_path / "damaged")
     overwrite(location.database, entries[marker], bytes(len(entries[marker])))
-    if first_without_keys:
-        history.repair(location, keys=[])
     history.repair(location)
     history.run(location, lambda server: assert_revocation_finishes(server, token))
 
 
-@pytest.mark.slow
-def test_a_marker_on_a_lost_page_is_inferred_from_a_token_without_its_parent(history, files, tmp_path):
-    token, marker, entries = stop_during_revocation(history, files, FRONTIER_PREFIX)
-    padding = {f"{ROOT.prefix}sys/token/{name}/{number:03}": bytes(200) for name in "ef" for number in range(100)}
-    location = replace(history, batches=[entries | padding]).write("sqlite", tmp_path / "damaged")
-    zero_page_of(location, entries[marker])
-    history.repair(location)
-    history.run(location, lambda server: assert_revocation_finishes(server, token))
-
-
-@pytest.mark.slow
-def test_a_child_is_revoked_with_its_parent_after_the_page_with_their_link_was_lost(history, files, tmp_path):
+def test_the_children_of_a_lost_token_are_revoked(history, files, tmp_path):
     async def create(server):
-        tokens, store = server.tenant.tokens, server.tenant.store
-        entry = TokenEntry("", ("default",), "auth/old/login", server.clock.time())._replace(creation_ttl=3600)
-        parent, _ = await store.run(lambda txn: tokens.create(txn, entry))
-        child, token = await store.run(lambda txn: tokens.create(txn, entry._replace(parent=parent.key)))
-        return parent.key, tokens.children(parent.key) + child.key, token, server.store.copy()
+        parent = await server.token(["root"])
+        child = await server.token(["kept"], by=parent)
+        return server.tenant.tokens.storage_key(server.tenant.tokens.hash(parent)), child, server.store.copy()
 
     async def check(server):
-        assert await server.alive(token)
-        await server.tenant.store.run(lambda txn: server.tenant.tokens.trees.revoke(txn, parent_key))
-        assert not await server.alive(token)
+        await server.reap()
+        assert (await server.alive(child), await server.alive(history.root)) == (False, True)
 
-    parent_key, pointer, token, entries = history.run(files("sqlite"), create)
-    padding = {f"{ROOT.prefix}sys/token/{name}/{number:03}": bytes(200) for name in "pq" for number in range(100)}
-    location = replace(history, batches=[entries | padding]).write("sqlite", tmp_path / "damaged")
-    zero_page_of(location, entries[pointer])
+    key, child, entries = history.run(files("sqlite"), create)
+    location = replace(history, batches=[entries | {key: bytes(60)}]).write("sqlite", tmp_path / "damaged")
     history.repair(location)
     history.run(location, check)

@@ -1,0 +1,48 @@
+"""Revokes what a lost entry says about tokens. An older version, or no entry at all, could undo a revocation."""
+
+from __future__ import annotations
+
+import re
+
+from ....framework.storage import View
+from ...access.expiry.expiry_index import entry_key
+from ...access.expiry.lease_index import escape, unescape
+from ...access.leases.revocations import PREFIX_LEASES_KIND
+from ...access.tokens.entry import ROOT_PATH, TokenEntry
+from ...access.tokens.generations import FIRST, cleanup_key
+from ...access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
+from ...access.tokens.tokens import BATCH_GENERATION_KEY, EXPIRY_KIND, new_batch_generation
+from ...mounts.layout import Namespace, token_namespace_prefix
+
+TOKEN_KEY = re.compile(r"namespaces/([^/]+)/sys/token/id/([^/]+)")
+_GENERATION_KEY = re.compile(r"(namespaces/[^/]+/)sys/token/generation/([^/]+)")
+_OTHER_TOKEN_KEY = re.compile(
+    r"core/raft/join-token/|namespaces/[^/]+/(sys/token/batch-keys|identity/(refresh-grant|invitation)/)"
+)
+
+
+def revoke_lost_token(storage: View, key: str, now: float) -> bool:
+    """Replace a token, or a record of revoked tokens, with its strictest value. Returns False for any other key."""
+    if match := TOKEN_KEY.fullmatch(key):
+        # A used-up token that is due makes the server revoke everything that depends on it.
+        storage.put(key, TokenEntry(path=ROOT_PATH, namespace=match[2].partition(".")[2], num_uses=-1).dump())
+        storage.put(entry_key(token_namespace_prefix(match[2]), 1, EXPIRY_KIND, match[2]), b"")
+    elif _OTHER_TOKEN_KEY.match(key):
+        storage.delete(key)
+    elif key == BATCH_GENERATION_KEY:
+        storage.put(key, new_batch_generation())
+    elif match := _GENERATION_KEY.fullmatch(key):
+        storage.put(key, FIRST.next(now).dump())
+        storage.put(cleanup_key(match[1], match[2]), b"")
+    elif key.startswith(FRONTIER_PREFIX):  # the children are revoked, even if they were to become orphans
+        storage.put(key, b"")
+    elif key.startswith(DISABLED_MOUNTS_PREFIX):  # this includes the tokens of a new mount at the same path
+        namespace_id, _, point = key.removeprefix(DISABLED_MOUNTS_PREFIX).partition(".")
+        prefix, cutoff_ms = Namespace(namespace_id, "").prefix, int(now * 1000)
+        storage.put(key, b"%d" % cutoff_ms)
+        # The job that deletes the tokens removes the marker only if both have the same time, so it is replaced too.
+        path = escape(unescape(point).rstrip("/"))
+        storage.put(entry_key(prefix, (cutoff_ms + 0.5) / 1000, PREFIX_LEASES_KIND, path), b"")
+    else:
+        return False
+    return True

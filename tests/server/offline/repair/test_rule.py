@@ -1,0 +1,156 @@
+"""What comes from the snapshot, what needs consent, and when a repair changes nothing."""
+
+import asyncio
+import shutil
+from dataclasses import replace
+
+import pytest
+from caveau.framework.errors import StorageDamaged
+from caveau.server.identity.credentials import KINDS
+from caveau.server.offline.repair.outcome import Fate, format_sections
+from caveau.server.offline.repair.run import Declined
+from caveau.storage.repair.alarm import Alarm
+from caveau.storage.repair.location import Location
+from caveau.tests.storage.repair.stores import contents, overwrite, write_raft, write_sqlite
+
+from .conftest import snapshot_of
+from .contract import generate_root_token
+from .test_run import both_kinds, read_secret, zero_page_of
+
+
+def destroy(location, history, *suffixes):
+    for suffix in suffixes:
+        while (value := history.entries[history.key(suffix)]) in location.database.read_bytes():
+            overwrite(location.database, value, b"\x55" * len(value))
+
+
+def state_after(history, count):
+    entries = {key: value for batch in history.batches[:count] for key, value in batch.items()}
+    return {key: value for key, value in entries.items() if value is not None}
+
+
+@both_kinds
+def test_without_consent_nothing_is_changed(history, files, kind):
+    location, reports = files(kind), []
+    destroy(location, history, "/policy/kept", "/030")
+    before = contents(location.directory)
+    with pytest.raises(Declined, match="-allow-older"):
+        history.repair(location, snapshot=history.snapshot, allow_older=None, show_report=reports.append)
+    assert contents(location.directory) == before
+    assert reports[0].needs_consent == {history.key("/policy/kept")}
+    assert "an MFA requirement:\n  policy kept" in format_sections(reports[0])
+
+    history.repair(location, snapshot=history.snapshot, allow_older=None, confirm_older=lambda: True)
+    assert history.stored(location) == history.entries
+    assert Alarm.load(location) is not None
+
+
+def test_a_secret_needs_no_consent_and_a_deleted_one_outside_the_damage_stays_deleted(history, tmp_path):
+    deleted = history.key("/100")
+    location = replace(history, batches=[*history.batches, {deleted: None}]).write("sqlite", tmp_path / "data")
+    zero_page_of(location, history.entries[history.key("/030")])
+    outcome = history.repair(location, snapshot=history.snapshot, allow_older=None)
+    assert "kv/030" in dict(outcome.sections())[Fate.OLDER]
+    assert history.stored(location) == {key: value for key, value in history.entries.items() if key != deleted}
+
+
+def test_the_server_is_not_left_unable_to_unseal(history, files):
+    location = files("sqlite")
+    destroy(location, history, "/token/salt")
+    with pytest.raises(Declined, match="Unsealing needs them"):
+        history.repair(location, snapshot=history.snapshot, allow_older=False)
+
+
+@pytest.mark.parametrize("folder", [kind.folder for kind in KINDS if kind.folder])
+def test_no_kind_of_token_comes_from_a_snapshot(history, files, tmp_path, folder):
+    key = f"namespaces/root/{folder}revoked"
+
+    async def encrypt(server):
+        return server.core.seal.barrier.encrypt(key, b"old")
+
+    snapshot = snapshot_of(tmp_path, {key: (old := history.run(files("sqlite"), encrypt))})
+    location = replace(history, batches=[history.entries | {key: bytes(60)}]).write("sqlite", tmp_path / "damaged")
+    assert history.repair(location, snapshot=snapshot).fates == {key: Fate.REVOKED}
+    assert history.stored(location).get(key) != old
+
+
+@pytest.mark.parametrize("damage", ["header", "root page", "file", "file, and a start"])
+def test_a_repair_that_would_only_lose_the_tokens_of_the_snapshot_advises_a_restore(history, files, damage):
+    location = files("sqlite")
+    if damage.startswith("file"):
+        location.database.unlink()
+        if damage != "file":
+            asyncio.run(write_sqlite(location.path, []))
+    else:
+        overwrite(location.database, 0 if damage == "header" else 4096, bytes(4096))
+    before = contents(location.directory)
+    with pytest.raises(Declined, match=r"worse than restoring .*daily-2025.* snapshot restore -force"):
+        history.repair(location, snapshot=history.snapshot)
+    assert contents(location.directory) == before
+
+
+def test_a_log_with_a_hole_does_not_make_an_old_state_file_look_newer_than_the_snapshot(history, tmp_path):
+    count = len(history.batches) - 20
+    location = Location.find(write_raft(tmp_path / "data", history.batches, applied=30, trailing=5))
+    with pytest.raises(Declined, match="lack writes that the snapshot has"):
+        history.repair(location, snapshot=snapshot_of(tmp_path, state_after(history, count), index=count + 1))
+
+
+def test_a_repair_without_keys_replaces_no_lost_entry(history, files):
+    location = files("sqlite")
+    zero_page_of(location, history.entries[history.key("/030")])
+    before = contents(location.directory)
+    with pytest.raises(Declined, match="needs the keys"):
+        history.repair(location, snapshot=history.snapshot, keys=[])
+    assert contents(location.directory) == before
+
+
+@pytest.mark.parametrize("is_of_this_log", [True, False])
+def test_a_snapshot_that_the_log_continues_is_an_exact_copy_without_any_record(history, tmp_path, is_of_this_log):
+    location = Location.find(write_raft(tmp_path / "data", history.batches, has_witness=True))
+    for file in (location.database, min(location.directory.glob("*.wal"))):
+        file.unlink()
+    count = len(history.batches) - 20
+    (directory := tmp_path / "snapshots").mkdir()
+    snapshot_of(directory, state_after(history, count - (not is_of_this_log)), index=count + 1)
+    outcome = history.repair(location, allow_older=not is_of_this_log)
+    assert (outcome.has_loss, history.stored(location) == history.entries) == (not is_of_this_log, is_of_this_log)
+
+
+def test_a_snapshot_that_cannot_be_read_is_reported_although_an_older_one_is_used(history, files, tmp_path):
+    location, directory = files("raft"), tmp_path / "snapshots"
+    directory.mkdir()
+    snapshot_of(directory, history.entries, index=5)
+    (directory / "daily-20260101T000000Z.snap").write_bytes(bytes(100))
+    destroy(location, history, "/030")
+    report = (history.repair(location).saved_in / "report.txt").read_text()
+    assert report.count("daily-20260101T000000Z.snap: the file is not a snapshot") == 1
+
+
+def test_a_snapshot_that_cannot_be_read_is_reported_if_the_repair_fails(history, files, tmp_path):
+    location, reports = files("sqlite"), []
+    (tmp_path / "snapshots").mkdir()
+    with open(shutil.copy(history.snapshot, tmp_path / "snapshots"), "r+b") as file:
+        file.truncate(2000)
+    overwrite(location.database, 0, bytes(4096))
+    with pytest.raises(StorageDamaged, match="-snapshot"):
+        history.repair(location, show_report=reports.append)
+    assert history.snapshot.name in format_sections(reports[0])
+
+
+@pytest.mark.parametrize("damage", ["values", "page"])
+def test_the_owner_gets_back_in_and_to_the_secrets_without_a_snapshot(history, files, damage):
+    location, uuid = files("sqlite"), history.key("/030").split("/")[3]
+    lost = [key for key in history.entries if any(part in key for part in ("/core/mounts/", "/core/auth/", "/token/"))]
+    if damage == "page":
+        zero_page_of(location, history.entries[history.key(f"/mounts/{uuid}")])
+    else:
+        destroy(location, history, *lost)
+    assert history.repair(location).fates[history.key(f"/mounts/{uuid}")] is Fate.DETACHED
+
+    async def check(server):
+        server.root = await generate_root_token(server)
+        await server.call("update", f"sys/deletions/{uuid}/restore", {"path": "kv", "type": "kv"})
+        return await read_secret(server, "kv/030")
+
+    assert history.run(location, check) == {"value": "x" * 300}
