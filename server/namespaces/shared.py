@@ -11,7 +11,7 @@ from ...framework.metrics import Metrics
 from ...storage.barrier import Barrier
 from ...storage.store import Store
 from ..access.expiry.expiry_index import DueEntry, ExpiryIndex
-from ..access.expiry.lease_index import LeaseIndexes
+from ..access.expiry.lease_index import LeaseIndex, LeaseIndexes
 from ..access.leases.leases import LEASE_KIND
 from ..access.requests.namespace_tree import NamespaceTree
 from ..access.requests.quotas import LeaseCount
@@ -71,18 +71,21 @@ class SharedServices:
 
         return MfaState(self.clock)
 
+    async def count_leases(self, quota: LeaseCount, suffix: str) -> int:
+        """Return the number of leases and tokens to which a quota applies. The first call scans the stored ones."""
+        return sum([await index.watch(quota, quota.mount, suffix or "*", quota.role) for index in self._indexes(quota)])
+
     def lease_count(self, quota: LeaseCount) -> int:
         """Return the in-memory count of leases and tokens to which a quota applies, in the namespaces in use."""
-        namespace = self.tree.by_path(quota.namespace)
-        if namespace is None:
-            return 0
-        index = self.leases[namespace.prefix]
         if quota.is_watched:
-            return index.watched_count(quota)
-        if quota.mount:
-            return index.count(quota.mount)
-        descendants = self.tree.children(namespace, deep=True) if quota.inheritable else []
-        return index.total + sum(self.leases[descendant.prefix].total for descendant in descendants)
+            return sum(index.watched_count(quota) for index in self._indexes(quota))
+        return sum(index.count(quota.mount) if quota.mount else index.total for index in self._indexes(quota))
+
+    def _indexes(self, quota: LeaseCount) -> list[LeaseIndex]:
+        if (namespace := self.tree.by_path(quota.namespace)) is None:
+            return []
+        descendants = self.tree.children(namespace, deep=True) if quota.inheritable and not quota.mount else []
+        return [self.leases[each.prefix] for each in (namespace, *descendants)]
 
     async def expirations(self, end: float) -> AsyncIterator[tuple[Namespace, DueEntry]]:
         """Yield the namespace and index entry of each lease and token that expires before ``end``."""

@@ -145,7 +145,7 @@ class Tenant:
             namespace, self.wrapping, self.tokens, self.clock, self._committed_profile, self.hooks.handle
         )
         self.quota_enforcer = QuotaEnforcer(
-            namespace, lambda: self.current.quotas, self.store, self.tokens, self.leases, namespaces.lease_count,
+            namespace, lambda: self.current.quotas, self.store, self.tokens, namespaces.count_leases,
             namespaces.expirations, self.clock,
         )  # fmt: skip
         self.lockout_site = LockoutSite(namespace, self.store, self.router)

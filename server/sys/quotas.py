@@ -135,11 +135,9 @@ class QuotaRoutes(RouteGroup):
     async def read_lease_count(self, req: CoreRequest, p: QuotaName) -> dict[str, Any]:
         """Read a lease count quota, including the current number of leases."""
         quota = existing(self.quotas().leases.get(p.name))
-        if quota.is_watched:
-            namespace, _ = self.namespaces.tree.find(quota.namespace, "")
-            index = (await self.namespaces.tenant(namespace)).leases.index
-            await index.watch(quota, quota.mount, quota.suffix, quota.role)
-        return _format_quota(quota) | {"counter": self.namespaces.lease_count(quota)}
+        if quota.role:  # only an open namespace knows the roles of its leases
+            await self.namespaces.tenant(self.namespaces.tree.find(quota.namespace, "")[0])
+        return _format_quota(quota) | {"counter": await self.namespaces.count_leases(quota, quota.suffix)}
 
     @update("quotas/lease-count/{name}")
     async def write_lease_count(self, req: CoreRequest, p: LeaseCountParams) -> None:

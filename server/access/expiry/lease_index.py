@@ -72,7 +72,7 @@ class QuotaWatch:
     """Counts the leases of a mount to which a quota applies.
 
     These are the leases from one path below the mount, from all paths with a prefix if ``suffix`` ends with ``*``, or
-    from logins with ``role``.
+    from logins with ``role``. An empty ``mount`` means all mounts.
     """
 
     mount: str
@@ -204,7 +204,7 @@ class LeaseIndex:
         return watch.tally.counts[""] if watch else 0
 
     async def watch(self, quota: Hashable, mount: str, suffix: str, role: str) -> int:
-        """Return the number of leases for a quota with a path or role (see ``QuotaWatch``).
+        """Return the number of leases for a quota (see ``QuotaWatch``).
 
         The first call scans the stored leases. The count is then kept up to date as long as the quota exists.
         """

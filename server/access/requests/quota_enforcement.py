@@ -20,7 +20,6 @@ from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
 from ..expiry.expiry_index import DueEntry
 from ..expiry.lease_index import QuotaWatch, unescape
-from ..leases.leases import Leases
 from ..tokens.entry import ORIGIN, TokenEntry, lease_id
 from ..tokens.tokens import EXPIRY_KIND, TokenStore
 from .quotas import LeaseCount, Quotas, RateLimit
@@ -33,8 +32,7 @@ class QuotaEnforcer:
     _quotas: Callable[[], Quotas]
     _store: Store
     _tokens: TokenStore
-    _leases: Leases
-    _lease_count: Callable[[LeaseCount], int]
+    _count_leases: Callable[[LeaseCount, str], Awaitable[int]]
     _expirations: Callable[[float], AsyncIterator[tuple[Namespace, DueEntry]]]
     _clock: Clock
 
@@ -96,11 +94,7 @@ class QuotaEnforcer:
         if quota is None:
             return role
         suffix = quota.canonical_suffix(req.path, req.path_names)
-        if quota.is_watched:
-            count = await self._leases.index.watch(quota, quota.mount, suffix, quota.role)
-        else:
-            count = self._lease_count(quota)
-        excess = count - quota.max_leases
+        excess = await self._count_leases(quota, suffix) - quota.max_leases
         if excess < 0 or (self._clock.doubt() and await self._has_more_expired(quota, suffix, excess)):
             return role
         quotas.rejected_leases[quota.name] += 1

@@ -110,7 +110,7 @@ class LeaseCount(Quota):
 
     @property
     def is_watched(self) -> bool:
-        """Whether its leases need a separate count. Otherwise the count of its mount is used."""
+        """Whether its metric needs the quota's own count. Otherwise that of its mount or namespace is used."""
         return bool(self.suffix or self.role)
 
 

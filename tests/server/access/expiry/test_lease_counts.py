@@ -217,3 +217,15 @@ async def test_leases_that_change_while_a_quota_is_counting(db):
     index.walk = walk
     db.tenant.leases.index.watches.clear()
     assert await _count(db) == 2
+
+
+@pytest.mark.parametrize(("path", "namespace"), [("", ""), ("", "team/"), ("auth/token", ""), ("team/", "team/")])
+async def test_a_quota_holds_from_the_first_request_after_an_unseal(db, path, namespace):
+    await db.call("update", "sys/namespaces/team")
+    await db.call("update", f"{COUNT}/q", {"max_leases": 1, "path": path})
+    await db.call("update", "auth/token/create", {"policies": ["default"]}, namespace=namespace)
+    await db.seal()
+    await db.unseal()
+    with pytest.raises(RateLimited):  # a global quota also counts the namespaces that nobody has used yet
+        await db.call("update", "auth/token/create", {"policies": ["default"]}, namespace=namespace if path else "")
+    assert (await db.call("read", f"{COUNT}/q")).data["counter"] == 1
