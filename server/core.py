@@ -225,12 +225,6 @@ class Core:
     def client_counter(self) -> ClientCounter | None:
         return None if self.pipeline is None else self.pipeline.clients
 
-    async def check_sender(self, request: LogicalRequest) -> str:
-        """Run ``Pipeline.check_sender`` with the current tokens and policies. Raises Sealed, among other errors."""
-        if self.pipeline is None:
-            raise Sealed
-        return await self.pipeline.check_sender(request)
-
     def _events(self) -> Events | None:
         return None if self.namespaces is None else self.namespaces.events
 

@@ -10,11 +10,11 @@ from typing import Final
 
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
+from ...framework.errors import CaveauError, InvalidRequest, NotFound
 from ...framework.formats.filters import compile_filter
 from ...framework.formats.globs import matches
 from ..access.policy import ACL
-from ..access.requests.request import LogicalRequest
+from ..access.requests.request import CoreRequest, LogicalRequest
 from ..access.requests.routing import Routing
 from ..access.tokens.entry import TokenEntry
 from ..mounts.canonical import resolve_any
@@ -44,17 +44,21 @@ class EventSelector:
                 f"namespaces has more than {_MAX_NAMESPACE_PATTERNS} patterns: use the wildcard * to match several "
                 "namespaces"
             )
-        self._types = types
+        self._base_namespace, self._types = base_namespace, types
         self._namespaces = [f"{base_namespace}{pattern}".strip("/") for pattern in ("", *namespaces)]
         self._predicate = compile_filter(filter, _SELECTORS, untrusted=True) if filter else None
 
+    def is_candidate(self, event: Event) -> bool:
+        """Return whether the event matches the type patterns, and is from the client's namespace or below it."""
+        return matches(event.type, self._types) and event.namespace.startswith(self._base_namespace)
+
     def matches(self, event: Event) -> bool:
-        """Return whether the event matches the type patterns, the namespace patterns and the filter expression."""
-        return (
-            matches(event.type, self._types)
-            and matches(event.namespace.strip("/"), self._namespaces)
-            and (self._predicate is None or self._predicate(event.fields))
-        )
+        """Return whether the event matches the namespace patterns and the filter expression.
+
+        Authorize the event first. Otherwise any effect of a match, even its duration, lets a client guess hidden names.
+        """
+        is_included = matches(event.namespace.strip("/"), self._namespaces)
+        return is_included and (self._predicate is None or self._predicate(event.fields))
 
 
 async def path_names(tenant: Tenant, event: Event) -> Sequence[PathName]:
@@ -80,7 +84,7 @@ class Recipient:
         return self._acl.has_event_rule()
 
     def may_subscribe(self, request: LogicalRequest) -> bool:
-        """Return whether the token may start, or continue, the subscription that ``request`` describes."""
+        """Return whether the token may start the subscription that ``request`` describes."""
         path = self._routing.acl_path(self._token, request.path)
         decision = self._acl.allow("read", path, data=request.data, wrap_ttl=request.wrap_ttl)
         return decision.allowed and not (decision.control and decision.control.unsatisfied_factors(request.approved))
@@ -101,23 +105,25 @@ class Recipient:
 class Subscription:
     """A client's event stream. Call ``offer`` for each new event, and iterate over ``lines`` for the permitted ones."""
 
-    def __init__(
-        self, tenant: Tenant, request: LogicalRequest, type_: str, namespaces: Sequence[str], filter: str
-    ) -> None:
+    def __init__(self, tenant: Tenant, req: CoreRequest, type_: str, namespaces: Sequence[str], filter: str) -> None:
         """Create a subscription. Raises InvalidRequest if ``filter`` is invalid.
 
         ``type_`` and ``namespaces`` are glob patterns. The namespaces are relative to the request's namespace, which is
         always included.
         """
-        self._tenant, self._request = tenant, request
+        self._tenant, self._req = tenant, req
         self._selector = EventSelector(tenant.namespace.path, (type_,), namespaces, filter)
         self._queue: deque[Event] = deque()
         self._wakeup = asyncio.Event()
         self._close_reason = ""  # empty while the subscription is open
 
-    def offer(self, event: Event) -> None:
-        """Queue the event if it matches the selector. Abort the subscription if the queue is full."""
-        if not self._selector.matches(event):
+    async def offer(self, event: Event) -> None:
+        """Queue the event if the token may receive it and it is selected. Abort if the queue is full."""
+        try:
+            if not (self._selector.is_candidate(event) and await self._allows(event) and self._selector.matches(event)):
+                return
+        except CaveauError as error:
+            self.abort("; ".join(error.messages))
             return
         if len(self._queue) >= _MAX_QUEUED_EVENTS:
             self.abort("the client reads too slowly")
@@ -136,7 +142,7 @@ class Subscription:
     async def lines(self) -> AsyncIterator[bytes]:
         """Yield events as JSON lines until the subscription is closed or the token loses its permission.
 
-        Yields empty bytes when idle, and in place of events that the token may not receive.
+        Yields empty bytes when idle, and in place of queued events that the token may no longer receive.
         """
         subscriptions = self._tenant.namespaces.events.subscriptions
         subscriptions.add(self)
@@ -147,9 +153,7 @@ class Subscription:
                     self._wakeup.clear()  # no other task can run between the check of ``_close_reason`` and this line
                     await wait_at_most(_TOKEN_CHECK_INTERVAL_SECONDS, self._wakeup)
                 event = self._queue.popleft() if self._queue else None
-                names = () if event is None else await path_names(self._tenant, event)
-                recipient = await self._authorize_recipient()
-                yield event.text if event is not None and recipient.may_receive(event, names) else b""
+                yield event.text if await self._allows(event) and event else b""
                 await yielder.maybe_yield()
         except CaveauError as error:
             self.abort("; ".join(error.messages))
@@ -157,13 +161,8 @@ class Subscription:
             subscriptions.discard(self)
             _log.info("event subscription closed: %s", self._close_reason or "the client has disconnected")
 
-    async def _authorize_recipient(self) -> Recipient:
-        """Look up the client's token and current ACL. Raises PermissionDenied if it may no longer subscribe."""
-        tenant, request = self._tenant, self._request
-        token = await tenant.tokens.lookup(tenant.store, request.token)
-        if token is None:
-            raise PermissionDenied("the token is no longer valid")
-        recipient = Recipient(tenant.routing, token, await tenant.acl(token))
-        if not recipient.may_subscribe(request):
-            raise PermissionDenied("the policies of the token have changed")
-        return recipient
+    async def _allows(self, event: Event | None) -> bool:
+        """Return whether the token may receive the event now. Raises CaveauError if it may no longer subscribe."""
+        req, names = self._req, await path_names(self._tenant, event) if event else ()
+        await req.authorize_again()
+        return bool(event and Recipient(self._tenant.routing, req.caller, req.permissions).may_receive(event, names))

@@ -59,8 +59,8 @@ def _build_event(data: Mapping[str, Any], text: bytes) -> Event:
 
 
 class Subscriber(Protocol):
-    def offer(self, event: Event) -> None:
-        """Receive a new event, without blocking."""
+    async def offer(self, event: Event) -> None:
+        """Receive a new event. Other subscribers wait for this, so it must not wait for a client."""
 
     def abort(self) -> None:
         """Close the subscription, because events were lost or the server is being sealed."""
@@ -182,7 +182,7 @@ class Events:
             while self._pending:
                 event = self._pending.popleft()
                 for subscription in tuple(self.subscriptions):
-                    subscription.offer(event)
+                    await subscription.offer(event)
                     await yielder.maybe_yield()
         finally:
             self._distributing = None

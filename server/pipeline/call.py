@@ -10,10 +10,12 @@ from functools import partial
 from typing import Any, Final
 
 from ...framework import Lease, View
+from ...framework.errors import PermissionDenied, Sealed
 from ...framework.messages import Caller
 from ...framework.records import dataclass
 from ...framework.routes import Route
 from ...storage.prefix import PrefixView
+from ..access.requests.control_group import NeedsApproval
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
 from ..access.requests.subrequests import Subrequests
 from ..access.tokens.tokens import TokenEntry
@@ -21,6 +23,7 @@ from ..mounts.canonical import ResolvedPath
 from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName
 from ..namespaces.tenant import Tenant
+from .authorization import authorize
 from .passthrough import passthrough_headers
 
 WRITES: Final = frozenset({"create", "update", "patch"})
@@ -42,6 +45,19 @@ class _RoutedRequest(CoreRequest):
     def subrequests(self) -> Caller:
         """Return a ``Caller`` that makes subrequests within this request's mount."""
         return Subrequests(self, self.mount.point)
+
+    async def authorize_again(self) -> None:
+        tenant, request = self._tenant, self.logical_request
+        if not tenant.namespaces.in_service:  # its cached tokens and policies no longer follow the store
+            raise Sealed
+        token = await tenant.tokens.lookup(tenant.store, request.token, is_counted=bool(self.caller.num_uses))
+        if token is None:
+            raise PermissionDenied("the token is no longer valid")
+        self.acl = await tenant.acl(token)
+        try:
+            authorize(self, self.mount.engine.match(request.op, self.path)[0])
+        except NeedsApproval:
+            raise PermissionDenied("the request now requires approval") from None
 
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
         """Record an intent for work in an external system, which is deleted when this request commits."""

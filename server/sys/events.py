@@ -10,7 +10,7 @@ from ...framework import Field, Params, Response, read
 from ...framework.errors import InvalidRequest
 from ...framework.messages import JSON_LINES
 from ...framework.wire import TRIMMED
-from ..access.requests.request import CoreRequest, LogicalRequest
+from ..access.requests.request import CoreRequest
 from ..events.subscription import Subscription
 from ..mounts.route_groups import RouteGroup
 
@@ -34,7 +34,7 @@ class SubscribeToAnomalies(SubscriptionOptions):
 
 @dataclass
 class EventRoutes(RouteGroup):
-    new_subscription: Callable[[LogicalRequest, str, Sequence[str], str], Subscription]
+    new_subscription: Callable[[CoreRequest, str, Sequence[str], str], Subscription]
 
     @read("events/subscribe/{event_type:path}", in_namespaces=True)
     async def subscribe(self, req: CoreRequest, p: Subscribe) -> Response:
@@ -56,5 +56,5 @@ class EventRoutes(RouteGroup):
         """Return the streaming response for an event type. Raises InvalidRequest unless JSON is requested."""
         if not p.json:
             raise InvalidRequest("json must be true: this server only sends events as JSON")
-        subscription = self.new_subscription(req.logical_request, event_type, p.namespaces, p.filter)
+        subscription = self.new_subscription(req, event_type, p.namespaces, p.filter)
         return Response(stream=subscription.lines(), headers={"Content-Type": JSON_LINES})

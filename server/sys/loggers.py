@@ -75,7 +75,7 @@ class LoggerRoutes(RouteGroup):
         if (format := _FORMATS.get(p.log_format.strip().lower())) is None:
             raise InvalidRequest("unknown log format")
         watcher = Monitor(level, logs.FORMATS[format]())
-        lines = watcher.lines(self.must_close_streams)
+        lines = watcher.lines(self.must_close_streams, req.authorize_again)
         content_type = JSON_LINES if format == "json" else "text/plain; charset=utf-8"
         return Response(stream=lines, headers={"Content-Type": content_type})
 

@@ -5,19 +5,16 @@ The path contains ``raft`` as in Vault, but works for every store that can be co
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 from ...framework import Field, NoParams, Params, Response, read, update
-from ...framework.errors import InvalidRequest, PermissionDenied
+from ...framework.errors import InvalidRequest
 from ..access.requests.request import CoreRequest
 from ..maintenance.snapshots.target import INCOMPLETE_SUFFIX
 from ..mounts.route_groups import RouteGroup
 
 if TYPE_CHECKING:
-    from ..access.requests.request import LogicalRequest
-    from ..access.tokens.entry import TokenEntry
     from ..maintenance.snapshots.server_snapshots import ServerSnapshots
 
 
@@ -28,8 +25,6 @@ class RestoreParams(Params):
 @dataclass
 class SnapshotRoutes(RouteGroup):
     snapshots: ServerSnapshots
-    check_sender: Callable[[LogicalRequest], Awaitable[str]]
-    stored_token: Callable[[str], Awaitable[TokenEntry | None]]  # by its key; raises Sealed
 
     @read("storage/raft/snapshot", streams=True)
     async def save_snapshot(self, req: CoreRequest, p: NoParams) -> Response:
@@ -63,24 +58,10 @@ class SnapshotRoutes(RouteGroup):
         await self._restore(req, p, force=True)
 
     async def _restore(self, req: CoreRequest, p: RestoreParams, *, force: bool) -> None:
-        """Replace the whole store with the snapshot in the request body, checking the caller's token again after the
-        upload. ``force`` also accepts a snapshot from another cluster or with older unseal keys.
+        """Replace the whole store with the snapshot in the request body. ``force`` also accepts a snapshot from
+        another cluster or with older unseal keys.
         """
-        if req.logical_request.content is None:
+        if (content := req.logical_request.content) is None:
             raise InvalidRequest("the request body must be a snapshot")
-        content = (
-            req.logical_request.content if req.token is None else self._reauthorized(req, req.logical_request.content)
-        )
-        await self.snapshots.restore(content, force=force, new=req.token is None, allow_incomplete=p.allow_incomplete)
-
-    async def _reauthorized(self, req: CoreRequest, content: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-        """Yield the request body, then check the token again. Raises PermissionDenied and Sealed.
-
-        An upload has no time limit, and restoring an older snapshot would undo the revocation of the caller's access.
-        """
-        async for chunk in content:
-            yield chunk
-        if not req.caller.num_uses:
-            await self.check_sender(req.logical_request)
-        elif await self.stored_token(req.caller.key) is None:  # this request may be its last use
-            raise PermissionDenied
+        authorize = None if req.token is None else req.authorize_again
+        await self.snapshots.restore(content, authorize, force=force, allow_incomplete=p.allow_incomplete)

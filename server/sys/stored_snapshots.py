@@ -7,22 +7,21 @@ snapshots allows. The paths therefore require ``sudo``, and do not start with ``
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, StoreError
+from ...framework.errors import InvalidRequest, PermissionDenied, StoreError
 from ...framework.toolkit.kv_backend import noop_handler
-from ..access.requests.request import CoreRequest, LogicalRequest
+from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..maintenance.snapshots.stored import list_snapshots, read_snapshot
 from ..mounts.route_groups import RouteGroup
 
 if TYPE_CHECKING:
-    from ..maintenance.snapshots.schedule import Schedule, Schedules
+    from ..maintenance.snapshots.schedule import Schedules
     from ..maintenance.snapshots.server_snapshots import ServerSnapshots
 
 _RESTORE_PATH: Final = "sys/storage/raft/snapshot"
@@ -39,7 +38,6 @@ class StoredSnapshotParams(Params):
 class StoredSnapshotRoutes(RouteGroup):
     schedules: Schedules
     snapshots: ServerSnapshots
-    check_sender: Callable[[LogicalRequest], Awaitable[str]]
 
     @read("storage/raft/scheduled-snapshots", sudo=True)
     async def list_stored_snapshots(self, req: CoreRequest, p: NoParams) -> Response:
@@ -77,19 +75,11 @@ class StoredSnapshotRoutes(RouteGroup):
         schedule = self.schedules.all.get(p.schedule)
         if schedule is None:
             raise InvalidRequest(f"there is no snapshot schedule named {p.schedule[:64]!r}")
-        content = self._read_and_reauthorize(req, schedule, p.file)
-        async with aclosing(content):
-            await self.snapshots.restore(content, force=False, new=False, allow_incomplete=p.allow_incomplete)
 
-    async def _read_and_reauthorize(
-        self, req: CoreRequest, schedule: Schedule, file: str
-    ) -> AsyncGenerator[bytes, None]:
-        """Yield a stored snapshot, then check the caller's permissions again. Raises PermissionDenied and Sealed.
+        async def authorize() -> None:
+            await req.authorize_again()
+            if not Subrequests(req).may("update", _RESTORE_PATH, options):
+                raise PermissionDenied
 
-        A download can take long, and restoring an older snapshot would undo the revocation of the caller's access.
-        """
-        async with aclosing(read_snapshot(schedule, self.clock, file)) as chunks:
-            async for chunk in chunks:
-                yield chunk
-        await self.check_sender(req.logical_request)
-        await self.check_sender(replace(req.logical_request, path=_RESTORE_PATH, data={}))
+        async with aclosing(read_snapshot(schedule, self.clock, p.file)) as content:
+            await self.snapshots.restore(content, authorize, force=False, allow_incomplete=p.allow_incomplete)

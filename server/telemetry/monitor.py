@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 
 from ...framework.concurrency.tasks import wait_at_most
+from ...framework.errors import CaveauError
 from .logs import log_levels
 
 _MAX_BUFFERED_LINES = 1024
@@ -43,9 +44,9 @@ class Monitor(logging.Handler):
         except RuntimeError:  # the loop is closed
             self.overrun = True
 
-    async def lines(self, ended: Callable[[], bool]) -> AsyncIterator[bytes]:
-        """Yield new log lines until ``ended`` returns True or the client falls behind. While idle, yield b"" every
-        second.
+    async def lines(self, ended: Callable[[], bool], authorize: Callable[[], Awaitable[None]]) -> AsyncIterator[bytes]:
+        """Yield new log lines until ``ended`` returns True, ``authorize`` raises CaveauError or the client falls
+        behind. While idle, yield b"" every second.
         """
         root = logging.getLogger()
         root.addHandler(self)
@@ -56,7 +57,10 @@ class Monitor(logging.Handler):
                 if not self._buffer:
                     await wait_at_most(_HEARTBEAT_SECONDS, self._has_lines)
                 lines = [self._buffer.popleft() + "\n" for _ in range(len(self._buffer))]
+                await authorize()
                 yield "".join(lines).encode("utf-8", "backslashreplace")
+        except CaveauError:
+            return
         finally:
             root.removeHandler(self)
             log_levels.unwatch(self.level)

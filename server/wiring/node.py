@@ -176,9 +176,7 @@ def _storage_health() -> Factory:
 def _stored_snapshots() -> Factory:
     from ..sys.stored_snapshots import StoredSnapshotRoutes
 
-    return StoredSnapshotRoutes, lambda s: StoredSnapshotRoutes(
-        s.context, s.core.schedules, s.core.snapshots, s.core.check_sender
-    )
+    return StoredSnapshotRoutes, lambda s: StoredSnapshotRoutes(s.context, s.core.schedules, s.core.snapshots)
 
 
 @GROUPS.at("tools")

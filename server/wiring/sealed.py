@@ -83,9 +83,4 @@ def _seal() -> Factory:
 
 @GROUPS.at("storage/raft/snapshot", "storage/raft/snapshot-force")
 def _snapshots() -> Factory:
-    return SnapshotRoutes, lambda s: SnapshotRoutes(
-        s.context,
-        s.core.snapshots,
-        s.core.check_sender,
-        lambda key: s.core.unsealed().tokens.by_key(s.core.unsealed().store, key),
-    )
+    return SnapshotRoutes, lambda s: SnapshotRoutes(s.context, s.core.snapshots)

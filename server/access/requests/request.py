@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
 
 from ....framework import Request, Response, View
+from ....framework.errors import PermissionDenied
 from ....framework.messages import Handler, Trial
 from ....framework.trials import wants_advice
 from ....storage.transaction import on_commit
@@ -180,6 +181,13 @@ class CoreRequest(Request):
     def try_setting(self, trial: Trial) -> None:
         if wants_advice(self.logical_request.headers):
             self.logical_request.outcome.trials += (trial,)
+
+    async def authorize_again(self) -> None:
+        """Check the token, its entity and its policies as they are now, and update ``permissions``. Raises CaveauError.
+
+        A request that can last indefinitely must call this immediately before it takes effect or sends new data.
+        """
+        raise PermissionDenied  # only the pipeline authorizes requests
 
     async def once(self, work: Callable[[], Awaitable[T]]) -> T:
         """Run ``work`` only once for this request, and reuse its result if the transaction is retried."""

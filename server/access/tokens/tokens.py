@@ -134,17 +134,19 @@ class TokenStore:
     def storage_key(self, key: str) -> str:
         return _storage_key("id", key)
 
-    async def lookup(self, view: ReadView, text: str) -> TokenEntry | None:
+    async def lookup(self, view: ReadView, text: str, *, is_counted: bool = False) -> TokenEntry | None:
         """Look up a client token. Return None if it does not exist, or is expired, used up or being revoked.
 
-        Raises StoredByNewer if it has a restriction that only later versions understand.
+        Raises StoredByNewer if it has a restriction that only later versions understand. ``is_counted`` accepts a
+        used-up token, for a request whose use has been counted.
         """
         if text.startswith(BATCH_PREFIX):
             entry = await self._lookup_batch(view, text)
         elif (raw := await view.get(_storage_key("id", key := self.hash(text)))) is None:
             entry = await self._lookup_batch(view, text) if text.startswith(adopted.BATCH_PREFIX) else None
         else:
-            entry = self._if_valid(self._decoded(key, raw))
+            entry = self._decoded(key, raw)
+            entry = self._if_valid(entry._replace(num_uses=0) if is_counted else entry)
             if entry is not None and entry.extensions:
                 check_known(entry.extensions)
             if entry is not None and (entry.entity_id or entry.extensions or self.is_revoking):  # saves a call

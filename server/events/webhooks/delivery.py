@@ -86,12 +86,12 @@ class Delivery:
         heappush(self._queue, (0.0, 0, key))
         self._wakeup.set()
 
-    def overflow(self) -> None:
-        """Count an event that is dropped because too many are pending."""
+    def overflow(self, count: int = 1) -> None:
+        """Count events that are dropped because too many are pending."""
         if not self.lost:
             _log.error("webhook %s is dropping events, because too many are pending", self.name)
         self._is_overflowing = True
-        self.lost += 1
+        self.lost += count
 
     @property
     def pending(self) -> int:
@@ -216,9 +216,10 @@ class Delivery:
         names = await self._owners.path_names(event)
         while True:
             owner = await self.owner()
-            type_ = owner.matching_type(event, names) if owner is not None and self.selector.matches(event) else ""
-            if not type_ or self._audited.get(type_) == self._error:
-                return bool(type_)
+            if owner is None or not (type_ := owner.matching_type(event, names)) or not self.selector.matches(event):
+                return False
+            if self._audited.get(type_) == self._error:
+                return True
             recorded = self._audited
             await self._subscribe(type_)
             recorded[type_] = self._error

@@ -221,11 +221,11 @@ class Webhooks:
 
     # Events
 
-    def offer(self, event: Event) -> None:
-        """Queue a new event for each enabled webhook that selects it."""
+    async def offer(self, event: Event) -> None:
+        """Queue a new event for each enabled webhook that may select it."""
         for delivery in self._deliveries.values():
-            if delivery.webhook.enabled and delivery.selector.matches(event):
-                if delivery.pending + delivery.unstored >= MAX_PENDING_EVENTS:
+            if delivery.webhook.enabled and delivery.selector.is_candidate(event):
+                if delivery.unstored >= MAX_PENDING_EVENTS:
                     delivery.overflow()
                 else:
                     delivery.unstored += 1
@@ -246,20 +246,30 @@ class Webhooks:
             delivery.lost += 1
 
     async def _persist_events(self) -> None:
-        """Store the queued events that each webhook's owner may receive, and schedule their delivery."""
+        """Authorize and filter the queued events, store those that remain, and schedule their delivery."""
         while self._unstored:
             batch = list(islice(self._unstored, _BATCH_SIZE))
             names = {event.id: await self._owners.path_names(event) for _, event in batch}
             owners = {delivery: await delivery.owner() for delivery in dict.fromkeys(delivery for delivery, _ in batch)}
-            accepted = [
-                (delivery, delivery.new_event_key(event.id), event.text.rstrip())
+            selected = [
+                (delivery, event)
                 for delivery, event in batch
                 if not delivery.removed
                 and (owner := owners[delivery]) is not None
                 and owner.matching_type(event, names[event.id])
+                and delivery.selector.matches(event)
             ]
+            room = {delivery: max(0, MAX_PENDING_EVENTS - delivery.pending) for delivery in owners}
+            accepted = []
+            for delivery, event in selected:
+                room[delivery] -= 1
+                if room[delivery] >= 0:
+                    accepted.append((delivery, delivery.new_event_key(event.id), event.text.rstrip()))
             if accepted:
                 await self._area.change({key: text for _, key, text in accepted})
+            for delivery, free in room.items():  # only now, because a failed batch is processed again
+                if free < 0:
+                    delivery.overflow(-free)
             for delivery, _ in batch:
                 self._unstored.popleft()
                 delivery.unstored -= 1

@@ -36,6 +36,7 @@ from ...seal.unseal import SealCore
 _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
 
 T = TypeVar("T")
+Authorize = Callable[[], Awaitable[None]]
 
 NODE_DATA_PREFIX = "core/raft/"
 _RESTORE_COPIES = 2
@@ -162,7 +163,7 @@ class ServerSnapshots:
         return copy
 
     async def restore(
-        self, content: AsyncIterator[bytes], *, force: bool, new: bool, allow_incomplete: bool = False
+        self, content: AsyncIterator[bytes], authorize: Authorize | None, *, force: bool, allow_incomplete: bool = False
     ) -> None:
         """Verify the snapshot in ``content``, and then replace the whole store with it.
 
@@ -171,7 +172,8 @@ class ServerSnapshots:
         keys do not match the restored data. Raises InvalidRequest, RequestTooLarge, Sealed or StoreError, in which case
         nothing is changed.
 
-        ``new`` means that no token authorized the request, so the server must still be uninitialized at the switch.
+        ``authorize`` is called immediately before the switch, because an upload has no time limit and an older snapshot
+        would undo the revocation of the caller's access. Without it, the server must still be uninitialized then.
         Without ``allow_incomplete``, a snapshot of damaged storage is rejected.
         """
         seal = self._seal
@@ -189,7 +191,7 @@ class ServerSnapshots:
             await asyncio.to_thread(remove_gradually, archive)
             if isinstance(self.store, HasDataFile):  # the store cannot give up halfway without failing other writes
                 await asyncio.to_thread(_check_space_for_restore, unpacked.state)
-            await self._restore(str(unpacked.state), new=new)
+            await self._restore(str(unpacked.state), authorize)
             seal.barrier.health.clear_damage()
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
             if force:
@@ -216,12 +218,12 @@ class ServerSnapshots:
         if damaged := await _run_to_end(find_damage):
             raise InvalidRequest(f"the snapshot has damaged entries ({len(damaged)}): {_INCOMPLETE_ADVICE}")
 
-    async def _restore(self, path: str, *, new: bool) -> None:
-        """Switch the store to the verified state file at ``path``. See ``restore`` for ``new``."""
+    async def _restore(self, path: str, authorize: Authorize | None) -> None:
+        """Switch the store to the verified state file at ``path``. See ``restore`` for ``authorize``."""
         seal = self._seal
         # Namespaces may have been created after the snapshot. Their clients must not be routed to the root namespace.
         await asyncio.to_thread(remove_entry, Path(path), NO_NAMESPACES)
-        if new:
+        if authorize is None:
             async with seal.lock:
                 if await seal.initialized():
                     raise InvalidRequest(
@@ -235,6 +237,7 @@ class ServerSnapshots:
         async with self.store.restoring(path) as switch, seal.lock:
             if self._is_sealed():
                 raise Sealed
+            await authorize()
             await self._switch_data(switch)
 
     async def _switch_data(self, switch: Callable[[], Awaitable[int]]) -> None:

@@ -10,7 +10,6 @@ import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.audit.anomalies.detector import Finding
 from caveau.server.events import subscription
-from caveau.server.events.subscription import Subscription
 from caveau.server.namespaces import events
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.leasing import issue_lease, serve
@@ -280,15 +279,6 @@ async def test_the_websocket_handles_ping_and_close_frames(server):
         async with asyncio.timeout(60):
             await subscriber.socket.close()
         assert subscriber.socket.close_code == aiohttp.WSCloseCode.OK
-
-
-async def test_a_client_that_is_too_slow_is_disconnected(server):
-    slow = Subscription(server.tenant, None, "*", [], "")
-    new = events.Event("1", "a/b", "", "x", {}, b"")
-    for _ in range(2000):
-        slow.offer(new)
-    with pytest.raises(StopAsyncIteration):
-        await anext(slow.lines())
 
 
 async def test_anomaly_events_require_permission_to_read_anomalies(server):

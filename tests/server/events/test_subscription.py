@@ -1,33 +1,70 @@
-"""A subscription checks its token, and the namespace of each event, when it sends that event."""
+"""A subscription authorizes each event before it applies its filter, and again when it sends the event."""
 
 from __future__ import annotations
 
 from dataclasses import replace
 
-from caveau.server.access.requests.request import LogicalRequest
-from caveau.server.events.subscription import Subscription, path_names
+import pytest
+from caveau.server.events import subscription
+from caveau.server.events.subscription import path_names
 from caveau.server.namespaces.events import Event
 
-
-def lines(server, token, *namespaces):
-    """Return the stream of a subscription that has one queued event from each of the namespaces."""
-    request = LogicalRequest("1", "read", "sys/events/subscribe/*", token)
-    subscription = Subscription(server.tenant, request, "*", ["*"], "")
-    for namespace in namespaces:
-        subscription.offer(Event("1", "a/b", namespace, "x", {}, b"event"))
-    return subscription.lines()
+OWN_FOLDER = """
+path "sys/events/subscribe/*" { capabilities = ["read"] }
+path "mine/*" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }
+"""
 
 
-async def test_a_queued_event_is_dropped_if_its_namespace_or_the_token_is_gone(server):
-    token = await server.token(["root"])
-    stream = lines(server, token, "", "gone/", "")
-    assert [await anext(stream), await anext(stream)] == [b"event", b""]
+@pytest.fixture
+async def subscribe(server, monkeypatch):
+    """A function that returns an open stream, and the token that it uses."""
+    monkeypatch.setattr(subscription, "_TOKEN_CHECK_INTERVAL_SECONDS", 0.001)
+    await server.policy("own", OWN_FOLDER)
+
+    async def start(**options):
+        token = await server.token(["own"])
+        stream = (await server.call("read", "sys/events/subscribe/*", {"json": "true", **options}, token)).stream
+        assert await anext(stream) == b""
+        return stream, token
+
+    return start
+
+
+async def offer(server, *paths, namespace=""):
+    (subscriber,) = server.core.namespaces.events.subscriptions
+    for path in paths:
+        await subscriber.offer(Event("1", "a/b", namespace, path, {"data_path": path}, path.encode()))
+
+
+async def test_a_queued_event_is_dropped_if_its_permission_or_the_token_is_gone(server, subscribe):
+    stream, token = await subscribe()
+    await offer(server, "mine/a", "mine/b", "mine/c")
+    assert await anext(stream) == b"mine/a"
+    await server.policy("own", OWN_FOLDER.replace("mine/*", "mine/c"))
+    assert await anext(stream) == b""
     await server.call("update", "auth/token/revoke", {"token": token})
     assert [line async for line in stream] == []
 
 
-async def test_a_subscription_is_closed_if_the_policies_do_not_allow_it(server):
-    assert [line async for line in lines(server, await server.token(["nothing"]), "")] == []
+async def test_a_subscription_is_closed_if_the_policies_no_longer_allow_it(server, subscribe):
+    stream, _ = await subscribe()
+    await server.policy("own", OWN_FOLDER.replace("read", "deny"))
+    await offer(server, "mine/a")
+    assert [line async for line in stream] == []
+
+
+async def test_hidden_events_neither_wake_nor_overflow_a_subscription(server, subscribe):
+    stream, _ = await subscribe(filter='data_path matches "bonus"', namespaces="*")
+    await offer(server, *["hr/bonus"] * 1001)
+    await offer(server, "mine/bonus", namespace="gone/")
+    await offer(server, "mine/other", "mine/bonus")
+    assert await anext(stream) == b"mine/bonus"
+
+
+async def test_a_client_that_is_too_slow_is_disconnected(server, subscribe):
+    stream, _ = await subscribe()
+    await offer(server, *["mine/a"] * 1001)
+    assert [line async for line in stream] == []
 
 
 async def test_an_event_of_a_namespace_that_is_being_deleted_has_no_names(server):

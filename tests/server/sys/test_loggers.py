@@ -129,7 +129,7 @@ async def test_a_disconnected_monitor_is_removed(server):
 
 async def test_a_slow_monitor_is_disconnected():
     watcher = monitor.Monitor(logging.INFO, StandardFormat())
-    lines = watcher.lines(lambda: False)
+    lines = watcher.lines(lambda: False, lambda: asyncio.sleep(0))
     LOG.info("before anybody watches")
     first = asyncio.ensure_future(anext(lines))
     await asyncio.sleep(0)

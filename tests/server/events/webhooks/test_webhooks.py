@@ -171,6 +171,23 @@ async def test_the_queue_is_bounded(server, monkeypatch, caplog):
     assert caplog.text.count("is dropping events") == 1
 
 
+async def test_a_full_queue_loses_only_the_events_that_the_owner_may_see_and_has_selected(server, monkeypatch):
+    monkeypatch.setattr("caveau.server.events.webhooks.webhooks.MAX_PENDING_EVENTS", 1)
+    await server.policy("mine", POLICY)
+    settings = {"url": f"http://{REFUSING_ADDRESS}/", "event_types": "kv*", "filter": 'data_path matches "bonus"'}
+    await server.call("update", HOOK, settings, await server.token(["mine"]))
+    delivery = server.core.webhooks.delivery(server.tenant.namespace, "chat")
+
+    async def is_stored():
+        await server.core.namespaces.events.wait_until_distributed()
+        return not delivery.unstored
+
+    for name, lost in (("mine/bonus", 0), ("hr/bonus", 0), ("mine/other", 0), ("mine/bonus", 1)):
+        await write(server, name)
+        await eventually(is_stored)
+        assert (await server.call("read", HOOK)).data["lost"] == lost
+
+
 @pytest.mark.parametrize(
     ("wrong", "problem"),
     [
