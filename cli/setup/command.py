@@ -31,8 +31,9 @@ from . import (
 )
 from .address_change import AddressChange
 from .endpoint import Endpoint, check_flags
-from .first_login import LocalServer
-from .service import Service, select_service
+from .local_server import LocalServer
+from .private_server import PrivateServer, private_server
+from .service import ChildProcessService, Service, select_service
 from .site import Site, is_port_in_use
 from .snapshot import build_data
 from .snapshot import inspect as inspect_snapshot
@@ -281,41 +282,55 @@ def _start(
     if site.system:
         certificate_sync.install_units(site)
     print("\nStarting the server ...", file=sys.stderr)
-    started = time.time()
-    runner.start(restart=restart)
-    try:
-        local_server.wait_until_ready(runner)
-        if local_server.version() != __version__:  # upgraded in place while the server was running
-            runner.start(restart=True)
-            local_server.wait_until_ready(runner)
-        if site.system:
-            installation.remove_old_copies()
-        if not change:
-            local_server.fetch_address()
-        if snapshot:
-            print("\nThe snapshot was restored. Use the passwords and recovery keys that were valid when it was taken.")
-            if awaits_snapshot and not daily_snapshot.wait(site, runner, started):
-                tasks.append(f"There is no new snapshot in {site.snapshots} yet. Check the Snapshots page.")
-        elif exists(site.password_file):
-            _first_login(run, site, local_server, runner)
-        if change:
-            with recovery.root_access(site, local_server, runner):
-                tasks += change.store(local_server.client)
-                if snapshot:  # the first one has the old address
-                    daily_snapshot.repeat(site, local_server, runner)
-        host = (urlsplit(local_server.address).hostname or "") if local_server.fetch_address() else ""
-        tasks += _save_ca_certificate(site, local_server, runner, host)
-        if snapshot:
-            _remove_forbidden_names(site, local_server, runner)
-            site.password_file.unlink()
-    finally:
-        runner.finish()
+    started, logs_in = time.time(), not snapshot and exists(site.password_file)
+    with private_server(site) as private:
+        service = runner
+        if (logs_in or change) and isinstance(runner, ChildProcessService):  # this saves two starts
+            service, local_server = private, private.admin
+        service.start(restart=restart)
+        try:
+            local_server.wait_until_ready(service)
+            if local_server.version() != __version__:  # upgraded in place while the server was running
+                service.start(restart=True)
+                local_server.wait_until_ready(service)
+            if site.system:
+                installation.remove_old_copies()
+            if not change and local_server.fetch_address():
+                private.admin.address = local_server.address
+            if snapshot:
+                print("\nThe snapshot was restored. Use the passwords and recovery keys that were valid when it was "
+                      "taken.")  # fmt: skip
+                if awaits_snapshot and not daily_snapshot.wait(site, service, started):
+                    tasks.append(f"There is no new snapshot in {site.snapshots} yet. Check the Snapshots page.")
+            if logs_in or change:
+                with private.replacing(service):
+                    if logs_in:
+                        _first_login(run, site, private)
+                    if change:
+                        tasks += _store_address(site, private, change, is_restored=bool(snapshot))
+                local_server.wait_until_ready(service)
+            host = (urlsplit(local_server.address).hostname or "") if local_server.fetch_address() else ""
+            tasks += _save_ca_certificate(site, local_server, service, host)
+            if snapshot:
+                _remove_forbidden_names(site, local_server, service)
+                site.password_file.unlink()
+        finally:
+            service.finish()
     if site.system:
         report.PROFILE_PATH.write_text(f"{report.shell_exports(site, local_server)}\n")
     if change or snapshot:
         print(report.address_steps(site, local_server, runner, tasks))
     else:
         print(report.next_steps(site, local_server, runner))
+
+
+def _store_address(site: Site, server: PrivateServer, change: AddressChange, *, is_restored: bool) -> list[str]:
+    """Store the new address, and return what the operator still has to do."""
+    with recovery.root_access(site, server):
+        tasks = change.store(server.admin.client)
+        if is_restored:  # the first snapshot has the old address
+            daily_snapshot.repeat(site, server.admin, server)
+    return tasks
 
 
 def _save_ca_certificate(site: Site, local_server: LocalServer, runner: Service, host: str) -> list[str]:
@@ -354,41 +369,43 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
     configuration.write_secret(site, site.unseal_key, key)
 
 
-def _first_login(run: Invocation, site: Site, local_server: LocalServer, runner: Service) -> None:
+def _first_login(run: Invocation, site: Site, server: PrivateServer) -> None:
     """Finish the setup with the saved admin password, and then delete the password file so that this runs once.
 
     Shows the credentials and the recovery key, after resetting the admin's access if the password does not work.
     """
     password = site.password_file.read_text()
-    if local_server.log_in(password):
-        local_server.create_recovery_key(
-            lambda key: report.deliver_credentials(run, site, local_server, password, key, [])
+    if not server.is_running():
+        server.restart()
+    if server.admin.log_in(password):
+        server.admin.create_recovery_key(
+            lambda key: report.deliver_credentials(run, site, server.admin, password, key, [])
         )
-        daily_snapshot.repeat(site, local_server, runner)  # the first one lacks the recovery key
-        local_server.log_out()
+        daily_snapshot.repeat(site, server.admin, server)  # the first one lacks the recovery key
+        server.admin.log_out()
     else:
-        _recover_admin(run, site, local_server, runner, password)
+        _recover_admin(run, site, server, password)
     site.password_file.unlink()
 
 
-def _recover_admin(run: Invocation, site: Site, local_server: LocalServer, runner: Service, password: str) -> None:
+def _recover_admin(run: Invocation, site: Site, server: PrivateServer, password: str) -> None:
     """Set the administrator's password, remove their authenticator, and revoke their sessions."""
-    with recovery.root_access(site, local_server, runner):
+    with recovery.root_access(site, server):
         try:
-            if not local_server.admin_policy_works():  # it was deleted or changed
-                recovery.rerun_initialize_request("policy", site, local_server, runner)
-            totp_urls = recovery.restore_login(site, local_server, runner, password)
+            if not server.admin.admin_policy_works():  # it was deleted or changed
+                recovery.rerun_initialize_request("policy", server)
+            totp_urls = recovery.restore_login(site, server, password)
         except APIError as error:
             # For example, a damaged MFA enforcement blocks all logins. To delete it would let others in without MFA.
-            report.deliver_credentials(run, site, local_server, password, "", [], local_server.create_root_token())
+            report.deliver_credentials(run, site, server.admin, password, "", [], server.admin.create_root_token())
             site.password_file.unlink()
             raise CommandError(
                 f"The user admin cannot log in: {error}\n"
                 'The root token is valid for an hour. Use it to run "caveau operator verify -repair", and then run '
                 "this command again."
             ) from None
-        local_server.create_recovery_key(
-            lambda key: report.deliver_credentials(run, site, local_server, password, key, totp_urls)
+        server.admin.create_recovery_key(
+            lambda key: report.deliver_credentials(run, site, server.admin, password, key, totp_urls)
         )
     print("\nThe sessions of admin were revoked, and any previous authenticator and recovery codes no longer work.")
     if totp_urls:

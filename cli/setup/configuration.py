@@ -111,16 +111,16 @@ def render(site: Site, endpoint: Endpoint) -> str:
     """Render the configuration file from its template."""
     domains, networks = name_constraints((endpoint.host, *site.names))
     return Template(_TEMPLATE.read_text()).substitute(
-        data=_quote_hcl(site.data),
-        key=_quote_hcl(f"file://{site.unseal_key}"),
+        data=quote_hcl(site.data),
+        key=quote_hcl(f"file://{site.unseal_key}"),
         listener=_format_directives(_address_directives(endpoint) | _tls_directives(site, endpoint)),
-        metadata=", ".join(f"{name} = {_quote_hcl(value)}" for name, value in endpoint.metadata.items()),
-        names=", ".join(map(_quote_hcl, site.names)),
-        domains=", ".join(map(_quote_hcl, domains)),
-        networks=", ".join(map(_quote_hcl, networks)),
+        metadata=", ".join(f"{name} = {quote_hcl(value)}" for name, value in endpoint.metadata.items()),
+        names=", ".join(map(quote_hcl, site.names)),
+        domains=", ".join(map(quote_hcl, domains)),
+        networks=", ".join(map(quote_hcl, networks)),
         address=endpoint.url,
-        password=_quote_hcl(site.password_file),
-        snapshots=_quote_hcl(site.snapshots),
+        password=quote_hcl(site.password_file),
+        snapshots=quote_hcl(site.snapshots),
         restart=f"{site.systemctl} restart caveau",
     )
 
@@ -131,7 +131,7 @@ def with_endpoint(site: Site, new: Endpoint) -> str:
     Raises CommandError if the file was edited so that its first listener cannot be found.
     """
     old, text = Endpoint.from_config(site), site.config_file.read_text()
-    text = _API_ADDR.sub(lambda match: match[1] + _quote_hcl(new.url), text)
+    text = _API_ADDR.sub(lambda match: match[1] + quote_hcl(new.url), text)
     if old._replace(url=new.url) == new:
         return text
     listener = _LISTENER.search(text)
@@ -150,7 +150,7 @@ def with_endpoint(site: Site, new: Endpoint) -> str:
 
 def remove_certificate_names(site: Site, names: Iterable[str]) -> bool:
     """Remove ``names`` from the certificate of the server's own CA, and return whether it had any. Raises OSError."""
-    old, quoted = site.config_file.read_text(), [f", {_quote_hcl(name)}" for name in names]
+    old, quoted = site.config_file.read_text(), [f", {quote_hcl(name)}" for name in names]
     new = re.sub(
         _DIRECTIVE % "tls_acme_domains",
         lambda match: reduce(lambda line, name: line.replace(name, ""), quoted, match[0]),
@@ -176,8 +176,8 @@ def _tls_directives(site: Site, endpoint: Endpoint) -> dict[str, str]:
     if endpoint.behind_proxy:
         return {"tls_disable": "true"}
     if endpoint.certificate:
-        return {name: _quote_hcl(path) for name, path in served_files(site, endpoint.certificate)._asdict().items()}
-    names = ", ".join(map(_quote_hcl, dict.fromkeys((*LOCAL_NAMES, *site.names))))
+        return {name: quote_hcl(path) for name, path in served_files(site, endpoint.certificate)._asdict().items()}
+    names = ", ".join(map(quote_hcl, dict.fromkeys((*LOCAL_NAMES, *site.names))))
     return {"tls_acme_domains": f"[{names}]", "tls_acme_ca_directory": '"pki"'}
 
 
@@ -186,6 +186,6 @@ def _format_directives(directives: dict[str, str]) -> str:
     return "".join(f"  {name:<{width}} = {value}\n" for name, value in directives.items())
 
 
-def _quote_hcl(value: Path | str) -> str:
+def quote_hcl(value: Path | str) -> str:
     """Quote a value as an HCL string, escaping ``$`` so that ``${`` does not start an expression."""
     return json.dumps(str(value)).replace("$", "\\u0024")

@@ -13,7 +13,7 @@ from .site import Site
 
 if TYPE_CHECKING:
     from ...framework.storage import ReadView
-    from .first_login import LocalServer
+    from .first_login import AdminClient
     from .service import Service
 
 _NAME = "daily"  # in caveau.hcl
@@ -55,12 +55,12 @@ def wait(site: Site, runner: Service, since: float) -> bool:
     return False
 
 
-def repeat(site: Site, local_server: LocalServer, runner: Service) -> None:
+def repeat(site: Site, admin: AdminClient, runner: Service) -> None:
     """Take the daily snapshot again, with the client's token. The server reports a failure itself."""
     with suppress(ClientError):
-        settings = local_server.client.request_data("GET", _PATH)
+        settings = admin.client.request_data("GET", _PATH)
         # A snapshot that is still in progress would be mistaken for the new one.
         if settings["path_prefix"] == str(site.snapshots) and wait(site, runner, 0.0):
             since = time.time()
-            local_server.client.write(_PATH, {})
+            admin.client.write(_PATH, {})
             wait(site, runner, since)

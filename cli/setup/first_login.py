@@ -1,113 +1,26 @@
-"""A client for the new server, with which setup logs in once and creates the recovery key."""
+"""The requests with which the setup logs in, creates the recovery key, and resets the administrator."""
 
 from __future__ import annotations
 
-import ssl
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
-from ...framework.host.paths import is_file
 from ..client import APIError, Client, ClientError
 from ..client_settings import Settings
-from ..errors import CommandError
-from ..transport import TLS, Headers, Response, TransportError, parse_address
-from .external_certificate import certified_names
-from .service import Service
-from .site import Site, load_config
-
-_START_TIMEOUT_SECONDS = 180.0  # long enough for the first start on a slow machine
-_POLL_SECONDS = 0.2
-_RENEWAL_ATTEMPTS = 50
+from ..transport import parse_address
+from .local_server import LocalServer
+from .site import Site
 
 
-class PinnedClient(Client):
-    """A client that trusts only the server's certificate file, and waits while the server replaces it.
+class AdminClient(LocalServer):
+    """A client that sends credentials, and therefore connects only to the Unix socket of a ``PrivateServer``."""
 
-    The server writes a new certificate before it serves it, which it does after a restore or a change of its address.
-    A failed handshake has sent nothing, so any request is safe to repeat.
-    """
-
-    def _send(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
-        for _ in range(_RENEWAL_ATTEMPTS):
-            try:
-                return super()._send(method, url, headers, content)
-            except TransportError as error:
-                if not isinstance(error.__cause__, ssl.SSLCertVerificationError):
-                    raise
-            self._sleep(_POLL_SECONDS)
-        return super()._send(method, url, headers, content)
-
-
-class LocalServer:
-    """A client for the server on this machine, configured from the site's current configuration file.
-
-    Raises CommandError if that file is invalid.
-    """
-
-    def __init__(self, site: Site) -> None:
-        config = load_config(site)
-        listener = config.listeners[0]
-        self.local = f"{listener.scheme}://127.0.0.1:{listener.address.rpartition(':')[2]}"
-        self.has_own_certificate = bool(listener.tls_acme_domains) and "://" not in listener.tls_acme_ca_directory
-        self.address = config.api_addr
-        """The public address, once ``fetch_address`` has been called."""
-        self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
-        self._directory = listener.tls_acme_ca_directory
-        name = ""
-        if not self.has_own_certificate and is_file(Path(listener.tls_cert_file)):  # public CAs omit 127.0.0.1
-            name = next(iter(certified_names(Path(listener.tls_cert_file).read_bytes())), "").replace("*", "caveau")
-        # The file includes the chain, so another process needs a certificate from the same CA to pose as the server.
-        self._client: Client = PinnedClient(
-            Settings(parse_address(self.local), TLS(ca_cert=listener.tls_cert_file, server_name=name))
-        )
-
-    @property
-    def client(self) -> Client:
-        """The client with the current token."""
-        return self._client
-
-    def fetch_address(self) -> bool:
-        """Update ``address``, and return whether the server reports a stored one."""
-        try:
-            stored = self._request("GET", "sys/internal/ui/address")["address"]
-        except ClientError:  # stopped, or an older version
-            return False
-        self.address = stored or self.address
-        return bool(stored)
-
-    def wait_until_ready(self, service: Service, ca_file: Path | None = None, name: str = "") -> None:
-        """Wait until the server is unsealed, self-initialized and has its final certificate.
-
-        With ``ca_file``, also wait until that CA verifies the certificate, and with ``name``, until the certificate
-        has that name. Raises CommandError if the service stops or the timeout expires.
-        """
-        from ...server.process.certificates.pair import CertificatePair
-
-        client = self._client
-        if ca_file and ca_file.read_bytes():
-            client = Client(client.settings._replace(tls=TLS(ca_cert=str(ca_file))))
-        deadline = time.monotonic() + _START_TIMEOUT_SECONDS
-        while True:
-            pair = CertificatePair.read(self._certificate) if self._certificate else None
-            problem = "it has no certificate yet"
-            if pair and name and not pair.renewal_time([name], self._directory):
-                problem = f"it has no certificate for {name} yet"
-            elif not (pair and pair.is_temporary):
-                try:
-                    client.request("GET", "sys/health")
-                    return
-                except ClientError as error:
-                    problem = str(error)
-            if not service.is_running() or time.monotonic() > deadline:
-                raise CommandError(f"The server did not become ready: {problem}\n{service.diagnostics()}")
-            time.sleep(_POLL_SECONDS)
-
-    def version(self) -> str:
-        """Return the version of the running server, or "" if it is too old to report one."""
-        return str(self._request("GET", "sys/health").get("caveau_version", ""))
+    def __init__(self, site: Site, socket: Path) -> None:
+        super().__init__(site)
+        self._client = Client(Settings(parse_address(f"unix://{quote(str(socket))}")))
 
     def log_in(self, password: str) -> bool:
         """Log in as ``admin``. Returns False if the password is wrong, MFA is required, or the login needs damaged
@@ -208,15 +121,6 @@ class LocalServer:
     def log_out(self) -> None:
         self._client.write("auth/token/revoke-self", {})
 
-    def fetch_ca_certificate(self) -> bytes | None:
-        """Return the PEM certificate of the CA that issues the server's certificate, empty bytes if there is none, or
-        None if damaged storage makes it unreadable.
-        """
-        try:
-            return self._client.request("GET", "pki/ca/pem").body
-        except APIError as error:
-            return None if error.status == 500 else b""
-
     def create_recovery_key(self, show: Callable[[str], None]) -> None:
         """Create the recovery key and pass it to ``show``, or pass "" if one already exists.
 
@@ -234,6 +138,3 @@ class LocalServer:
         (key,) = rotation["keys_base64"]
         show(key)
         self._request("POST", f"{path}/verify", {"key": key, "nonce": rotation["verification_nonce"]})
-
-    def _request(self, method: str, path: str, body: Any = None) -> dict[str, Any]:
-        return self._client.request_data(method, path, body=body)

@@ -12,7 +12,7 @@ from ..client import ClientError
 from ..errors import CommandError
 from . import configuration, installation
 from .endpoint import Endpoint
-from .first_login import LocalServer
+from .local_server import LocalServer
 from .service import ChildProcessService, Service
 from .site import Site, is_port_in_use
 

@@ -8,8 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from . import configuration
-from .first_login import LocalServer
-from .service import ChildProcessService, Service
+from .private_server import PrivateServer
 from .site import Site
 
 _REQUEST = """\
@@ -23,29 +22,12 @@ initialize "recovery" {
 """
 
 
-def rerun_initialize_request(request: str, site: Site, local_server: LocalServer, runner: Service) -> None:
-    """Run one request of the configuration's ``initialize "setup"`` block again.
-
-    The service is stopped, a temporary server is run with ``-initialize-again``, and the service is started again.
-    """
-    _run_temporary_server(site, local_server, runner, f"-initialize-again=setup/{request}")
+def rerun_initialize_request(request: str, server: PrivateServer) -> None:
+    """Restart the server, and let it run one request of the configuration's ``initialize "setup"`` block again."""
+    server.restart(f"-initialize-again=setup/{request}")
 
 
-def _run_temporary_server(site: Site, local_server: LocalServer, runner: Service, *arguments: str) -> None:
-    runner.stop()
-    temporary = ChildProcessService(site, *arguments)
-    temporary.start(restart=False)
-    try:
-        local_server.wait_until_ready(temporary)
-    finally:
-        temporary.stop()
-        runner.start(restart=False)
-    local_server.wait_until_ready(runner)
-
-
-def _run_request(
-    site: Site, local_server: LocalServer, runner: Service, operation: str, path: str, **data: object
-) -> None:
+def _run_request(site: Site, server: PrivateServer, operation: str, path: str, **data: object) -> None:
     """Restart the server, and let it run one request with root permissions. This also lifts all lockouts.
 
     The request is in a separate file, because the configuration of an existing server is never changed.
@@ -54,39 +36,39 @@ def _run_request(
     fields = ", ".join(f"{name} = {json.dumps(value)}" for name, value in data.items())
     configuration.write_secret(site, file, _REQUEST % (operation, path, fields))
     try:
-        _run_temporary_server(site, local_server, runner, f"-config={file}", "-initialize-again=recovery/once")
+        server.restart(f"-config={file}", "-initialize-again=recovery/once")
     finally:
         file.unlink()
 
 
 @contextmanager
-def root_access(site: Site, local_server: LocalServer, runner: Service) -> Iterator[None]:
+def root_access(site: Site, server: PrivateServer) -> Iterator[None]:
     """Use a root token while the block runs. Creating it depends on no user or entity."""
     token = secrets.token_hex(24)
     _run_request(
-        site, local_server, runner, "update", "auth/token/create-orphan",
+        site, server, "update", "auth/token/create-orphan",
         id=token, policies=["root"], explicit_max_ttl="15m", display_name="setup",
     )  # fmt: skip
-    with local_server.use_token(token):
+    with server.admin.use_token(token):
         yield
 
 
-def restore_login(site: Site, local_server: LocalServer, runner: Service, password: str) -> list[str]:
+def restore_login(site: Site, server: PrivateServer, password: str) -> list[str]:
     """Set and try the administrator's password, and return the URLs of any new TOTP keys. Raises APIError.
 
     If their entity or its groups are damaged, they get a new entity. The old one is left for a later repair.
     """
-    local_server.enable_userpass()
-    if alias_key := local_server.link_to_damaged_entity():
-        _run_request(site, local_server, runner, "delete", f"sys/raw/{alias_key}")
-        local_server.revoke_logins()  # they would work again after a repair of the old entity
+    server.admin.enable_userpass()
+    if alias_key := server.admin.link_to_damaged_entity():
+        _run_request(site, server, "delete", f"sys/raw/{alias_key}")
+        server.admin.revoke_logins()  # they would work again after a repair of the old entity
         print(
             "\nThe entity of admin is damaged, so the user gets a new one. After a repair, disable the old entity, "
             "because its refresh tokens and its logins with other auth methods then work again."
         )
-    local_server.set_password(password)
+    server.admin.set_password(password)
     if alias_key:
-        local_server.check_login(password)  # creates the entity, which may then need a TOTP key
-    totp_urls = local_server.reset_mfa()
-    local_server.check_login(password)
+        server.admin.check_login(password)  # creates the entity, which may then need a TOTP key
+    totp_urls = server.admin.reset_mfa()
+    server.admin.check_login(password)
     return totp_urls

@@ -14,7 +14,7 @@ from ...framework.host.files import write_private
 from .. import terminal
 from ..invocation import Invocation
 from . import installation, own_ca
-from .first_login import LocalServer
+from .local_server import LocalServer
 from .service import Service
 from .site import LOCAL_NAMES, Site, machine_names
 

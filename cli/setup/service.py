@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
@@ -152,10 +153,9 @@ class SystemdService:
 class ChildProcessService:
     """Runs the server as a child process until the setup is complete. Afterwards, the user starts it manually."""
 
-    def __init__(self, site: Site, *arguments: str) -> None:
-        """``arguments`` are appended to the server's command line."""
+    def __init__(self, site: Site) -> None:
         self._site = site
-        self._command = [*_server_command(site), *arguments]
+        self._command = _server_command(site)
         if site.system:
             self._command[:0] = ["runuser", "-u", SERVICE_USER, "--"]
         self.description = (
@@ -164,9 +164,9 @@ class ChildProcessService:
         self._process: subprocess.Popen[bytes] | None = None
         self._log = tempfile.TemporaryFile()  # noqa: SIM115  # as long as the process
 
-    def start(self, *, restart: bool) -> None:
+    def start(self, *, restart: bool, arguments: Sequence[str] = ()) -> None:
         """Start the server as a child process that exits when this process does. With ``restart``, stop the previous
-        child first.
+        child first. ``arguments`` are appended to the server's command line.
         """
         if restart:
             self.stop()
@@ -187,7 +187,7 @@ class ChildProcessService:
                 os._exit(1)
 
         self._process = subprocess.Popen(  # noqa: S603  # ours
-            self._command, stdin=subprocess.DEVNULL, stdout=self._log, stderr=self._log, process_group=0,
+            [*self._command, *arguments], stdin=subprocess.DEVNULL, stdout=self._log, stderr=self._log, process_group=0,
             preexec_fn=exit_with_parent,  # there is only one thread
         )  # fmt: skip
 

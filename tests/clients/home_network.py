@@ -15,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from caveau.cli.client import Client, ClientError
-from caveau.cli.setup.first_login import LocalServer
+from caveau.cli.setup.local_server import LocalServer
 from caveau.cli.setup.site import Site
 from caveau.tests.clients.conftest import run
 from caveau.tests.support.databases import run_process
@@ -82,9 +82,9 @@ class HomeServer:
 
     def admin(self) -> Client:
         """Log in as the administrator on the machine itself."""
-        local = self._local()
-        assert local.log_in(self.shown["Password"])
-        return local.client
+        client = self._local().client
+        login = client.write("auth/userpass/login/admin", {"password": self.shown["Password"]})
+        return client.with_settings(token=login["auth"]["client_token"])
 
     def snapshot(self) -> bytes:
         return self.admin().request("GET", "sys/storage/raft/snapshot").body

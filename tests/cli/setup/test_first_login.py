@@ -5,7 +5,7 @@ import shutil
 import pytest
 from caveau.cli.client import ClientError
 from caveau.cli.client_settings import Settings
-from caveau.cli.setup.first_login import PinnedClient
+from caveau.cli.setup.local_server import PinnedClient
 from caveau.cli.transport import TLS, parse_address
 from caveau.testing import Server
 
