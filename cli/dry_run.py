@@ -7,16 +7,9 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from .sudo_routes import PATTERNS
 from .transport import TLS, Address, Headers
 
-# Paths that require the sudo capability in addition to that of the operation.
-_SUDO_PATHS = re.compile(
-    r"auth/token/accessors/?|sys/audit(/.*)?|sys/auth/[^/]+|sys/config/auditing/request-headers(/.*)?"
-    r"|sys/config/(address|cors)|sys/config/ui/headers(/.*)?|sys/internal/inspect/router/.+"
-    r"|sys/leases(/lookup/?.*)?|sys/leases/revoke-(force|prefix)/.+|sys/plugins/catalog(/.*)?"
-    r"|sys/raw(/.*)?|sys/remount|sys/revoke-(force|prefix)/.+|sys/rotate(/.*)?|sys/seal|sys/step-down"
-    r"|sys/storage/raft/snapshot-auto/config(/.*)?|sys/storage/raft/scheduled-snapshots(/restore)?"
-)
 _CAPABILITIES = {
     "GET": ["read"], "HEAD": ["read"], "LIST": ["list"], "SCAN": ["scan"], "PATCH": ["patch"],
     "POST": ["create", "update"], "PUT": ["create", "update"], "DELETE": ["delete"],
@@ -53,9 +46,12 @@ def format_curl(address: Address, tls: TLS, method: str, url: str, headers: Head
 
 
 def format_policy(method: str, path: str, query: dict[str, Any]) -> str:
-    """Return an ACL policy stanza that allows the request."""
+    """Return an ACL policy stanza that allows the request.
+
+    Like Vault's CLI, it adds ``sudo`` if any operation on the path requires that.
+    """
     verb = "LIST" if "list" in query else "SCAN" if "scan" in query else method
-    needed = _CAPABILITIES[verb] + (["sudo"] if _SUDO_PATHS.fullmatch(path) else [])
+    needed = _CAPABILITIES[verb] + (["sudo"] if re.fullmatch("|".join(PATTERNS), path) else [])
     names = ", ".join(f'"{name}"' for name in needed)
     return f'path "{path}" {{\n  capabilities = [{names}]\n}}'
 

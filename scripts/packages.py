@@ -21,7 +21,7 @@ def packages() -> list[str]:
     """Return the server's packages and top-level modules, from the top layer to the bottom."""
     contracts = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
     (layers,) = [contract["layers"] for contract in contracts if contract.get("containers") == ["caveau.server"]]
-    return [name for layer in layers for name in layer.replace(":", "|").split(" | ")]
+    return [name for layer in layers for name in layer.split(" | ")]
 
 
 def imported(file: Path) -> Iterator[str]:

@@ -6,14 +6,14 @@ import asyncio
 import contextlib
 import logging
 import uuid
-from collections.abc import Callable, Mapping, Sequence
-from functools import cached_property, partial
+from collections.abc import Callable, Sequence
+from functools import partial
 from importlib import import_module
 from time import perf_counter
 from typing import TYPE_CHECKING
 
 from .. import VAULT_VERSION
-from ..framework import Context, Engine, Response
+from ..framework import Response
 from ..framework.clock import Clock, as_clock
 from ..framework.concurrency import tasks
 from ..framework.errors import (
@@ -25,61 +25,36 @@ from ..framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from ..framework.metrics import Metrics
 from ..framework.storage import LockedStore, Physical
 from ..storage.barrier import Barrier
-from ..storage.repair.location import location_of
 from ..storage.seals.group import SealGroup, ServerSeal
 from ..storage.store import Store
 from .access.logins.lockout import Lockout
-from .access.requests.quotas import QUOTA_KEYS, Quotas
-from .access.requests.request import InFlightRequest, LogicalRequest
+from .access.requests.request import LogicalRequest
 from .audit import Broker
-from .audit.anomalies.detector import Finding
-from .audit.anomalies.watcher import AnomalyWatcher
-from .audit.client_counts.config import CONFIG_KEY, ClientCounting
 from .clock.server_clock import ServerClock
-from .clock.timekeeper import CLOCK_KEY, Timekeeper
 from .cluster.role import Role
-from .config.public_address import ADDRESS_KEY, PublicAddress
-from .config.settings import Setting
-from .http.body_budget import BodyBudgets
-from .http.cors import CORS_KEY, Cors
-from .http.ui.headers import UI_HEADERS_KEY, load_sent_headers
-from .installation import BUILD_DATE, NO_CLUSTER, load_cluster, read_cluster_id, upgrade_installation
-from .maintenance.integrity.lost_writes import LostWrites
-from .maintenance.integrity.monitor import StorageMonitor
-from .maintenance.problems import ProblemReports
-from .maintenance.snapshots.schedule import Schedules
-from .mounts.layout import CLUSTER_KEY, restricts_access
-from .namespaces.server import CurrentValues, IntentHolder
-from .seal.generate_root import GenerateRoot
-from .seal.rekey import Rekey
+from .installation import BUILD_DATE, read_cluster_id, upgrade_installation
+from .mounts.layout import restricts_access
+from .namespaces.server import IntentHolder
 from .seal.rotation import maintain_periodically
 from .seal.unseal import Hooks, SealCore
 from .wiring import gauges
+from .wiring.components import AuditFactory, Components
 from .wiring.engines import System, create_engine
 from .wiring.namespace_hooks import namespace_hooks
 from .wiring.problems import derive_problems
 from .wiring.role import create_role
 from .wiring.sealed_api import SealedApi
-from .wiring.secrets import load_webhooks
+from .wiring.webhooks import load_webhooks
 
 if TYPE_CHECKING:
     from ..framework.routes import Route
-    from .audit.client_counts.counter import ClientCounter
-    from .audit.record import Record
     from .cluster.cluster import Cluster
     from .cluster.node import ClusterNode
     from .config import ServerConfig
-    from .events.webhooks.webhooks import Webhooks
     from .http.listeners import Listener
-    from .maintenance.apply.status import WatchStatus
-    from .maintenance.snapshots.server_snapshots import ServerSnapshots
-    from .namespaces.events import Events
     from .namespaces.namespaces import Namespaces
-    from .namespaces.tenant import Tenant
-    from .pipeline.pipeline import Pipeline
     from .telemetry.tracing import Tracing
 
 _log = logging.getLogger(__name__)
@@ -89,7 +64,7 @@ _SEAL_INTERRUPTED_STATUSES = (400, 500)
 _REQUESTS_PER_AGGREGATION = 500  # number of requests after which the recorded durations are processed
 
 
-class Core:
+class Core(Components):
     """The server core: seal state, cluster role and request dispatch. The caller opens and closes the physical
     store.
     """
@@ -105,7 +80,7 @@ class Core:
         ha: ClusterNode | None = None,
         raft: Cluster | None = None,
         role: Callable[[Core], Role] = create_role,
-        audit: Callable[[ServerConfig, Clock, Metrics, Callable[[Record], None] | None], Broker] = Broker,
+        audit: AuditFactory = Broker,
         listeners: Sequence[Listener] = (),
         tracing: Tracing | None = None,
         on_role: Callable[[Namespaces | None], None] = lambda namespaces: None,
@@ -116,7 +91,7 @@ class Core:
         it has one. With Raft storage, pass ``raft`` instead, which also manages the membership. The ``role`` and
         ``audit`` factories are overridden in worker processes.
         """
-        self.ha = ha = ha or raft
+        ha = ha or raft
         hooks = Hooks(
             on_unseal=self._post_unseal,
             on_seal=self._pre_seal,
@@ -125,7 +100,7 @@ class Core:
             cluster=lambda: self.current.cluster,
             on_initialize=None if ha is None else ha.bootstrap,
         )
-        self.seal = SealCore(
+        seal_core = SealCore(
             physical,
             seal,
             hooks,
@@ -135,102 +110,20 @@ class Core:
             storage_type=config.storage.type if config.storage else "inmem",
             disabled_seals=leaving,
         )
-        self.physical = physical
-        self.raft = raft
-        self.clock = self.seal.clock
-        self.timekeeper = Timekeeper(self.clock)
-        self.cors = Setting.of(Cors, CORS_KEY)
-        self.public_address = Setting.of(PublicAddress, ADDRESS_KEY)
-        self.client_counting = Setting.of(ClientCounting, CONFIG_KEY)
-        self.ui_headers = Setting[Mapping[str, str]](dict, load_sent_headers, UI_HEADERS_KEY)
-        cluster = Setting(lambda: NO_CLUSTER, load_cluster, CLUSTER_KEY, known_while_sealed=True)
-        quotas = Setting(Quotas, Quotas.load, *QUOTA_KEYS)
-        time = Setting(lambda: self.timekeeper, lambda view, keeper: keeper.follow(view), CLOCK_KEY)
-        self.settings = cluster, self.cors, self.public_address, self.client_counting, self.ui_headers, quotas, time
-        lockout = Lockout(config.user_lockout, self.clock)
-        self.current: CurrentValues = CurrentValues(config, lockout, cluster, self.public_address, quotas)
-        self.storage_health = self.seal.barrier.health
-        self.problems = self.storage_health.problems
-        self.lost_writes = LostWrites(location_of(physical), self.storage_health)
-        self.metrics = Metrics()
-        self.tenant: Tenant | None = None  # of the root namespace
-        self.namespaces: Namespaces | None = None
-        self.pipeline: Pipeline | None = None  # while the server is unsealed
-        self.webhooks: Webhooks | None = None  # on the active node, once there are any
-        self.bodies = BodyBudgets(config)
-        self.anomalies: AnomalyWatcher | None = None
-        if not config.anomaly_detection.disabled:
-            self.anomalies = AnomalyWatcher(config.anomaly_detection, self.clock, self.metrics, self._publish_anomaly)
-        self.audit: Broker = audit(
-            config, self.clock, self.metrics, self.anomalies.tally.record if self.anomalies is not None else None
-        )
-        self.rekey = Rekey(self.seal, "barrier")
-        self.rekey_recovery = Rekey(self.seal, "recovery")
-        self.generate_root = GenerateRoot(self.seal)
-        self.stopping = False  # whether streaming responses must close now
-        self.watched_directories: list[WatchStatus] = []  # directories with declarative configuration
-        self.listeners = listeners
+        super().__init__(config, physical, seal_core, ha, raft, audit, listeners, is_worker=role is not create_role)
         self.tracing = tracing
-        self.on_public_address: Callable[[], None] = lambda: None  # called after it was loaded or changed
         self.on_role = on_role
         """Called with the namespaces when this server becomes active or a standby; with None before it is sealed."""
-        self.schedules = Schedules(lambda: self.snapshots, self.seal, self.metrics)
-        self.storage_monitor = StorageMonitor(
-            self.seal, self.lost_writes, self.metrics, self.current, lambda: self.role, lambda: self.namespaces,
-            scheduled=role is create_role,
-        )  # fmt: skip
         self._requests = self.metrics.timing("core.handle_request")
         self._logins = self.metrics.timing("core.handle_login_request")
         self._observed = 0  # requests since the metrics were last aggregated
-        self.core_engines: dict[str, Callable[[Context], Engine]] = {}  # additional types, for tests
         self.sealed_api = SealedApi(self)
         self._maintenance: asyncio.Task[None] | None = None
-        self.role: Role = role(self)
+        self.role = role(self)
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, LockedStore) else "")
         self._intent_holder = IntentHolder(holder_id, set())
         gauges.register(self)
-        self.problem_reports = ProblemReports(
-            self.problems, self.clock, self.metrics, self._events, self.storage_monitor.entry_name
-        )
         derive_problems(self.problems, self)
-
-    @property
-    def config(self) -> ServerConfig:
-        return self.current.config
-
-    @config.setter
-    def config(self, config: ServerConfig) -> None:
-        self.current.config = config
-
-    @cached_property
-    def snapshots(self) -> ServerSnapshots:
-        from .maintenance.snapshots.server_snapshots import ServerSnapshots
-
-        return ServerSnapshots(
-            self.seal, lambda: self.sealed, lambda: self.role.is_leader, self.suspend, self.resume,
-            on_data_replaced=self.storage_monitor.seal_check.forget,
-        )  # fmt: skip
-
-    @property
-    def sealed(self) -> bool:
-        return self.tenant is None
-
-    def unsealed(self) -> Tenant:
-        """Return the tenant of the root namespace. Raises Sealed if the server is sealed."""
-        if self.tenant is None:
-            raise Sealed
-        return self.tenant
-
-    @property
-    def client_counter(self) -> ClientCounter | None:
-        return None if self.pipeline is None else self.pipeline.clients
-
-    def _events(self) -> Events | None:
-        return None if self.namespaces is None else self.namespaces.events
-
-    def _publish_anomaly(self, finding: Finding) -> None:
-        if self.namespaces is not None:
-            self.namespaces.events.publish_anomaly(finding.kind, finding.to_dict())
 
     async def start(self) -> None:
         """Start the cluster node and try to auto-unseal. If the server remains sealed, start unsealing from peers if
@@ -345,9 +238,6 @@ class Core:
             return None
         return route if route.node == "this" else None
 
-    def in_flight_requests(self) -> list[InFlightRequest]:
-        return [request for listener in self.listeners for request in listener.in_flight_requests(self.clock.time())]
-
     # Seal hooks
 
     async def _post_unseal(self, barrier: Barrier) -> None:
@@ -358,10 +248,6 @@ class Core:
         await (self.resume() if self.raft is None else self.raft.healer.load_or_wait(self.resume))
         self.metrics.observe("core.post_unseal", perf_counter() - began)
         _log.info("unsealed; cluster %s", self.current.cluster["cluster_name"])
-
-    async def resume(self) -> None:
-        """Load the stored state and start serving in this node's role. The caller must hold the seal lock."""
-        await self.role.serve()
 
     async def serve(self, *, active: bool) -> None:
         """Load the stored state, and switch request handling over to it.

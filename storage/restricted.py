@@ -3,36 +3,49 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any
+from typing import Any, TypeVar
 
-from ..framework.storage import View
+from ..framework.storage import ReadView, View
 
 _Names = list[str]  # the class below has a method named list
+_View = TypeVar("_View", bound=ReadView)
 
 
 class RestrictedView:
-    """A view of ``keys``, and of everything below those that end in a slash. Any other key raises RuntimeError."""
+    """A view of ``keys``, and of everything below those that end in a slash. It can also read ``read_only``. Any other
+    key raises RuntimeError."""
 
-    __slots__ = ("_keys", "parent")
+    __slots__ = ("_keys", "_parent", "_readable")
 
-    def __init__(self, parent: View, keys: tuple[str, ...]) -> None:
-        self.parent = parent
+    def __init__(self, parent: View, keys: tuple[str, ...], read_only: tuple[str, ...] = ()) -> None:
+        self._parent = parent
         self._keys = keys
+        self._readable = keys + read_only
 
     def check(self, key: str) -> str:
-        for allowed in self._keys:
-            if key.startswith(allowed) if allowed[-1] == "/" else key == allowed:
-                return key
-        raise RuntimeError(f"a component that was given {', '.join(self._keys)} has used another storage key")
+        """Return ``key`` if this view may write it."""
+        return _check(key, self._keys)
 
     def get(self, key: str) -> Coroutine[Any, Any, bytes | None]:
-        return self.parent.get(self.check(key))
+        return self._parent.get(_check(key, self._readable))
 
     def list(self, prefix: str = "", after: str = "", limit: int = 0) -> Coroutine[Any, Any, _Names]:
-        return self.parent.list(self.check(prefix), after, limit)
+        return self._parent.list(_check(prefix, self._readable), after, limit)
 
     def put(self, key: str, value: bytes, *, new: bool = False) -> None:
-        self.parent.put(self.check(key), value, new=new)
+        self._parent.put(self.check(key), value, new=new)
 
     def delete(self, key: str) -> None:
-        self.parent.delete(self.check(key))
+        self._parent.delete(self.check(key))
+
+
+def unrestricted(view: _View) -> _View | View:
+    """Return the view behind a ``RestrictedView``. Any other view is returned unchanged."""
+    return view._parent if isinstance(view, RestrictedView) else view
+
+
+def _check(key: str, keys: tuple[str, ...]) -> str:
+    for allowed in keys:
+        if key.startswith(allowed) if allowed[-1] == "/" else key == allowed:
+            return key
+    raise RuntimeError(f"a component that was given {', '.join(keys) or 'no keys'} has used another storage key")

@@ -11,7 +11,7 @@ from .cache import MISSING, Cache
 from .conflict_queue import REVOCATION, ConflictQueue
 from .history import History, ListingWindow
 from .pending_commit import PendingCommit, PendingKey
-from .restricted import RestrictedView
+from .restricted import unrestricted
 
 if TYPE_CHECKING:
     from ..framework.storage import View
@@ -177,16 +177,14 @@ class Transaction:
 def on_commit(view: View, callback: Callable[[], object]) -> None:
     """Call ``callback`` when what was written to ``view`` is committed: see ``Transaction.on_commit``. All writable
     views of the whole store are transactions."""
-    if isinstance(view, RestrictedView):
-        view = view.parent
+    view = unrestricted(view)
     if isinstance(view, Transaction):
         view.on_commit(callback)
 
 
 def begin_revocation(view: View) -> None:
     """Let the transaction ``view`` win its conflicts, because it takes access away. Call this before it reads."""
-    if isinstance(view, RestrictedView):
-        view = view.parent
+    view = unrestricted(view)
     if isinstance(view, Transaction):
         view._store._conflict_queue.promote(view, REVOCATION)
 

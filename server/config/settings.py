@@ -32,6 +32,7 @@ class Setting(Generic[T]):
         known_while_sealed: bool = False,
     ) -> None:
         self._new, self._load = new, load
+        self.keys = keys
         self.prefixes = frozenset(map(setting_prefix_of, keys))
         self._known_while_sealed = known_while_sealed
         self.value = new()

@@ -5,7 +5,7 @@ an auth mount.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
@@ -47,7 +47,6 @@ class GroupAliasParams(Params):
     ] = ""
 
 
-@dataclass
 class AliasRoutes(RouteGroup):
     router: Router
     identity: IdentityStore

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
@@ -52,7 +52,6 @@ class BatchParams(Params):
     entity_ids: Annotated[tuple[str, ...], Field("IDs of the entities.")] = ()
 
 
-@dataclass
 class EntityRoutes(RouteGroup):
     router: Router
     identity: IdentityStore

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
@@ -47,7 +47,6 @@ class GroupParams(Params):
     ] = ()
 
 
-@dataclass
 class GroupRoutes(RouteGroup):
     router: Router
     identity: IdentityStore

@@ -109,7 +109,6 @@ class Invitations:
         raise InvalidRequest(_INVALID_MESSAGE)
 
 
-@dataclass
 class InvitationRoutes(RouteGroup):
     identity: IdentityStore
     accounts: Accounts

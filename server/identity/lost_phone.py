@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Final
 
 from ...framework import Response, update
@@ -21,7 +20,6 @@ from .store import IdentityStore
 _TOTP_PATH: Final = "identity/mfa/method/totp"
 
 
-@dataclass
 class LostPhoneRoutes(RouteGroup):
     router: Router
     identity: IdentityStore

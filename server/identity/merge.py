@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, update
@@ -30,7 +30,6 @@ class MergeParams(Params):
     ] = ()
 
 
-@dataclass
 class MergeRoutes(RouteGroup):
     router: Router
     identity: IdentityStore

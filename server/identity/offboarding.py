@@ -10,7 +10,7 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
@@ -47,7 +47,6 @@ Remaining = list[dict[str, str]]
 ``reason``."""
 
 
-@dataclass
 class OffboardingRoutes(RouteGroup):
     routing: Routing
     identity: IdentityStore

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ...storage.prefix import PrefixView
+from ...framework import View
 from ...storage.store import Transaction
 from ..access.expiry.expiry import Expiry
 from ..mounts.mounts import Router
-from ..mounts.route_groups import route_group
+from ..mounts.route_groups import own_storage, route_group
 
 if TYPE_CHECKING:
     from .oidc import OidcRoutes
@@ -20,11 +20,11 @@ CODE_KIND: Final = "oidc-code"
 def register(router: Router, expiry: Expiry) -> None:
     """Register the handlers that rotate keys and delete authorization codes."""
 
-    def engine(txn: Transaction) -> tuple[OidcRoutes, PrefixView]:
+    def engine(txn: Transaction) -> tuple[OidcRoutes, View]:
         from .oidc import OidcRoutes
 
         mount = router["identity/"]
-        return route_group(mount.engine, OidcRoutes), PrefixView(txn, mount.prefix)
+        return route_group(mount.engine, OidcRoutes), own_storage(mount, OidcRoutes.routes[0], txn)
 
     async def rotate(txn: Transaction, name: str) -> None:
         routes, view = engine(txn)

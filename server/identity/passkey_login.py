@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
@@ -47,7 +47,6 @@ class LoginParams(Params):
     ] = field(default_factory=dict)
 
 
-@dataclass
 class PasskeyLoginRoutes(RouteGroup):
     identity: IdentityStore
     accounts: Accounts

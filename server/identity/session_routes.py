@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
-from dataclasses import dataclass
 from typing import Annotated, Final
 
 from ...framework import Field, NoParams, Params, Response, read, update
@@ -32,7 +31,6 @@ class EntityRevokeParams(EntityId, RevokeParams):
     pass
 
 
-@dataclass
 class SessionRoutes(RouteGroup):
     identity: IdentityStore
     accounts: Accounts

@@ -27,6 +27,7 @@ case-sensitive (see ``Directory._link``).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
+from copy import copy
 from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
@@ -36,7 +37,7 @@ from ...framework.errors import PermissionDenied, existing
 from ...framework.messages import NOTHING
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.folder import Folder
-from ...storage.restricted import RestrictedView
+from ...storage.restricted import unrestricted
 from ...storage.store import Store, Watch, unchanged
 from ...storage.transaction import on_commit
 from ..access.requests.area import Area
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
     from .passkey_records import Passkey, PasskeyStore
 
 _PROFILE_CACHE_SIZE = 2000  # number of cached profiles; each also caches part of its tokens' ACLs
+_FOLDERS_WITHOUT_SECRETS = ("entity/", "entity-groups/", "merged/", "group/", "generation/", "passkey/")
 
 CachedProfile = tuple[Profile, list[tuple[str, bytes | None]], Watch]
 """A profile, the storage entries that it was built from, and the watches that detect changes to them. The list of
@@ -90,7 +92,7 @@ class IdentityStore:
         self.issuer_generations = Generations(prefix, "issued-invitation")
         self.login_generations = Generations(prefix, "pending-login")
         self.webhook_generations = Generations(prefix, "webhook")
-        self._prefix = prefix
+        self._prefix, self._store = prefix, store
         prefix = f"{prefix}identity/"
         self.entities = Directory(prefix, "entity", "alias", Entity)
         self.groups = GroupStore(prefix)
@@ -105,6 +107,14 @@ class IdentityStore:
         from .passkey_records import PasskeyStore
 
         return PasskeyStore(self._prefix)
+
+    def restricted(self, *folders: str) -> IdentityStore:
+        """Return a copy for code outside the kernel, which can write only ``folders`` below ``identity/``. Apart from
+        these, it can read entities and groups by ID, generations and passkeys."""
+        restricted, prefix = copy(self), f"{self._prefix}identity/"
+        read_only = tuple(prefix + folder for folder in _FOLDERS_WITHOUT_SECRETS)
+        restricted.area = Area(self._store, *(prefix + folder for folder in folders), read_only=read_only)
+        return restricted
 
     def view(self, req: CoreRequest) -> View:
         """Return the identity records in the transaction of a request, if that has one."""
@@ -137,7 +147,7 @@ class IdentityStore:
         Profiles are cached, and the same object is returned as long as nothing in it changes. A transaction may be
         rolled back, so a profile that was read in one is only reused if its entries are still current.
         """
-        source = view.parent if isinstance(view, RestrictedView) else view
+        source = unrestricted(view)
         cached, store = self._profiles.get(entity_id), source if isinstance(source, Store) else None
         if cached is not None:
             profile, stored, watch = cached

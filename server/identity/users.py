@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
 from ...framework.toolkit.kv_backend import noop_handler
+from ..access.requests.privileged import transactional
 from ..access.requests.request import CoreRequest
-from ..access.requests.subrequests import Subrequests, transactional
+from ..access.requests.subrequests import Subrequests
 from ..access.tokens.entry import random_id
 from ..mounts.mounts import Mount, Router
 from ..mounts.route_groups import RouteGroup
@@ -59,7 +60,6 @@ class ResetParams(EntityId, LoginParams):
     ] = False
 
 
-@dataclass
 class UserRoutes(RouteGroup):
     router: Router
     identity: IdentityStore

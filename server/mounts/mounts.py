@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from functools import lru_cache
-from typing import Annotated, Any, Final, Literal, TypeAlias
+from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias
 
 import orjson
 
@@ -252,6 +252,30 @@ async def stored_mounts(view: ReadView, prefix: str) -> list[MountEntry]:
     return entries
 
 
+class MountInfo(NamedTuple):
+    """A mount without its engine, which could read and write the mount's storage. The fields are as in ``Mount``."""
+
+    entry: MountEntry
+    engine_class: type[Engine]
+    prefix: str
+    point: str
+    version: str
+    sha256: str
+
+    def describe(self) -> dict[str, Any]:
+        """Describe the mount in the format of ``sys/mounts``."""
+        entry = self.entry
+        data = {name: getattr(entry, name) for name in _DESCRIBED_FIELDS} | {
+            "type": entry.display_type,
+            "config": entry.wire_config(),
+            "running_plugin_version": self.version,
+            "running_sha256": self.sha256,
+        }
+        if entry.type not in SYSTEM_TYPES and not entry.registered:
+            data["deprecation_status"] = "supported"
+        return data
+
+
 @dataclass(slots=True)
 class Mount:
     entry: MountEntry
@@ -273,18 +297,8 @@ class Mount:
         result = await self.engine.handle(Request(operation, path, storage, data, mount_point=self.point))
         return result if isinstance(result, Response) else Response(data=result)
 
-    def describe(self) -> dict[str, Any]:
-        """Describe the mount in the format of ``sys/mounts``."""
-        entry = self.entry
-        data = {name: getattr(entry, name) for name in _DESCRIBED_FIELDS} | {
-            "type": entry.display_type,
-            "config": entry.wire_config(),
-            "running_plugin_version": self.version,
-            "running_sha256": self.sha256,
-        }
-        if entry.type not in SYSTEM_TYPES and not entry.registered:
-            data["deprecation_status"] = "supported"
-        return data
+    def without_engine(self) -> MountInfo:
+        return MountInfo(self.entry, type(self.engine), self.prefix, self.point, self.version, self.sha256)
 
     def with_entry(self, entry: MountEntry) -> Mount:
         """Return a copy of the mount with another entry and the same engine."""

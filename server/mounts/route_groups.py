@@ -8,85 +8,93 @@ A group only serves requests. Whatever enforces a stored restriction is loaded w
 from __future__ import annotations
 
 import functools
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import Any, ClassVar, Generic, TypeVar, cast
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, fields, replace
+from importlib import import_module
+from typing import Any, ClassVar, NamedTuple, TypeVar, cast, dataclass_transform
 
-from ...framework import Context, Engine, Request
+from ...framework import Context, Engine, Request, View
 from ...framework.errors import UnsupportedOperation, UnsupportedPath
 from ...framework.messages import Handler
 from ...framework.routes import METHODS, Route
+from ...storage.prefix import PrefixView
+from ...storage.restricted import RestrictedView
+from .mounts import Mount
 
-_Services = TypeVar("_Services")
 _Group = TypeVar("_Group", bound=Engine)
 
 
-@dataclass
+@dataclass_transform(kw_only_default=True, eq_default=False, field_specifiers=(field,))
+@dataclass(eq=False, repr=False)
 class RouteGroup(Engine):
     """The routes of one resource. A subclass is a dataclass, whose fields name every service that its handlers use."""
 
     context: Context
 
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        dataclass(cls, kw_only=True, eq=False, repr=False)
+
     def __post_init__(self) -> None:
         self.clock = self.context.clock
 
 
-GroupFactory = tuple[type[Engine], Callable[[_Services], Engine]]
-"""The class of a group, and the function that picks its constructor's arguments from all services."""
-_Loader = Callable[[], GroupFactory[_Services]]
+class GroupEntry(NamedTuple):
+    """What the server knows about a group without importing it. All of its routes are at or below ``paths``."""
+
+    module: str  # relative to the server's package
+    name: str
+    paths: tuple[str, ...]  # each ends in a slash
+    in_kernel: bool = False
 
 
-class GroupTable(Generic[_Services]):
-    """The functions that import route groups, by the leading path segments of their routes."""
-
-    def __init__(self) -> None:
-        self._loaders: list[tuple[tuple[str, ...], _Loader[_Services]]] = []
-
-    def at(self, *paths: str) -> Callable[[_Loader[_Services]], _Loader[_Services]]:
-        """Return a decorator that adds a group whose routes are all at or below ``paths``."""
-
-        def add(load: _Loader[_Services]) -> _Loader[_Services]:
-            self._loaders.append((tuple(f"{path}/" for path in paths), functools.cache(load)))
-            return load
-
-        return add
-
-    def load(self, path: str | None = None) -> list[GroupFactory[_Services]]:
-        """Import the groups that may have a route for ``path``, or all groups."""
-        folder = f"{path}/"
-        return [load() for prefixes, load in self._loaders if path is None or folder.startswith(prefixes)]
+@functools.cache
+def load_group(entry: GroupEntry) -> type[RouteGroup]:
+    group: type[RouteGroup] = getattr(import_module(f"..{entry.module}", __package__), entry.name)
+    return group
 
 
 class _AllRoutes:
     """``Engine.routes`` for a grouped engine. It imports every group, so only the help and the OpenAPI use it."""
 
-    def __get__(self, engine: object, engine_class: type[GroupedEngine[Any]]) -> tuple[Route, ...]:
+    def __get__(self, engine: object, engine_class: type[GroupedEngine]) -> tuple[Route, ...]:
         return engine_class.routes_for(None)
 
 
-class GroupedEngine(Generic[_Services], Engine):
-    """An engine that has the routes of all groups in ``tables``. Their handlers must have distinct names."""
+class GroupedEngine(Engine):
+    """An engine that has the routes of all ``groups``. Their handlers must have distinct names."""
 
-    tables: ClassVar[Sequence[GroupTable[Any]]] = ()
+    groups: ClassVar[Sequence[GroupEntry]] = ()
+    storage_keys: ClassVar[Mapping[str, tuple[str, ...]]] = {}
+    """What ``req.storage`` covers for a group outside the kernel, by the group's name. By default, it has no keys."""
+    _by_first_segment: ClassVar[dict[str, list[GroupEntry]]]
 
     def __init_subclass__(cls) -> None:
         path_fields = cls.path_fields  # declared by hand, because the pipeline needs them before any route
         super().__init_subclass__()
         cls.routes, cls.path_fields = _AllRoutes(), path_fields  # type: ignore[assignment]
+        cls._by_first_segment = {}
+        for entry in cls.groups:
+            for segment in {path.partition("/")[0] for path in entry.paths}:
+                cls._by_first_segment.setdefault(segment, []).append(entry)
 
-    def __init__(self, context: Context, services: _Services) -> None:
-        super().__init__(context)
+    def __init__(self, context: Context, services: Callable[[GroupEntry, list[str]], Mapping[str, object]]) -> None:
+        """``services`` returns the values for the fields of a group, given their names."""
+        super().__init__(replace(context, system=None))  # which could open a transaction on all keys of the mount
         self._services = services
-        self._groups: dict[str, Engine] = {}  # by the names of their handlers
+        self._entries: dict[str, GroupEntry] = {}  # by the names of their handlers
+        self._instances: dict[str, RouteGroup] = {}  # by the names of their classes
 
     @classmethod
-    def _factories(cls, path: str | None) -> list[GroupFactory[_Services]]:
-        return [factory for table in cls.tables for factory in table.load(path)]
+    def _candidate_entries(cls, path: str | None) -> list[GroupEntry]:
+        folder = f"{path}/"
+        entries = cls.groups if path is None else cls._by_first_segment.get(folder.partition("/")[0], ())
+        return [entry for entry in entries if path is None or folder.startswith(entry.paths)]
 
     @classmethod
     def routes_for(cls, path: str | None) -> tuple[Route, ...]:
         """Return the routes that may match ``path``, or all routes, with the most specific first."""
-        return _merge_routes(cls.offers, tuple(group for group, _ in cls._factories(path)))
+        return _merge_routes(cls.offers, tuple(cls._candidate_entries(path)))
 
     @classmethod
     def match(cls, op: str, path: str) -> tuple[Route, dict[str, str]]:
@@ -101,19 +109,32 @@ class GroupedEngine(Generic[_Services], Engine):
         """Reject the call. Any handler has this engine as ``req.mount.engine``, and would bypass the policies."""
         raise UnsupportedPath
 
-    def _group_of(self, route: Route) -> Engine:
-        if route.handler not in self._groups:
-            factories = self._factories(route.template.replace("[", ""))
-            (create,) = (create for group, create in factories if route in group.routes)
-            group = create(self._services)
-            self._groups |= {other.handler: group for other in group.routes}
-        return self._groups[route.handler]
+    def entry_of(self, route: Route) -> GroupEntry:
+        if route.handler not in self._entries:
+            entries = self._candidate_entries(route.template.replace("[", ""))
+            (self._entries[route.handler],) = (entry for entry in entries if route in load_group(entry).routes)
+        return self._entries[route.handler]
+
+    def _group_of(self, route: Route) -> RouteGroup:
+        entry = self.entry_of(route)
+        if entry.name not in self._instances:
+            group = load_group(entry)
+            names = [each.name for each in fields(group) if each.init and each.name != "context"]
+            self._instances[entry.name] = group(self.context, **self._services(entry, names))
+        return self._instances[entry.name]
 
 
 @functools.cache
-def _merge_routes(offers: Callable[[Route], bool], groups: tuple[type[Engine], ...]) -> tuple[Route, ...]:
-    routes = [route for group in groups for route in group.routes if offers(route)]
+def _merge_routes(offers: Callable[[Route], bool], entries: tuple[GroupEntry, ...]) -> tuple[Route, ...]:
+    routes = [route for entry in entries for route in load_group(entry).routes if offers(route)]
     return tuple(sorted(routes, key=lambda route: (route.specificity, route.handler)))
+
+
+def own_storage(mount: Mount, route: Route, view: View) -> View:
+    """Return the storage of the group outside the kernel that has ``route``. ``view`` is the whole store."""
+    assert isinstance(mount.engine, GroupedEngine)
+    keys = mount.engine.storage_keys.get(mount.engine.entry_of(route).name, ())
+    return PrefixView(RestrictedView(view, tuple(mount.prefix + key for key in keys)), mount.prefix)
 
 
 def route_method(engine: Engine, route: Route, name: str) -> Handler:

@@ -2,23 +2,37 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from typing import Final
+from collections.abc import AsyncIterator, Mapping
+from typing import Any, Final, NamedTuple
 
 from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.errors import existing
+from ...framework.routes import Route
+from ...framework.toolkit.hosted import HostedEngine
+from ...framework.toolkit.kv_backend import KvBackend
 from ..access.policy import ACL
 from ..access.policy.policies import normalize_policy_names
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import TokenEntry
 from ..identity.records import Entity, Group, Profile
-from ..mounts.canonical import ResolvedPath, resolve, resolve_any
+from ..mounts.canonical import resolve, resolve_any, resolve_by_route
 from ..mounts.layout import Namespace
-from ..mounts.mounts import Mount
+from ..mounts.mounts import Mount, MountInfo
+from ..mounts.path_names import PathName
 from .tenant import Tenant
 
 _POLICY_FIELDS: Final = ("token_policies", "policies", "value")
 """The response fields in which auth methods return the policies of a role."""
+
+
+class InspectedPath(NamedTuple):
+    """A ``ResolvedPath`` without its mount."""
+
+    path: str
+    route: Route | None
+    names: tuple[PathName, ...]
+    needs_token: bool
 
 
 class Inspector:
@@ -27,7 +41,7 @@ class Inspector:
     def __init__(self, tenant: Tenant) -> None:
         self._tenant = tenant
         self._store, self._identity = tenant.store, tenant.identity
-        self.routing = tenant.routing
+        self.routing = tenant.routing.table
 
     async def of(self, namespace: Namespace) -> Inspector:
         return Inspector(await self._tenant.open_tenant(namespace))
@@ -37,16 +51,38 @@ class Inspector:
         namespace, relative_path = self.routing.tree.find(self.routing.namespace.path, path)
         return await self.of(namespace), relative_path
 
-    async def resolve(self, req: CoreRequest, path: str, op: str = "") -> ResolvedPath:
+    async def resolve(self, req: CoreRequest, path: str, op: str = "") -> InspectedPath:
         """Return the canonical form of a path, by default for the first operation that it supports."""
-        router, view = self.routing.router, root_view(req)
-        return await (resolve(router, view, op, path) if op else resolve_any(router, view, path))
+        router, view = self._tenant.router, root_view(req)
+        resolved = await (resolve(router, view, op, path) if op else resolve_any(router, view, path))
+        return InspectedPath(resolved.path, resolved.route, resolved.names, resolved.needs_token)
+
+    def can_read(self, acls: tuple[ACL, ...], path: str) -> bool:
+        resolved = resolve_by_route(self._tenant.router, "read", path)
+        return any(acl.decide("read", resolved.path, resolved.route, names=resolved.names).allowed for acl in acls)
+
+    def api_path(self, operation: str, path: str) -> str:
+        """Convert a KV path, as ``caveau kv get`` takes it, to the API path for an operation. Other paths are returned
+        unchanged.
+        """
+        match = self._tenant.router.match(path)
+        if match is None or not isinstance(match[0].engine, KvBackend):
+            return path
+        (mount, name), engine = match, match[0].engine
+        if not name or name.partition("/")[0] in engine.first_segments():
+            return path
+        return mount.point + (engine.metadata_path(name) if operation in ("list", "scan") else engine.data_path(name))
+
+    async def plugin_help(self, mount: MountInfo) -> Mapping[str, Any]:
+        """Return the help that the external plugin of a mount provides. Raises CaveauError."""
+        engine = self._mount(mount.point).engine
+        return await engine.describe("") if isinstance(engine, HostedEngine) else {}
 
     async def token_acl(self, token: TokenEntry) -> ACL:
         """Raises PermissionDenied if the token's entity, or another that created it, is disabled or deleted."""
         return await self._tenant.acl(token)
 
-    async def has_mount_access(self, token: TokenEntry, mount: Mount) -> bool:
+    async def has_mount_access(self, token: TokenEntry, mount: MountInfo) -> bool:
         """Return whether a token's policies grant access to any path under a mount."""
         return (await self.token_acl(token)).grants_under(self.routing.acl_path(token, mount.point))
 
@@ -68,7 +104,7 @@ class Inspector:
     async def profile(self, entity_id: str) -> Profile | None:
         return await self._identity.profile(self._store, entity_id)
 
-    async def profile_by_alias(self, mount: Mount, name: str) -> Profile | None:
+    async def profile_by_alias(self, mount: MountInfo, name: str) -> Profile | None:
         return await self._identity.profile_by_alias(self._store, mount.entry, name)
 
     async def tokens(self) -> AsyncIterator[tuple[str, TokenEntry | None]]:
@@ -78,13 +114,22 @@ class Inspector:
             await yielder.maybe_yield()
             yield accessor, await tokens.by_accessor(self._store, accessor)
 
-    async def role_names(self, mount: Mount, folder: str) -> list[str]:
+    async def role_names(self, mount: MountInfo, folder: str) -> list[str]:
         """List a folder of an auth method. Raises NotFound if it is empty."""
-        return list((await mount.call_engine(self._store, "list", folder)).data["keys"])
+        return list((await self._auth_mount(mount).call_engine(self._store, "list", folder)).data["keys"])
 
-    async def role_policies(self, mount: Mount, path: str, req: CoreRequest | None = None) -> tuple[str, ...]:
+    async def role_policies(self, mount: MountInfo, path: str, req: CoreRequest | None = None) -> tuple[str, ...]:
         """Return the normalized policy names of an auth method's role, including default unless it excludes that."""
-        role = (await mount.call_engine(self._store if req is None else root_view(req), "read", path)).data or {}
+        view = self._store if req is None else root_view(req)
+        role = (await self._auth_mount(mount).call_engine(view, "read", path)).data or {}
         names = next((role[field] for field in _POLICY_FIELDS if role.get(field)), ())
         names = names.split(",") if isinstance(names, str) else names
         return normalize_policy_names(names, default=not role.get("token_no_default_policy"))
+
+    def _mount(self, point: str) -> Mount:
+        """Raises NotFound if the mount has been disabled in the meantime."""
+        return existing(self._tenant.router.get(point))
+
+    def _auth_mount(self, mount: MountInfo) -> Mount:
+        """Never returns a secrets engine, in which a secret could have a field with the name of a role's."""
+        return self._mount(f"auth/{mount.entry.path}")

@@ -22,6 +22,7 @@ from ..access.tokens.tokens import TokenEntry
 from ..mounts.canonical import ResolvedPath
 from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName
+from ..mounts.route_groups import GroupedEngine, own_storage
 from ..namespaces.tenant import Tenant
 from .authorization import authorize
 from .passthrough import passthrough_headers
@@ -107,9 +108,10 @@ class Call:
     def engine_request(self, view: View, after_commit: list[AfterCommit] | None = None) -> CoreRequest:
         """Build the request that the engine receives. ``view`` is the whole store, or the transaction."""
         request, mount, tenant = self.request, self.mount, self.tenant
-        storage = PrefixView(view, mount.prefix)
+        is_outside_kernel = isinstance(mount.engine, GroupedEngine) and not mount.engine.entry_of(self.route).in_kernel
+        storage = own_storage(mount, self.route, view) if is_outside_kernel else PrefixView(view, mount.prefix)
         req = _RoutedRequest(request.op, self.path, storage, request.data, request.id, mount.point)
-        req.logical_request, req.mount, req._root = request, mount, view
+        req.logical_request, req.mount, req._root, req._is_outside_kernel = request, mount, view, is_outside_kernel
         req._tenant, req._routing, req._handle_subrequest = tenant, tenant.routing, tenant.hooks.handle_subrequest
         req.remote_address, req.peer_certificates = request.remote_address, request.peer_certificates
         req.body, req.large, req.path_names = request.body, request.large, self.names

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
@@ -33,7 +33,6 @@ class AddressParams(Params):
     ] = field(default_factory=dict)
 
 
-@dataclass
 class AddressRoutes(RouteGroup):
     area: Area
     setting: Setting[PublicAddress]

@@ -11,7 +11,6 @@ import hashlib
 import hmac
 import secrets
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any
 
 import orjson
@@ -35,7 +34,6 @@ class Objects(Params):
     objects: Annotated[dict[str, Any], Field("Map from object names to their fields and values.", MAP, sensitive=True)]
 
 
-@dataclass
 class AppliedRoutes(RouteGroup):
     area: Area
     watched_directories: Sequence[WatchStatus]

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
@@ -55,7 +55,6 @@ class HeaderParams(HeaderName):
     hmac: Annotated[bool, Field("If true, the header's values are hashed with HMAC.", response_type="null")] = False
 
 
-@dataclass
 class AuditRoutes(RouteGroup):
     audit: Broker
     store: Store

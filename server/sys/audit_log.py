@@ -7,7 +7,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from itertools import islice
 from typing import Annotated, Any, Final
@@ -17,7 +16,7 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ..access.requests.namespace_tree import NamespaceTree
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
+from ..access.requests.routing import RoutingTable
 from ..access.requests.subrequests import is_allowed_in_namespace
 from ..audit.anomalies.access import Access
 from ..audit.anomalies.detector import Finding
@@ -84,14 +83,13 @@ class RequestFilter(Params):
     limit: Annotated[int, Field("Maximum number of requests, at most 1,000.")] = 100
 
 
-@dataclass
 class AuditLogRoutes(RouteGroup):
     """Queries of the audit log. The ``internal/audit`` routes search the last 128 MiB that this node has written to a
     file device.
     """
 
     tree: NamespaceTree
-    loaded_namespaces: Callable[[], Iterable[Routing]]
+    loaded_namespaces: Callable[[], Iterable[RoutingTable]]
     json_file_device: Callable[[], FileDevice]
     anomalies: Sequence[Finding] | None  # None if their detection is disabled
 
@@ -163,9 +161,9 @@ def _format_access(access: Access) -> dict[str, Any]:
     }
 
 
-def _engine_types(namespaces: Iterable[Routing]) -> dict[str, str]:
+def _engine_types(namespaces: Iterable[RoutingTable]) -> dict[str, str]:
     """Return the engine type of every mount, by full mount path."""
-    mounts = {each.namespace.path + mount.point: mount.entry for each in namespaces for mount in each.router}
+    mounts = {each.namespace.path + mount.point: mount.entry for each in namespaces for mount in each.mounts()}
     is_kv_v2 = {
         path: entry.type == "kv" and (entry.options or {}).get("version") == "2" for path, entry in mounts.items()
     }

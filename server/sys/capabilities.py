@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated
 
 from ...framework import Field, Params, Response, update
@@ -27,7 +26,6 @@ class AccessorPathsParams(PathsParams):
     accessor: Annotated[str, Field("Accessor of the token.")] = ""
 
 
-@dataclass
 class CapabilityRoutes(RouteGroup):
     inspector: Inspector
     tokens: TokenLookup

@@ -6,7 +6,7 @@ import csv
 import io
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -19,6 +19,7 @@ from ...framework.wire import INT, MOMENT
 from ..access.requests.area import Area
 from ..access.requests.namespace_tree import NamespaceTree
 from ..access.requests.request import CoreRequest
+from ..access.requests.routing import RoutingTable
 from ..access.requests.subrequests import is_allowed_in_namespace
 from ..audit.client_counts import ledger
 from ..audit.client_counts.config import CHOICES, CONFIG_KEY, ClientCounting
@@ -28,7 +29,7 @@ from ..audit.client_counts.report import Report
 from ..config.settings import Setting
 from ..identity.records import Entity
 from ..mounts.layout import ROOT, Namespace
-from ..mounts.mounts import MountEntry, Router
+from ..mounts.mounts import MountEntry
 from ..mounts.route_groups import RouteGroup
 
 _MAX_RETENTION_MONTHS: Final = 60
@@ -70,7 +71,6 @@ class ExportParams(PeriodParams):
     format: Annotated[str, Field("Export format: json (one object per line) or csv.")] = "json"
 
 
-@dataclass
 class ClientCountingRoutes(RouteGroup):
     """Client counts. A client is an entity or, for tokens without one, a combination of policies."""
 
@@ -78,7 +78,7 @@ class ClientCountingRoutes(RouteGroup):
     setting: Setting[ClientCounting]
     counter: Callable[[], ClientCounter | None]
     tree: NamespaceTree
-    router_of: Callable[[Namespace], Awaitable[Router]]
+    routing_of: Callable[[Namespace], Awaitable[RoutingTable]]
     entity_and_group_ids: Callable[[Namespace, str], Awaitable[tuple[Entity | None, list[str]]]]
 
     @read("internal/counters/activity", in_namespaces=True)
@@ -213,7 +213,7 @@ class ClientCountingRoutes(RouteGroup):
         """
         entries: dict[str, MountEntry] = {}
         for namespace in filter(self._namespace_exists, namespaces):
-            entries |= {mount.entry.accessor: mount.entry for mount in await self.router_of(namespace)}
+            entries |= {mount.entry.accessor: mount.entry for mount in (await self.routing_of(namespace)).mounts()}
         return entries
 
     def _namespace_exists(self, namespace: Namespace) -> bool:

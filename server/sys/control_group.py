@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, update
@@ -20,7 +19,6 @@ class PendingRequestParams(Params):
     accessor: Annotated[str, Field("Accessor of the wrapping token that was returned for the request.")] = ""
 
 
-@dataclass
 class ControlGroupRoutes(RouteGroup):
     tokens: TokenStore
     control_groups: ControlGroups

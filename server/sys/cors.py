@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from functools import partial
 from typing import Annotated
 
@@ -22,7 +22,6 @@ class CorsParams(Params):
     allow_credentials: Annotated[bool, Field("Whether browsers may send credentials.")] = False
 
 
-@dataclass
 class CorsRoutes(RouteGroup):
     area: Area
     setting: Setting[Cors]

@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, read
 from ...framework.errors import NotFound
 from ...framework.storage import ReadView
 from ..access.requests.request import CoreRequest
+from ..access.requests.routing import RoutingTable
 from ..config import ServerConfig
-from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
 from .base import unsupported_path
 
@@ -26,9 +25,8 @@ class InspectTag(Params):
     tag: Annotated[str, Field("The index to show: root, uuid, accessor or storage.")]
 
 
-@dataclass
 class CounterRoutes(RouteGroup):
-    router: Router
+    routing: RoutingTable
     config: Callable[[], ServerConfig]
     token_count: Callable[[], Awaitable[int]]
     entity_count: Callable[[], Awaitable[int]]
@@ -55,7 +53,7 @@ class CounterRoutes(RouteGroup):
             raise unsupported_path()
         with_storage = p.tag in ("root", "storage")
         entries = []
-        for mount in self.router:
+        for mount in self.routing.mounts():
             entry = mount.entry
             data: dict[str, Any] = {
                 "accessor": entry.accessor,

@@ -3,7 +3,7 @@ deleted."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
@@ -41,7 +41,6 @@ class RestoreParams(DeletionId):
     accessor: Annotated[str, Field("Former accessor of an auth method whose settings were destroyed, or new.")] = ""
 
 
-@dataclass
 class DeletionRoutes(RouteGroup):
     store: Store
     router: Router

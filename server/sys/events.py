@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Annotated
 
 from ...framework import Field, Params, Response, read
@@ -32,7 +31,6 @@ class SubscribeToAnomalies(SubscriptionOptions):
     kind: Annotated[str, Field("Kind of anomaly. Supports the * wildcard.")]
 
 
-@dataclass
 class EventRoutes(RouteGroup):
     new_subscription: Callable[[CoreRequest, str, Sequence[str], str], Subscription]
 

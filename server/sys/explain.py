@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, update
@@ -35,7 +35,6 @@ class ExplainParams(Params):
     wrap_ttl: Annotated[int | None, Field("Value of X-Vault-Wrap-TTL.", SECONDS)] = None
 
 
-@dataclass
 class ExplainRoutes(RouteGroup):
     """Explains policy decisions to operators. A client whose request is denied never gets such an explanation."""
 

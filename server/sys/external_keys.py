@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Field, Params, delete, list_, patch, read, update
@@ -52,7 +52,6 @@ class Grant(KeyName):
     mount: Annotated[str, Field("Path of the mount.", PATH_NAME)]
 
 
-@dataclass
 class ExternalKeyRoutes(RouteGroup):
     external_keys: ExternalKeys
     area: Area

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
@@ -47,7 +47,6 @@ class GrantSearchParams(Params):
     path: Annotated[str, Field("Show only the grants that apply to this secret or folder, or to anything in it.")] = ""
 
 
-@dataclass
 class GrantRoutes(RouteGroup):
     holders: Holders
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ... import VAULT_VERSION, __version__
@@ -42,7 +41,6 @@ _DEFAULT_STATUS_CODES = {
 }
 
 
-@dataclass
 class HealthRoutes(RouteGroup):
     role: Role
     problems: Problems

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import orjson
@@ -18,7 +17,6 @@ from ..installation import VERSION_SEPARATOR, VERSIONS_KEY
 from ..mounts.route_groups import RouteGroup
 
 
-@dataclass
 class HostRoutes(RouteGroup):
     area: Area
     config: Callable[[], ServerConfig]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, delete, list_, update
@@ -16,7 +15,6 @@ class IntentId(Params):
     id: Annotated[str, Field("ID of the intent.")]
 
 
-@dataclass
 class IntentRoutes(RouteGroup):
     intents: Intents
 

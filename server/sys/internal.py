@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, read
@@ -12,11 +11,11 @@ from ...framework.errors import PermissionDenied
 from ...framework.messages import Response
 from ...framework.wire import PATH_NAME
 from ..access.requests.request import CoreRequest
-from ..access.requests.routing import Routing
+from ..access.requests.routing import RoutingTable
 from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.entry import TokenEntry
 from ..config import ServerConfig
-from ..mounts.mounts import Mount
+from ..mounts.mounts import MountInfo
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.inspector import Inspector
 from .explain import explain_decision
@@ -33,7 +32,6 @@ class ResultantParams(Params):
     )
 
 
-@dataclass
 class InternalRoutes(RouteGroup):
     inspector: Inspector
     config: Callable[[], ServerConfig]
@@ -43,7 +41,7 @@ class InternalRoutes(RouteGroup):
         """List the mounts that the caller may see. Without a token, these are the public ones."""
         token = optional_token(req)
         data: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
-        for mount in self.inspector.routing.router:
+        for mount in self.inspector.routing.mounts():
             entry = mount.entry
             visible = entry.config.listing_visibility == "unauth"
             if not visible and (token is None or not await self.inspector.has_mount_access(token, mount)):
@@ -63,14 +61,14 @@ class InternalRoutes(RouteGroup):
         namespace, path = tree.find(current.path, p.path)
         tree.check_lock(namespace)
         target = await self.inspector.of(namespace)
-        match = target.routing.router.match(path)
-        if match is None or not await target.has_mount_access(token, match[0]):
+        mount = target.routing.mount_of(path)
+        if mount is None or not await target.has_mount_access(token, mount):
             raise PermissionDenied(
                 "preflight capability check returned 403, please ensure client's policies grant access to path "
                 f'"{p.path.strip("/")}/"'
             )
-        data = _describe_with_ttls(target.routing, match[0]) | {
-            "path": namespace.path.removeprefix(current.path) + match[0].entry.path
+        data = _describe_with_ttls(target.routing, mount) | {
+            "path": namespace.path.removeprefix(current.path) + mount.entry.path
         }
         seconds = int(self.config().keep_deleted_for)
         return data | {"keep_deleted_for": seconds} if seconds else data
@@ -108,7 +106,7 @@ class InternalRoutes(RouteGroup):
         return {}
 
 
-def _describe_with_ttls(routing: Routing, mount: Mount) -> dict[str, Any]:
+def _describe_with_ttls(routing: RoutingTable, mount: MountInfo) -> dict[str, Any]:
     """Describe a mount with its effective TTLs, where ``sys/mounts`` reports 0 for the server's default."""
     data = mount.describe()
     default, maximum = routing.ttls(mount.point)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from ... import VAULT_VERSION
@@ -33,7 +32,6 @@ _NO_CLUSTER = {
 }
 
 
-@dataclass
 class LeaderRoutes(RouteGroup):
     ha: ClusterNode | None
     role: Role

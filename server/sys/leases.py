@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, list_, read, update
@@ -69,7 +68,6 @@ class IrrevocableParams(CountParams):
     limit: Annotated[str, Field(f'Maximum number of leases; "none" for all. The default is {_DEFAULT_LIMIT}.')] = ""
 
 
-@dataclass
 class LeaseRoutes(RouteGroup):
     router: Router
     leases: Leases

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, Params, read, update
@@ -27,7 +26,6 @@ class LockedUser(Params):
     alias_identifier: Annotated[str, Field("Username or role ID.", name_wire(lockout_name))]
 
 
-@dataclass
 class LockedUserRoutes(RouteGroup):
     namespaces: Namespaces
     lockout: Callable[[], Lockout]

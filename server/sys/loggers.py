@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Annotated
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
@@ -32,7 +31,6 @@ class MonitorParams(Params):
     log_format: Annotated[str, Field("Log format: standard or json.")] = ""
 
 
-@dataclass
 class LoggerRoutes(RouteGroup):
     """Logging. Levels that are set here apply until the server stops or they are changed again."""
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Annotated
 
 from ...framework import Field, NoParams, Params, Response, read
@@ -18,7 +17,6 @@ class MetricsFormat(Params):
     format: Annotated[str, Field("Output format: prometheus, or empty for JSON.")] = ""
 
 
-@dataclass
 class MetricsRoutes(RouteGroup):
     registry: Metrics
     in_flight_requests: Callable[[], list[InFlightRequest]]

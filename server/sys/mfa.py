@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, update
@@ -26,7 +26,6 @@ class ValidateParams(Params):
     ] = field(default_factory=dict)
 
 
-@dataclass
 class MfaRoutes(RouteGroup):
     mfa_logins: LoginMfa
 

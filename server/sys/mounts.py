@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
@@ -91,7 +91,6 @@ def _table_and_point(req: CoreRequest, p: MountPath) -> tuple[str, str]:
     return table, f"{'auth/' if table == 'auth' else ''}{p.path}/"
 
 
-@dataclass
 class MountRoutes(RouteGroup):
     router: Router
     mounts: MountTable
@@ -105,7 +104,7 @@ class MountRoutes(RouteGroup):
     async def list_mounts(self, req: CoreRequest, p: NoParams) -> Response:
         """List the mounted secrets engines. At ``sys/auth``, list the enabled auth methods."""
         mounts = [mount for mount in self.router if mount.entry.table == req.path.strip("/")]
-        return Response(data={mount.entry.path: mount.describe() for mount in mounts}, flat=True)
+        return Response(data={mount.entry.path: mount.without_engine().describe() for mount in mounts}, flat=True)
 
     @read("mounts/{path:some}", in_namespaces=True, node="any")
     @read("auth/{path:some}", sudo=True, in_namespaces=True, node="any")
@@ -116,7 +115,7 @@ class MountRoutes(RouteGroup):
         if mount is None:
             label = "auth engine" if table == "auth" else "secret engine mount"
             raise InvalidRequest(f"No {label} at {p.path}/")
-        return Response(data=mount.describe(), flat=True)
+        return Response(data=mount.without_engine().describe(), flat=True)
 
     @update("mounts/{path:some}", in_namespaces=True)
     @update("auth/{path:some}", sudo=True, in_namespaces=True)

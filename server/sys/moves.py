@@ -7,7 +7,6 @@ to the new path. Both ways therefore need the same permissions and produce the s
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any, NamedTuple
 
 from ...framework import Field, Params, Response, update
@@ -100,7 +99,6 @@ class _DryRun(Caller):
         return self._caller.may(op, path, data)
 
 
-@dataclass
 class MoveRoutes(RouteGroup):
     routing: Routing
     holders: Holders

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hmac
 import uuid
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, scan, update
@@ -51,7 +51,6 @@ class UnlockParams(LockParams):
     ] = ""
 
 
-@dataclass
 class NamespaceRoutes(RouteGroup):
     namespaces: Namespaces
     metrics: Metrics

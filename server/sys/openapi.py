@@ -6,7 +6,6 @@ import asyncio
 import logging
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 import orjson
@@ -19,7 +18,7 @@ from ...framework.help import openapi
 from ...framework.messages import Response
 from ...framework.toolkit.hosted import HostedEngine
 from ..access.requests.request import CoreRequest
-from ..mounts.mounts import Mount
+from ..mounts.mounts import MountInfo
 from ..mounts.operation_names import operation_names
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.inspector import Inspector
@@ -33,7 +32,6 @@ class OpenApiParams(Params):
     generic_mount_paths: Annotated[bool, Field("Use parameters for mount paths.")] = False
 
 
-@dataclass
 class OpenApiRoutes(RouteGroup):
     inspector: Inspector
 
@@ -44,29 +42,29 @@ class OpenApiRoutes(RouteGroup):
         token = optional_token(req)
         mounts = [
             mount
-            for mount in self.inspector.routing.router
+            for mount in self.inspector.routing.mounts()
             if mount.point == "sys/" or (token is not None and await self.inspector.has_mount_access(token, mount))
         ]
         plugin_documents = {
-            mount.point: await _plugin_openapi(mount.point, mount.engine)
+            mount.point: await _plugin_openapi(self.inspector, mount)
             for mount in mounts
-            if isinstance(mount.engine, HostedEngine)
+            if issubclass(mount.engine_class, HostedEngine)
         }
         document = await asyncio.to_thread(_build_openapi, mounts, plugin_documents, generic=p.generic_mount_paths)
         return Response(data=document, bare=True)
 
 
-async def _plugin_openapi(point: str, engine: HostedEngine) -> Mapping[str, Any]:
+async def _plugin_openapi(inspector: Inspector, mount: MountInfo) -> Mapping[str, Any]:
     """Return the OpenAPI document that a plugin provides, or an empty one if the plugin fails to respond."""
     try:
-        return (await engine.describe("")).get("openapi") or {}
+        return (await inspector.plugin_help(mount)).get("openapi") or {}
     except CaveauError as error:
-        _log.warning("mount %s was omitted from the OpenAPI document: %s", point, error)
+        _log.warning("mount %s was omitted from the OpenAPI document: %s", mount.point, error)
         return {}
 
 
 def _build_openapi(
-    mounts: Iterable[Mount], plugin_documents: Mapping[str, Mapping[str, Any]], *, generic: bool
+    mounts: Iterable[MountInfo], plugin_documents: Mapping[str, Mapping[str, Any]], *, generic: bool
 ) -> dict[str, Any]:
     """Build the OpenAPI document for ``mounts``, which takes about half a millisecond per mount.
 
@@ -81,12 +79,12 @@ def _build_openapi(
             items |= openapi.mounted_paths(plugin_document, _openapi_prefix(mount, generic), mount.entry.type)
             continue
         names = operation_names(mount.entry)
-        items |= openapi.paths(type(mount.engine), _openapi_prefix(mount, generic), mount.entry.tag, names=names)
+        items |= openapi.paths(mount.engine_class, _openapi_prefix(mount, generic), mount.entry.tag, names=names)
     document = openapi.document(items, VAULT_VERSION)
     return document | {"paths": {path: orjson.Fragment(dumps(item)) for path, item in document["paths"].items()}}
 
 
-def _openapi_prefix(mount: Mount, generic: bool) -> str:
+def _openapi_prefix(mount: MountInfo, generic: bool) -> str:
     """Return a mount's path prefix in the OpenAPI document: its mount path or, if ``generic``, a path parameter."""
     if not generic or mount.entry.type.removeprefix("ns_") in ("system", "token", "cubbyhole", "identity"):
         return mount.point

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import uuid
-from dataclasses import dataclass
 from importlib.metadata import EntryPoint
 from typing import Annotated, Any
 
@@ -111,7 +110,6 @@ def _untyped_response(name: str, action: str) -> Response:
     return Response(warnings=[f'Deprecated API endpoint, cannot {action} catalog for "{name}"'])
 
 
-@dataclass
 class PluginRoutes(RouteGroup):
     router: Router
     mounts: MountTable

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
@@ -87,7 +86,6 @@ class OldPolicyParams(PolicyParams):
     rules: Annotated[str, Field("Deprecated alias of policy.", deprecated=True)] = ""
 
 
-@dataclass
 class PolicyRoutes(RouteGroup):
     router: Router
     policies: PolicyStore

@@ -6,7 +6,6 @@ The list names secrets, roles and hosts of all namespaces, so it requires ``sudo
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from typing import Any
 
 from ...framework import NoParams, delete, read, update
@@ -16,7 +15,6 @@ from ..maintenance.problems import ProblemReports
 from ..mounts.route_groups import RouteGroup
 
 
-@dataclass
 class ProblemRoutes(RouteGroup):
     reports: ProblemReports
     trust_system_time: Callable[[CoreRequest], float]

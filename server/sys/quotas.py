@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, delete, list_, read, update
@@ -72,7 +72,6 @@ class QuotaConfigParams(Params):
     ] = False
 
 
-@dataclass
 class QuotaRoutes(RouteGroup):
     quotas: Callable[[], Quotas]
     namespaces: Namespaces

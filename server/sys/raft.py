@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, read, update
@@ -59,7 +59,6 @@ class CommitsParams(Params):
     limit: Annotated[int, Field("Number of latest commits to show; 0 for all.", INT)] = 0
 
 
-@dataclass
 class RaftRoutes(RouteGroup):
     """The cluster of this node, if it uses Raft storage."""
 

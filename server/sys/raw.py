@@ -10,7 +10,6 @@ import base64
 import gzip
 import zlib
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, delete, list_, read, update
@@ -54,7 +53,6 @@ class RawWriteParams(RawReadParams):
     compression_type: Annotated[str, Field("Compression: gzip, none, or empty to keep the current one.")] = ""
 
 
-@dataclass
 class RawRoutes(RouteGroup):
     config: Callable[[], ServerConfig]
 

@@ -8,7 +8,6 @@ and exist on servers with auto-unseal.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
@@ -37,7 +36,6 @@ class CancelParams(Params):
     nonce: Annotated[str, Field("Nonce of the operation, from its status.")] = ""
 
 
-@dataclass
 class RekeyRoutes(RouteGroup):
     rekey: Rekey
     rekey_recovery: Rekey

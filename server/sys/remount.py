@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from functools import partial
 from typing import Annotated, Any
 
@@ -32,7 +32,6 @@ class MoveId(Params):
     migration_id: Annotated[str, Field("Migration ID from the remount response.")]
 
 
-@dataclass
 class RemountRoutes(RouteGroup):
     router: Router
     tree: NamespaceTree
@@ -41,7 +40,7 @@ class RemountRoutes(RouteGroup):
     quotas: Callable[[], Quotas]
     check_grants: Callable[[CoreRequest, Mount, MountEntry], Awaitable[None]]
 
-    _moves: dict[str, dict[str, Any]] = field(default_factory=dict)
+    _moves: dict[str, dict[str, Any]] = field(default_factory=dict, init=False)
 
     @update("remount", sudo=True, in_namespaces=True)
     async def remount(self, req: CoreRequest, p: RemountParams) -> Response:

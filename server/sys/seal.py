@@ -7,7 +7,6 @@ envelope. ``sys/generate-root-token/*`` is the same as ``generate-root``, but re
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
@@ -75,7 +74,6 @@ _SHARE_AUTH_OPTIONS: Final[Mapping[str, Any]] = {
 }  # fmt: skip
 
 
-@dataclass
 class SealRoutes(RouteGroup):
     seal_core: SealCore
     generate_root: GenerateRoot

@@ -8,7 +8,6 @@ paths that the rules name exactly. The results are requested on the caller's beh
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable, Mapping
-from dataclasses import dataclass
 from math import inf
 from typing import Annotated, Any, NamedTuple
 
@@ -67,8 +66,8 @@ class _SearchResult(NamedTuple):
     data: Mapping[str, str] = NOTHING  # set only if the query matched the secret's data
 
 
-@dataclass
 class SearchRoutes(RouteGroup):
+    routing: Routing
     inspector: Inspector
     tokens_of: TokensOf
 
@@ -91,8 +90,8 @@ class SearchRoutes(RouteGroup):
         reader = await EntityAccess.of(self.inspector, self.tokens_of, req, p.readable_by) if p.readable_by else None
         if reader is not None and reader.reaches_child_namespaces():
             warnings.append("The entity also has permissions in child namespaces, whose secrets are not listed.")
-        async for result in _visible_secrets(req, self.inspector.routing, p.folder.strip("/")):
-            if reader is not None and not reader.can_read(result.view.data_path(result.path)):
+        async for result in _visible_secrets(req, self.routing, p.folder.strip("/")):
+            if reader is not None and not self.inspector.can_read(reader.acls, result.view.data_path(result.path)):
                 continue
             if latest is not None and (result.expiry is None or result.expiry > latest):
                 continue

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from dataclasses import asdict, dataclass
+from dataclasses import asdict
 from functools import partial
 from typing import Annotated, Any
 
@@ -62,7 +62,6 @@ class ScheduleParams(ScheduleName):
     aws_s3_kms_key: Annotated[str, Field("ID of the KMS key.", PASTED)] = ""
 
 
-@dataclass
 class SnapshotAutoRoutes(RouteGroup):
     area: Area
     schedules: Schedules

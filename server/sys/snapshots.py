@@ -5,7 +5,6 @@ The path contains ``raft`` as in Vault, but works for every store that can be co
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated
 
 from ...framework import Field, NoParams, Params, Response, read, update
@@ -22,7 +21,6 @@ class RestoreParams(Params):
     allow_incomplete: Annotated[bool, Field("If true, a snapshot of damaged storage is accepted.")] = False
 
 
-@dataclass
 class SnapshotRoutes(RouteGroup):
     snapshots: ServerSnapshots
 

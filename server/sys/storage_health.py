@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, read, update
@@ -32,7 +32,6 @@ class RepairParams(Params):
     discard: Annotated[bool, Field("If true, damaged entries that cannot be repaired or replaced are deleted.")] = False
 
 
-@dataclass
 class StorageHealthRoutes(RouteGroup):
     monitor: StorageMonitor
     seal: SealCore

@@ -8,7 +8,6 @@ snapshots allows. The paths therefore require ``sudo``, and do not start with ``
 from __future__ import annotations
 
 from contextlib import aclosing
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, read, update
@@ -34,7 +33,6 @@ class StoredSnapshotParams(Params):
     allow_incomplete: Annotated[bool, Field("If true, a snapshot of damaged storage is accepted.")] = False
 
 
-@dataclass
 class StoredSnapshotRoutes(RouteGroup):
     schedules: Schedules
     snapshots: ServerSnapshots

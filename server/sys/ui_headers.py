@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import partial
 from string import capwords
 from typing import Annotated, Any
@@ -37,7 +36,6 @@ class HeaderParams(HeaderReadParams):
     values: Annotated[tuple[str, ...], Field("Values of the header.", STRINGS, response_type="null")] = ()
 
 
-@dataclass
 class UiHeaderRoutes(RouteGroup):
     area: Area
     setting: Setting[Mapping[str, str]]

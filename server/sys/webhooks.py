@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any, Final
 
@@ -43,7 +43,6 @@ class WebhookParams(WebhookName, fields_of=Webhook):
     ] = False
 
 
-@dataclass
 class WebhookRoutes(RouteGroup):
     area: Area
     owners: Owners

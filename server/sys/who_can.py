@@ -19,17 +19,16 @@ from ...framework.errors import (
     UnsupportedPath,
     existing,
 )
-from ...framework.toolkit.kv_backend import KvBackend, noop_handler
+from ...framework.toolkit.kv_backend import noop_handler
 from ..access.policy import ACL
 from ..access.policy.merged_rule import OPERATIONS
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..access.tokens.entry import TokenEntry
 from ..identity.records import Entity
-from ..mounts.canonical import ResolvedPath, resolve_by_route
-from ..mounts.mounts import Mount
+from ..mounts.mounts import MountInfo
 from ..mounts.route_groups import RouteGroup
-from ..namespaces.inspector import Inspector
+from ..namespaces.inspector import InspectedPath, Inspector
 
 _LIST_PATHS: Final[Mapping[str, str]] = {
     "entity": "identity/entity/name", "group": "identity/group/name", "token": "auth/token/accessors",
@@ -48,7 +47,6 @@ class WhoCanParams(Params):
     policy: Annotated[str, Field("Name of a policy whose holders to list. An alternative to path.")] = ""
 
 
-@dataclass
 class WhoCanRoutes(RouteGroup):
     inspector: Inspector
 
@@ -68,7 +66,7 @@ class WhoCanRoutes(RouteGroup):
         if not p.path.strip("/"):
             raise InvalidRequest("path must be supplied")
         target, relative_path = await self.inspector.locate(p.path.lstrip("/"))
-        relative_path = _api_path(target, p.operation, relative_path)
+        relative_path = target.api_path(p.operation, relative_path)
         resolved = await target.resolve(req, relative_path, p.operation)
         full_path = target.routing.namespace.path + resolved.path
         current = req.namespace
@@ -144,16 +142,12 @@ class EntityAccess:
         await subrequests.send("read", f"identity/entity/id/{entity_id}", handler=noop_handler)
         profile = existing(await inspector.profile(entity_id))
         policy_sets = {("default",), *(token.policies for token in await tokens_of(profile.entity))}
-        for mount in inspector.routing.router:
+        for mount in inspector.routing.mounts():
             if (alias := profile.aliases.get(mount.entry.accessor)) is not None and "users" in _role_folders(mount):
                 # An alias can have a name that no user can have, such as "a/password" or a very long one.
                 with suppress(NotFound, InvalidRequest, UnsupportedPath, UnsupportedOperation):
                     policy_sets.add(await inspector.role_policies(mount, f"users/{alias.name}", req))
         return cls(inspector, tuple([await inspector.policy_acl(names, profile) for names in policy_sets]))
-
-    def can_read(self, path: str) -> bool:
-        resolved = resolve_by_route(self.inspector.routing.router, "read", path)
-        return any(acl.decide("read", resolved.path, resolved.route, names=resolved.names).allowed for acl in self.acls)
 
     def reaches_child_namespaces(self) -> bool:
         current = self.inspector.routing.namespace
@@ -199,7 +193,7 @@ async def _role_holders(inspector: Inspector) -> AsyncIterator[_Holder]:
     Users who have logged in before have an entity, which provides the values for policy templates.
     """
     yielder = CooperativeYield()
-    for mount in inspector.routing.router:
+    for mount in inspector.routing.mounts():
         if mount.entry.table != "auth" or mount.entry.type == "token":
             continue
         for folder in _role_folders(mount):
@@ -227,16 +221,15 @@ async def _token_holders(inspector: Inspector) -> AsyncIterator[_Holder]:
             yield _Holder("token", accessor, token.policies, acl)
 
 
-def _role_folders(mount: Mount) -> Iterable[str]:
+def _role_folders(mount: MountInfo) -> Iterable[str]:
     """Return the folders in which an auth method keeps roles: those that can be listed, and whose entries can be read
     by name.
     """
     if mount.entry.type == "github":
         return _GITHUB_FOLDERS
-    listable = {
-        re.sub(r"\[?/.*", "", template) for template in mount.engine.templates(lambda route: route.op == "list")
-    }
-    readable = {template.partition("/{")[0] for template in mount.engine.templates(lambda route: route.op == "read")}
+    templates = mount.engine_class.templates
+    listable = {re.sub(r"\[?/.*", "", template) for template in templates(lambda route: route.op == "list")}
+    readable = {template.partition("/{")[0] for template in templates(lambda route: route.op == "read")}
     return sorted(listable & readable)
 
 
@@ -254,7 +247,7 @@ def _format_holder(inspector: Inspector, holder: _Holder) -> dict[str, Any]:
 
 
 async def _holders_with_access(
-    inspectors: list[Inspector], full_path: str, operation: str, resolved: ResolvedPath
+    inspectors: list[Inspector], full_path: str, operation: str, resolved: InspectedPath
 ) -> AsyncIterator[dict[str, Any]]:
     """Yield the holders in these namespaces whose policies allow an operation on ``full_path``, which includes its
     namespace.
@@ -286,16 +279,3 @@ async def _filter_listable(req: CoreRequest, entries: list[dict[str, Any]]) -> l
             listed = set((await subrequests.send("list", folder + "/", handler=constant_handler(names))).data["keys"])
             visible += [entry for entry in holders if entry["name"] in listed]
     return visible
-
-
-def _api_path(inspector: Inspector, operation: str, path: str) -> str:
-    """Convert a KV path, as ``caveau kv get`` takes it, to the API path for an operation. Other paths are returned
-    unchanged.
-    """
-    match = inspector.routing.router.match(path)
-    if match is None or not isinstance(match[0].engine, KvBackend):
-        return path
-    (mount, name), engine = match, match[0].engine
-    if not name or name.partition("/")[0] in engine.first_segments():
-        return path
-    return mount.point + (engine.metadata_path(name) if operation in ("list", "scan") else engine.data_path(name))

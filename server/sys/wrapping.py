@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Response, read, update
@@ -25,7 +24,6 @@ class WrappedToken(Params):
     token: Annotated[str, Field("The wrapping token. Defaults to the request's token.", sensitive=True)] = ""
 
 
-@dataclass
 class WrappingRoutes(RouteGroup):
     tokens: TokenStore
     control_groups: ControlGroups

@@ -1,1 +1,1 @@
-"""Gives each route group of ``sys/`` and ``identity/`` the services that its constructor names."""
+"""Creates and connects the components of a server, and gives each route group the services that its fields name."""

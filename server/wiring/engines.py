@@ -2,37 +2,47 @@
 
 from __future__ import annotations
 
+from functools import partial
+from types import MappingProxyType
 from typing import TYPE_CHECKING
 
 from ...framework import Context, Engine
 from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ...framework.routes import Declaration, Route
 from ..mounts.route_groups import GroupedEngine
-from . import access, identity, node, sealed, secrets
-from .services import Services
+from . import route_index
+from .scope import Scope
+from .services import services_of
 
 if TYPE_CHECKING:
     from ..access.logins.logins import Logins
     from ..access.tokens.entry import TokenEntry
-    from ..core import Core
     from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
+    from .components import Components
 
 
-class IdentityEngine(GroupedEngine[Services]):
+class WiredEngine(GroupedEngine):
+    def __init__(self, context: Context, scope: Scope) -> None:
+        super().__init__(context, partial(services_of, scope))
+        self._scope = scope
+
+
+class IdentityEngine(WiredEngine):
     help = "Manages entities, their aliases in auth methods, and groups."
-    tables = (identity.GROUPS,)
+    groups = route_index.IDENTITY
+    storage_keys = MappingProxyType({"OidcRoutes": ("oidc/",)})
     path_fields = frozenset({"method_id"})
 
 
-class System(GroupedEngine[Services]):
+class System(WiredEngine):
     help = "System endpoints for managing the server's seal, mounts, policies and state."
-    tables = (access.GROUPS, node.GROUPS, sealed.GROUPS, secrets.GROUPS)
+    groups = route_index.SYSTEM + route_index.SYSTEM_AT_START
     path_fields = frozenset({"path"})
 
     def needs_token(self, route: Route) -> bool:
         """For routes that key shares can authorize, this depends on the configuration."""
-        return route.auth or (route.by_shares != "" and self._services.core.config.needs_token(route.by_shares))
+        return route.auth or (route.by_shares != "" and self._scope.core.config.needs_token(route.by_shares))
 
 
 class NamespaceSystem(System):
@@ -57,16 +67,16 @@ class NamespaceSystem(System):
             raise
 
 
-def create_engine(core: Core, namespaces: Namespaces, tenant: Tenant, type_: str, context: Context) -> Engine | None:
+def create_engine(
+    core: Components, namespaces: Namespaces, tenant: Tenant, type_: str, context: Context
+) -> Engine | None:
     """Create the engine of a mount, or return None if ``type_`` is that of a plugin."""
     if type_ in core.core_engines:
         return core.core_engines[type_](context)
     if type_ == "system":
-        return (NamespaceSystem if context.namespace else System)(
-            context, Services(context, core, (namespaces, tenant))
-        )
+        return (NamespaceSystem if context.namespace else System)(context, Scope(core, (namespaces, tenant)))
     if type_ == "identity":
-        return IdentityEngine(context, Services(context, core, (namespaces, tenant)))
+        return IdentityEngine(context, Scope(core, (namespaces, tenant)))
     if type_ == "token":
         return _token_auth(context, tenant)
     return None
@@ -80,6 +90,7 @@ def _token_auth(context: Context, tenant: Tenant) -> Engine:
         return (await tenant.token_tenant(token)).logins
 
     return TokenAuth(
-        context, tenant.routing, tenant.tokens, tenant.policies, tenant.identity, tenant.quota_enforcer, tenant.logins,
-        TokenLookup(tenant.routing, tenant.tokens), logins_of, tenant.metrics, lambda: tenant.tidy("tokens"),
+        context, routing=tenant.routing, tokens=tenant.tokens, policies=tenant.policies, entities=tenant.identity,
+        quotas=tenant.quota_enforcer, logins=tenant.logins, others=TokenLookup(tenant.routing, tenant.tokens),
+        logins_of=logins_of, metrics=tenant.metrics, start_tidy=lambda: tenant.tidy("tokens"),
     )  # fmt: skip

@@ -11,13 +11,13 @@ from ...framework.metrics import Value, value
 from ..telemetry import runtime
 
 if TYPE_CHECKING:
-    from ..core import Core
     from ..namespaces.tenant import Tenant
+    from .components import Components
 
 _TABLE_LABELS = {"auth": "auth", "mounts": "logical"}
 
 
-def register(server: Core) -> None:
+def register(server: Components) -> None:
     """Register the server's gauges and counters. They can be collected whether the server is sealed or not."""
     metrics, seal, audit = server.metrics, server.seal, server.audit
 

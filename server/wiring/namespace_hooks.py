@@ -11,11 +11,11 @@ from ..namespaces.server import ServerHooks
 if TYPE_CHECKING:
     from ...framework import Response
     from ..access.requests.request import LogicalRequest
-    from ..core import Core
     from ..mounts.layout import Namespace
+    from .components import Components
 
 
-def namespace_hooks(server: Core) -> ServerHooks:
+def namespace_hooks(server: Components) -> ServerHooks:
     """Build the callbacks from the namespaces to ``server``.
 
     Each looks up the pipeline or the webhooks when it is called, so that a request that outlasts a seal or a role

@@ -13,16 +13,16 @@ if TYPE_CHECKING:
 
     from ...framework.problems import Problems
     from ..audit import Broker
-    from ..core import Core
     from ..http.listeners import Listener
     from ..namespaces.namespaces import Namespaces
+    from .components import Components
 
 _CLOCK_JUMPED = "the server's clock has jumped, so purges and rotations are paused for up to an hour"
 _CERTIFICATE_NOTICE_SECONDS = 14 * 86400
 _MAX_NOTICE_FRACTION = 0.2  # of the lifetime; automatic renewals usually start when a third is left
 
 
-def derive_problems(problems: Problems, server: Core) -> None:
+def derive_problems(problems: Problems, server: Components) -> None:
     problems.derive("clock", lambda: {"": _CLOCK_JUMPED} if server.clock.is_in_doubt else {})
     problems.derive("clock_skew", server.timekeeper.skew_problems, log=True)
     problems.derive("disconnected", lambda: _disconnection(server))
@@ -44,7 +44,7 @@ def expiry_notice(not_before: float, not_after: float, now: float, notice_second
     return f"{'expires' if now < not_after else 'expired'} at {rfc3339(not_after)}"
 
 
-def _expiring_certificates(server: Core) -> dict[str, str]:
+def _expiring_certificates(server: Components) -> dict[str, str]:
     return {
         listener.url: f"the certificate in {listener.config.tls_cert_file} {notice}"
         for listener in server.listeners
@@ -53,7 +53,7 @@ def _expiring_certificates(server: Core) -> dict[str, str]:
     }
 
 
-def _disconnection(server: Core) -> dict[str, str]:
+def _disconnection(server: Components) -> dict[str, str]:
     is_cut_off = server.namespaces is not None and server.role.is_cut_off and not server.role.failure
     return {"": "this node has lost contact with its database or its cluster"} if is_cut_off else {}
 
@@ -62,7 +62,7 @@ def _reload_errors(listeners: Sequence[Listener]) -> dict[str, str]:
     return {listener.url: listener.reload_error for listener in listeners if listener.reload_error}
 
 
-def _apply_failures(server: Core) -> dict[str, str]:
+def _apply_failures(server: Components) -> dict[str, str]:
     if server.namespaces is None or not server.namespaces.active:
         return {}
     return {status.path: "; ".join(status.problems) for status in server.watched_directories if status.problems}

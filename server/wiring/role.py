@@ -13,10 +13,10 @@ from ..cluster.lock_holder import LockHolder, ReconnectingStore
 from ..cluster.role import Role
 
 if TYPE_CHECKING:
-    from ..core import Core
+    from .components import Components
 
 
-def create_role(core: Core) -> Role:
+def create_role(core: Components) -> Role:
     physical, ha, raft = core.physical, core.ha, core.raft
     if ha is not None:
         ha.attach(core.seal, core.metrics, partial(_audit_peer_unseal, core))
@@ -48,7 +48,7 @@ def create_role(core: Core) -> Role:
     return LockHolder(core, physical) if isinstance(physical, ReconnectingStore) else Role(core)
 
 
-async def _audit_peer_unseal(core: Core, node: str) -> None:
+async def _audit_peer_unseal(core: Components, node: str) -> None:
     """Write an audit entry for sending the root key to ``node``. Raises AuditFailed."""
     if not core.audit.devices:
         return

@@ -10,16 +10,20 @@ from ...framework import Context, Response
 from ...framework.errors import Sealed
 from ..access.requests.request import CoreRequest, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
-from ..mounts.route_groups import GroupedEngine, route_method
-from . import sealed
-from .services import Services
+from ..mounts.route_groups import route_method
+from . import route_index
+from .engines import WiredEngine
+from .scope import Scope
 
 if TYPE_CHECKING:
-    from ..core import Core
+    from .components import Components
 
 
-class RoutesWhileSealed(GroupedEngine[Services]):
-    tables = (sealed.GROUPS,)
+class RoutesWhileSealed(WiredEngine):
+    """The ``sys/`` groups that have routes for a sealed server. They load at startup, because the edge reads their
+    flags."""
+
+    groups = route_index.SYSTEM_AT_START
 
 
 class SealedApi:
@@ -30,9 +34,8 @@ class SealedApi:
 
     routes = RoutesWhileSealed.routes
 
-    def __init__(self, server: Core) -> None:
-        context = Context("sys/", clock=server.clock)
-        self._engine = RoutesWhileSealed(context, Services(context, server))
+    def __init__(self, server: Components) -> None:
+        self._engine = RoutesWhileSealed(Context("sys/", clock=server.clock), Scope(server))
         self._server = server
         self.operations: dict[str, set[str]] = {}
         self._by_shares: dict[str, str] = {}

@@ -1,43 +1,166 @@
-"""Everything that can be passed to a route group. No group receives this object."""
+"""Decides which services a route group gets. Outside the kernel, it gets only what this module lists for it."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping
+from typing import TYPE_CHECKING, Any
 
-from ...framework import Context
-from ...framework.errors import Sealed
-from ..access.requests.area import Area
-from ..mounts.route_groups import GroupFactory
+from ..access.requests.area import Schedule
+from ..access.requests.privileged import root_view
+from ..access.tokens import anchors
+from ..installation import VERSIONS_KEY
+from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX
+from .kernel_services import KERNEL_SERVICES, inspector, proofs
+from .scope import Scope, Services
+from .webhooks import active_webhooks
 
 if TYPE_CHECKING:
-    from ..core import Core
-    from ..namespaces.namespaces import Namespaces
-    from ..namespaces.tenant import Tenant
+    from ..access.requests.routing import RoutingTable
+    from ..config.settings import Setting
+    from ..identity.records import Entity
+    from ..mounts.layout import Namespace
+    from ..mounts.route_groups import GroupEntry
+
+_ByField = dict[str, object]
+
+_SHARED_SERVICES: Services = {
+    "config": lambda s: lambda: s.core.config,
+    "identity": lambda s: s.tenant.identity.restricted(),
+    "is_sealed": lambda s: lambda: s.core.sealed,
+    "public_url": lambda s: lambda: s.core.public_address.value.url,
+    "routing": lambda s: s.tenant.routing.table,
+    "tree": lambda s: s.namespaces.tree,
+}
+"""The services that any group can get, by naming them in its fields."""
 
 
-class Services:
-    """The server, and the namespace of a mount. A sealed server has no namespace."""
-
-    def __init__(self, context: Context, core: Core, unsealed: tuple[Namespaces, Tenant] | None = None) -> None:
-        self.context = context
-        self.core = core
-        self._unsealed = unsealed
-
-    @property
-    def namespaces(self) -> Namespaces:
-        return self._require_unsealed()[0]
-
-    @property
-    def tenant(self) -> Tenant:
-        return self._require_unsealed()[1]
-
-    def _require_unsealed(self) -> tuple[Namespaces, Tenant]:
-        if self._unsealed is None:
-            raise Sealed
-        return self._unsealed
-
-    def area(self, *keys: str) -> Area:
-        return Area(self.tenant.store, *keys)
+def services_of(scope: Scope, group: GroupEntry, names: list[str]) -> _ByField:
+    """Return the values for the fields ``names`` of a group. Raises KeyError for a service that it may not have."""
+    own = _OWN_SERVICES[group.name](scope) if group.name in _OWN_SERVICES else {}
+    common = {**_SHARED_SERVICES, **KERNEL_SERVICES} if group.in_kernel else _SHARED_SERVICES
+    return own | {name: common[name](scope) for name in names if name not in own}
 
 
-Factory = GroupFactory[Services]
+def _setting(s: Scope, setting: Setting[Any], *other_keys: str) -> _ByField:
+    return {"setting": setting, "area": s.area(*setting.keys, *other_keys)}
+
+
+def _applied(s: Scope) -> _ByField:
+    from ..sys.applied import storage_paths
+
+    return {"area": s.area(*storage_paths(s.tenant.namespace)), "watched_directories": s.core.watched_directories}
+
+
+def _client_counting(s: Scope) -> _ByField:
+    from ..audit.client_counts.ledger import CLIENTS_PREFIX, MONTHS_PREFIX
+
+    async def routing_of(namespace: Namespace) -> RoutingTable:
+        return (await s.namespaces.tenant(namespace)).routing.table
+
+    async def entity_and_group_ids(namespace: Namespace, id_: str) -> tuple[Entity | None, list[str]]:
+        identity, store = (await s.namespaces.tenant(namespace)).identity, s.tenant.store
+        entity = await identity.entities.get(store, id_)
+        return entity, [] if entity is None else await identity.groups.direct_group_ids(store, id_)
+
+    return _setting(s, s.core.client_counting, CLIENTS_PREFIX, MONTHS_PREFIX) | {
+        "counter": lambda: s.core.client_counter,
+        "routing_of": routing_of,
+        "entity_and_group_ids": entity_and_group_ids,
+    }
+
+
+def _counters(s: Scope) -> _ByField:
+    from ..sys.counters import count_keys
+
+    store, prefix = s.tenant.store, s.tenant.namespace.prefix
+    return {
+        "token_count": lambda: count_keys(store, f"{prefix}sys/token/id/", after=anchors.LAST_KEY),
+        "entity_count": lambda: count_keys(store, f"{prefix}identity/entity/"),
+    }
+
+
+def _events(s: Scope) -> _ByField:
+    from ..events.subscription import Subscription
+
+    return {"new_subscription": lambda *arguments: Subscription(s.tenant, *arguments)}
+
+
+def _oidc(s: Scope) -> _ByField:
+    from ..identity.oidc.session import ProviderTokens
+    from ..identity.oidc_schedule import CODE_KIND, ROTATION_KIND
+
+    tenant = s.tenant
+    return {
+        "identity": tenant.identity.restricted("refresh-grant/", "refresh-session/"),
+        "tokens": ProviderTokens(tenant.router, tenant.tokens, tenant.identity, tenant.acl, tenant.clock),
+        "rotations": Schedule(tenant.expiry, ROTATION_KIND),
+        "code_deletions": Schedule(tenant.expiry, CODE_KIND),
+        "api_addr": lambda: s.core.config.api_addr,
+    }
+
+
+def _token_inspection(s: Scope) -> _ByField:
+    from ..access.logins.token_lookup import TokenLookup
+
+    return {"inspector": inspector(s), "tokens": TokenLookup(s.tenant.routing, s.tenant.tokens)}
+
+
+def _webhooks(s: Scope) -> _ByField:
+    from ..events.webhooks.authorization import Owners
+    from ..events.webhooks.webhooks import stored_webhooks
+
+    area = s.area(stored_webhooks(s.tenant.namespace).path)
+    return {"area": area, "owners": Owners(s.namespaces), "webhooks": lambda: active_webhooks(s.core)}
+
+
+_OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
+    "AddressRoutes": lambda s: _setting(s, s.core.public_address) | {"on_change": lambda: s.core.on_public_address()},
+    "AppliedRoutes": _applied,
+    "AuditLogRoutes": lambda s: {
+        "loaded_namespaces": lambda: [tenant.routing.table for tenant in s.namespaces.tenants()],
+        "json_file_device": s.core.audit.json_file_device,
+        "anomalies": None if s.core.anomalies is None else s.core.anomalies.recent,
+    },
+    "CapabilityRoutes": _token_inspection,
+    "ClientCountingRoutes": _client_counting,
+    "CorsRoutes": lambda s: _setting(s, s.core.cors),
+    "CounterRoutes": _counters,
+    "EnforcementRoutes": lambda s: {"identity": s.tenant.identity.restricted("mfa/enforcement/"), "mfa": s.tenant.mfa},
+    "EventRoutes": _events,
+    "ExplainRoutes": _token_inspection,
+    "ExternalKeyRoutes": lambda s: {
+        "external_keys": s.tenant.external_keys,
+        "area": s.area(f"{s.tenant.namespace.prefix}sys/external-keys/"),
+    },
+    "HealthRoutes": lambda s: {
+        "role": s.core.role,
+        "problems": s.core.problems,
+        "is_initialized": s.core.seal.initialized,
+        "cluster": lambda: s.core.current.cluster,
+        "clock_skew": lambda: s.core.timekeeper.skew,
+        "shares_database": s.core.ha is not None and s.core.seal.storage_type == "postgresql",
+    },
+    "HostRoutes": lambda s: {"area": s.area(VERSIONS_KEY)},
+    "IntentRoutes": lambda s: {"intents": s.tenant.intents},
+    "InternalRoutes": lambda s: {"inspector": inspector(s)},
+    "LoggerRoutes": lambda s: {"must_close_streams": lambda: s.core.stopping or s.core.tenant is not s.tenant},
+    "MethodRoutes": lambda s: {
+        "identity": s.tenant.identity.restricted("mfa/method/", "mfa/totp/"),
+        "mfa": s.tenant.mfa,
+        "as_owner": proofs(s).owner,
+    },
+    "MetricsRoutes": lambda s: {"registry": s.core.metrics, "in_flight_requests": s.core.in_flight_requests},
+    "MfaRoutes": lambda s: {"mfa_logins": s.tenant.mfa_logins},
+    "OidcRoutes": _oidc,
+    "OpenApiRoutes": lambda s: {"inspector": inspector(s)},
+    "ProblemRoutes": lambda s: {
+        "reports": s.core.problem_reports,
+        "trust_system_time": lambda req: s.core.timekeeper.confirm(root_view(req)),
+        "clear_lost_writes": s.core.storage_monitor.acknowledge_lost_writes,
+    },
+    "SnapshotAutoRoutes": lambda s: {"area": s.area(CONFIG_PREFIX, STATUS_PREFIX), "schedules": s.core.schedules},
+    "UiHeaderRoutes": lambda s: _setting(s, s.core.ui_headers),
+    "WebhookRoutes": _webhooks,
+    "WhoCanRoutes": lambda s: {"inspector": inspector(s)},
+}
+"""The services of single groups outside the kernel, by the name of the group."""

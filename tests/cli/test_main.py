@@ -173,6 +173,23 @@ def test_a_dry_run_sends_nothing_and_a_failed_one_says_so(caveau: Runner, monkey
     assert caveau("kv", "get", "-output-policy", "a/b").err.endswith("Unable to generate policy from command\n")
 
 
+@pytest.mark.parametrize(
+    ("path", "needs_sudo"),
+    [
+        ("auth/token/accessors", True),
+        ("sys/auth/team/ldap/tune", True),
+        ("sys/problems", True),
+        ("sys/rotate", True),
+        ("sys/rotate/config", False),
+        ("sys/audit-hash/file", False),
+        ("secret/sys/seal", False),
+    ],
+)
+def test_the_printed_policy_has_sudo_where_a_route_requires_it(caveau: Runner, path: str, needs_sudo: bool) -> None:
+    capabilities = '["read", "sudo"]' if needs_sudo else '["read"]'
+    assert caveau("read", "-output-policy", path).out == f'path "{path}" {{\n  capabilities = {capabilities}\n}}\n'
+
+
 def test_dry_run_quotes_for_the_shell(caveau: Runner, monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("VAULT_ADDR", "unix:///run/caveau.sock")
     text = caveau("write", "-output-curl-string", "-tls-skip-verify", '-header=X-A=$(id)"', "a$HOME", "b=it's").out

@@ -49,7 +49,6 @@ PARTS = [_target(part) for part in DECLARATION["part"]]
 KERNEL = {module for part in PARTS for module in part.modules}
 PRIVILEGED = set(files(DECLARATION["boundary"]["privileged"]))
 PUBLIC_NAMES = set(DECLARATION["boundary"]["public_names"])
-RESTRICTED_VIEWS = {name for pattern in DECLARATION["boundary"]["restricted_views"] for name in expand(pattern)}
 TRUSTED = set(files(DECLARATION["boundary"]["trusted"])) - KERNEL
 
 _ALSO_COVERED = _target(DECLARATION["coverage"])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
 from functools import partial
 from time import perf_counter
 from typing import Annotated, Any
@@ -69,7 +68,6 @@ class RenewAccessorParams(AccessorParams):
     increment: Annotated[int, _INCREMENT] = 0
 
 
-@dataclass
 class TokenAuth(TokenCreation):
     """Token-based credentials. All other auth methods also issue tokens that are managed here."""
 

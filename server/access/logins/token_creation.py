@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Annotated, NamedTuple, TypeAlias
 
@@ -62,7 +62,6 @@ class RoleCreateParams(CreateParams):
     role_name: Annotated[str, Field("Name of the token role.")]
 
 
-@dataclass
 class TokenCreation(RouteGroup, TokenRoles):
     routing: Routing
     tokens: TokenStore

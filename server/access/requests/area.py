@@ -18,18 +18,19 @@ T = TypeVar("T")
 
 
 class Area:
-    """The entries with the given keys, and all entries below those that end in a slash. Its views use full keys."""
+    """The entries with the given keys, and all entries below those that end in a slash. Its views use full keys,
+    and can also read ``read_only``."""
 
-    def __init__(self, store: Store, *keys: str) -> None:
+    def __init__(self, store: Store, *keys: str, read_only: tuple[str, ...] = ()) -> None:
         self._store = store
-        self._keys = keys
-        self._view = RestrictedView(store, keys)
+        self._keys = keys, read_only
+        self._view = RestrictedView(store, *self._keys)
         self.committed: ReadView = self._view
         """Reads outside any transaction."""
 
     def of(self, req: CoreRequest) -> View:
         """Return the area in the transaction of a request, if that has one."""
-        return RestrictedView(root_view(req), self._keys)
+        return RestrictedView(root_view(req), *self._keys)
 
     def outside_transaction(self, req: CoreRequest) -> CoreRequest:
         """Return a copy of a request whose reads and subrequests cannot make its transaction conflict."""
@@ -37,7 +38,7 @@ class Area:
 
     def run(self, work: Callable[[View], Awaitable[T]]) -> Awaitable[T]:
         """Run ``work`` on the area in a new transaction, and retry it after a conflict."""
-        return self._store.run(lambda txn: work(RestrictedView(txn, self._keys)))
+        return self._store.run(lambda txn: work(RestrictedView(txn, *self._keys)))
 
     async def change(self, entries: Mapping[str, bytes | None]) -> None:
         """Write entries in a new transaction. A value of None deletes its key."""

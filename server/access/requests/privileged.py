@@ -7,7 +7,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from ....framework import View
+from ....framework import Request, View
+from ...mounts.route_groups import route_method
 from .request import CoreRequest, ParentRequest
 from .routing import Routing
 
@@ -24,3 +25,14 @@ def routing_of(req: CoreRequest) -> Routing:
 def with_root_view(req: CoreRequest, view: View, **changes: Any) -> CoreRequest:
     """Return a copy of a request for work in another transaction."""
     return replace(req, _root=view, **changes)
+
+
+async def transactional(req: Request, p: Any) -> Any:
+    """A handler that calls the route's own, for a subrequest that writes in ``sys/``.
+
+    The pipeline rejects those by default, because many of them change the running server. Use this only for a handler
+    that has no effect before the commit.
+    """
+    assert isinstance(req, CoreRequest)
+    route, _ = req.mount.engine.match(req.logical_request.op, req.path)
+    return await route_method(req.mount.engine, route, route.handler)(req, p)

@@ -156,6 +156,7 @@ class CoreRequest(Request):
     decision: Decision | None = None  # of the policies; None if the path needs no token
     after_commit: list[AfterCommit] = None  # type: ignore[assignment]  # of requests that write
     intents: list[str] | None = None  # ids of the handler's intents, if it has external effects
+    _is_outside_kernel: bool = False  # whether its handler is in a route group outside the kernel
     _root: View = None  # type: ignore[assignment]
     _routing: Routing = None  # type: ignore[assignment]
     _handle_subrequest: Callable[[LogicalRequest], Awaitable[Response]] = None  # type: ignore[assignment]

@@ -6,21 +6,31 @@ from collections.abc import Callable
 
 from ...config import ServerConfig
 from ...mounts.layout import Namespace
-from ...mounts.mounts import Router
+from ...mounts.mounts import MountInfo, Router
 from ..tokens.entry import TokenEntry
 from .namespace_tree import NamespaceTree
 
 
-class Routing:
-    def __init__(self, namespace: Namespace, tree: NamespaceTree, config: Callable[[], ServerConfig]) -> None:
+class RoutingTable:
+    """What code outside the kernel gets instead of ``Routing``. Its mounts have no engines and cannot be changed."""
+
+    def __init__(
+        self, namespace: Namespace, tree: NamespaceTree, config: Callable[[], ServerConfig], router: Router
+    ) -> None:
         self.namespace = namespace
         self.tree = tree
-        self.router = Router()
+        self._router = router
         self._config = config
+
+    def mounts(self) -> list[MountInfo]:
+        return [mount.without_engine() for mount in self._router]
+
+    def mount_of(self, path: str) -> MountInfo | None:
+        return None if (match := self._router.match(path)) is None else match[0].without_engine()
 
     def ttls(self, point: str) -> tuple[int, int]:
         """Return the default and maximum lease TTL of a mount, in seconds."""
-        mount = self.router.get(point)
+        mount = self._router.get(point)
         config = mount.entry.config if mount else None
         maximum = (config.max_lease_ttl if config else 0) or int(self._config().max_lease_ttl)
         default = (config.default_lease_ttl if config else 0) or int(self._config().default_lease_ttl)
@@ -39,3 +49,10 @@ class Routing:
     def contains_token(self, token: TokenEntry) -> bool:
         """Return whether the token belongs to this namespace or a descendant."""
         return token.namespace == self.namespace.token_id or self.namespace.contains(self.tree.of_token(token))
+
+
+class Routing(RoutingTable):
+    def __init__(self, namespace: Namespace, tree: NamespaceTree, config: Callable[[], ServerConfig]) -> None:
+        self.router = Router()
+        self.table = RoutingTable(namespace, tree, config, self.router)
+        super().__init__(namespace, tree, config, self.router)

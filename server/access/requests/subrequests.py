@@ -7,14 +7,15 @@ log. Nothing else decides what is allowed on those paths.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Any, Final
 
 from ....framework import Request, Response
 from ....framework.errors import PermissionDenied
 from ....framework.messages import NOTHING, Caller, Handler
+from ....storage.restricted import RestrictedView
 from ...mounts.canonical import path_problem, resolve_by_route
 from ...mounts.mounts import Mount, Router
-from ...mounts.route_groups import route_method
 from ..policy import Decision
 from .privileged import root_view, routing_of
 from .request import CoreRequest, LogicalRequest, ParentRequest
@@ -50,6 +51,8 @@ class Subrequests(Caller):
         req, parent = self._req, self._req.logical_request
         if req.caller.num_uses:
             raise PermissionDenied(hint=_LIMITED_USES_HINT)
+        if handler is not None and req._is_outside_kernel:  # noqa: SLF001
+            handler = partial(_call_without_mount, handler)
         parent.outcome.subrequest_count += 1
         request = LogicalRequest(
             f"{parent.id}-{parent.outcome.subrequest_count}",
@@ -104,6 +107,11 @@ class Subrequests(Caller):
         return decision
 
 
+async def _call_without_mount(handler: Handler, req: Request, p: Any) -> Any:
+    """Call a handler from outside the kernel. The policies have allowed one path, and not all of the mount's data."""
+    return await handler(Request(req.op, req.path, RestrictedView(req.storage, ()), req.data), p)
+
+
 def is_allowed_in_namespace(req: CoreRequest, namespace: str) -> bool:
     """Return whether the caller's policies also allow the same request in ``namespace``.
 
@@ -120,14 +128,3 @@ def constant_handler(data: Mapping[str, Any]) -> Handler:
         return data
 
     return respond
-
-
-async def transactional(req: Request, p: Any) -> Any:
-    """A handler that calls the route's own, for a subrequest that writes in ``sys/``.
-
-    The pipeline rejects those by default, because many of them change the running server. Use this only for a handler
-    that has no effect before the commit.
-    """
-    assert isinstance(req, CoreRequest)
-    route, _ = req.mount.engine.match(req.logical_request.op, req.path)
-    return await route_method(req.mount.engine, route, route.handler)(req, p)

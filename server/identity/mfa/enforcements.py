@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from typing import Annotated, Any
 
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ....framework.errors import InvalidRequest, existing
 from ...access.requests.request import CoreRequest
+from ...access.requests.routing import RoutingTable
 from ...mounts.layout import Namespace
-from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup
 from ..base import list_response
 from ..mfa_records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement
@@ -25,9 +25,8 @@ class EnforcementName(Params):
 class EnforcementParams(EnforcementName, fields_of=Enforcement): ...
 
 
-@dataclass
 class EnforcementRoutes(RouteGroup):
-    router: Router
+    routing: RoutingTable
     identity: IdentityStore
     mfa: MfaEnforcer
 
@@ -90,7 +89,7 @@ class EnforcementRoutes(RouteGroup):
         stands for the entity that it was merged into.
         """
         identity = self.identity
-        mounts = [mount.entry for mount in self.router if mount.entry.table == "auth"]
+        mounts = [mount.entry for mount in self.routing.mounts() if mount.entry.table == "auth"]
         if not {*(entry.accessor for entry in mounts), *old.auth_method_accessors}.issuperset(
             updates.get("auth_method_accessors", ())
         ):

@@ -5,7 +5,8 @@ returned.
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, replace
+from collections.abc import Callable
+from dataclasses import replace
 from typing import Annotated, Any
 
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
@@ -30,7 +31,7 @@ from ..store import IdentityStore
 from . import pingid
 from .changes import Authority, Change, as_administrator, change_factors, missing_permission
 from .enforcer import MfaEnforcer
-from .proof import FactorProof, Proofs
+from .proof import FactorProof
 
 _HOST_PATTERN = re.compile(r"[A-Za-z0-9.-]+(:[0-9]{1,5})?")
 
@@ -83,11 +84,10 @@ class NewKeyParams(AdminParams):
     ] = ""
 
 
-@dataclass
 class MethodRoutes(RouteGroup):
     identity: IdentityStore
     mfa: MfaEnforcer
-    proofs: Proofs
+    as_owner: Callable[[FactorProof], Authority]
 
     @read("mfa/method[/{method_id}]", "mfa/method/duo[/{method_id}]", "mfa/method/okta[/{method_id}]")
     @read("mfa/method/pingid[/{method_id}]", "mfa/method/totp[/{method_id}]")
@@ -174,7 +174,7 @@ class MethodRoutes(RouteGroup):
         profile = await self.identity.profile(self.identity.view(req), entity_id) if entity_id else None
         canonical_id = entity_id if profile is None else profile.id
         change = Change(canonical_id, added=frozenset({p.method_id}))
-        authority = self.proofs.owner(p) if missing_permission(req, change) else as_administrator
+        authority = self.as_owner(p) if missing_permission(req, change) else as_administrator
         if p.confirm and (p.key or p.code):
             await self._confirm_key(req, p, canonical_id, authority)
             return None

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from typing import Annotated, Any
 
@@ -41,7 +41,6 @@ class RequireParams(ProofParams):
     remove_passkeys: Annotated[bool, Field("Remove the caller's passkeys, except the one in current_passkey.")] = False
 
 
-@dataclass
 class OwnPasskeyRoutes(RouteGroup):
     identity: IdentityStore
     mfa: MfaEnforcer

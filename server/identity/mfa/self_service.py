@@ -176,7 +176,6 @@ class SelfService:
         return {"recovery_codes": codes} | await self._identity.passkeys.wire(self._identity.view(req), user.profile.id)
 
 
-@dataclass
 class SelfServiceRoutes(RouteGroup):
     router: Router
     identity: IdentityStore

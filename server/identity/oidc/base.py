@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Annotated, Any
 
 from ....framework import Field, NoParams, Params, Response, View, list_, read
@@ -13,7 +12,7 @@ from ....framework.storage import ReadView
 from ....framework.toolkit.folder import Folder
 from ...access.requests.area import Schedule
 from ...access.requests.request import CoreRequest
-from ...access.requests.routing import Routing
+from ...access.requests.routing import RoutingTable
 from ...mounts.route_groups import RouteGroup
 from ..records import Profile
 from ..store import IdentityStore
@@ -52,11 +51,10 @@ class OAuthError(Exception):
         return Response(data=data, bare=True, status=status, headers=headers or {})
 
 
-@dataclass
 class OidcEngine(RouteGroup):
     """Base class of the routes in this package. Each subclass adds the routes of one resource to ``OidcRoutes``."""
 
-    routing: Routing
+    routing: RoutingTable
     identity: IdentityStore
     tokens: ProviderTokens
     rotations: Schedule

@@ -13,11 +13,9 @@ import re
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.formats.base64text import encode_urlsafe
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import random_id
-from ..accounts import login_alias
 from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from .base import OAuthError, OidcEngine
@@ -57,13 +55,9 @@ class RefreshTokens(OidcEngine):
         expires, but must not be exchanged for access that lasts longer.
         """
         now = self.clock.time()
-        session = await self.tokens.session(req, code)
-        match = self.routing.router.match(session.path) if session else None
-        if session is None or match is None or (alias := login_alias(match[0], identity, session)) is None:
+        if (login := await self.tokens.alias_and_account(req, code, identity)) is None:
             return None
-        engine = match[0].engine
-        internal = IssuedInternal(session.internal, session.creation_time)
-        account = engine.login_account(internal) if isinstance(engine, StoresAccounts) else ()
+        alias, account = login
         token = RefreshToken(identity.id, random_id(_RANDOM_LENGTH), random_id(_RANDOM_LENGTH))
         grant = RefreshGrant(
             provider=code.provider,
@@ -139,12 +133,7 @@ class RefreshTokens(OidcEngine):
         This also rejects the grants that earlier releases issued for tokens that were not direct logins.
         """
         alias = identity.entity.alias(grant.alias_id)
-        mount = next(
-            (each for each in self.routing.router if alias and each.entry.accessor == alias.mount_accessor), None
-        )
-        if mount is None or mount.point == "auth/token/":
-            return False
-        return await self.tokens.has_account(req, mount, grant.account)
+        return alias is not None and await self.tokens.has_account(req, alias, grant.account)
 
 
 def _hash(secret: str) -> str:

@@ -10,7 +10,7 @@ from typing import Final
 
 import orjson
 
-from ....framework.accounts import StoresAccounts
+from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.clock import Clock
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import PermissionDenied
@@ -21,7 +21,9 @@ from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import CREATOR, TokenEntry
 from ...access.tokens.tokens import TokenStore
-from ...mounts.mounts import Mount
+from ...mounts.mounts import Router
+from ..accounts import login_alias
+from ..records import Alias, Profile
 from ..store import IdentityStore
 from .records import Code
 
@@ -35,6 +37,7 @@ _MICROSECONDS_PER_SECOND: Final = 1_000_000
 class ProviderTokens:
     """The provider's access to tokens. Those that it creates are batch tokens without policies or an entity."""
 
+    _router: Router
     _tokens: TokenStore
     _identity: IdentityStore
     _acl: Callable[[TokenEntry], Awaitable[ACL]]
@@ -54,8 +57,16 @@ class ProviderTokens:
             await yielder.maybe_yield()
         return token
 
-    async def session(self, req: CoreRequest, code: Code) -> TokenEntry | None:
-        return await self._tokens.by_key(root_view(req), code.session)
+    async def alias_and_account(
+        self, req: CoreRequest, code: Code, profile: Profile
+    ) -> tuple[Alias, tuple[str, ...]] | None:
+        """Return how the session behind a code logged in, or None if it, its mount or its alias no longer exists."""
+        session = await self._tokens.by_key(root_view(req), code.session)
+        match = self._router.match(session.path) if session else None
+        if session is None or match is None or (alias := login_alias(match[0], profile, session)) is None:
+            return None
+        engine, internal = match[0].engine, IssuedInternal(session.internal, session.creation_time)
+        return alias, engine.login_account(internal) if isinstance(engine, StoresAccounts) else ()
 
     async def source_token(self, req: CoreRequest, entity_id: str) -> str:
         """Return a batch token without permissions that is valid for as long as the caller's token is.
@@ -112,8 +123,11 @@ class ProviderTokens:
             return True
         return False
 
-    async def has_account(self, req: CoreRequest, mount: Mount, account: tuple[str, ...]) -> bool:
-        """Return whether the user or role of a login still exists, or True if the auth method cannot tell."""
+    async def has_account(self, req: CoreRequest, alias: Alias, account: tuple[str, ...]) -> bool:
+        """Return whether the mount of a login still exists and, if its auth method can tell, the user or role."""
+        mount = next((each for each in self._router if each.entry.accessor == alias.mount_accessor), None)
+        if mount is None or mount.point == "auth/token/":
+            return False
         if account and isinstance(mount.engine, StoresAccounts):
             return await mount.engine.has_account(PrefixView(root_view(req), mount.prefix), account)
         return True

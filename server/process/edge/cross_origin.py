@@ -10,11 +10,10 @@ import re
 from typing import Final
 
 from ....framework.errors import NotFound, PermissionDenied, UnsupportedOperation
-from ....storage.prefix import PrefixView
 from ...core import Core
 from ...http.cors import METHODS, Cors
 from ...http.http_request import HttpRequest
-from ...mounts.route_groups import route_group
+from ...mounts.route_groups import own_storage, route_group
 from .parsing import OPERATIONS, parse_api_path
 
 _CLIENT_ENDPOINT: Final = re.compile(
@@ -76,7 +75,7 @@ async def _is_oidc_client(core: Core, raw_path: str, origin: str) -> bool:
     endpoint, mount = _CLIENT_ENDPOINT.fullmatch(path), tenant.router.get("identity/")
     if endpoint is None or mount is None:
         return False
-    storage = PrefixView(tenant.store, mount.prefix)
     from ...identity.oidc import OidcRoutes
 
+    storage = own_storage(mount, OidcRoutes.routes[0], tenant.store)
     return await route_group(mount.engine, OidcRoutes).is_client_origin(storage, endpoint["provider"], origin)

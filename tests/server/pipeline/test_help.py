@@ -27,11 +27,12 @@ async def test_there_is_no_help_for_an_unknown_path(server, path, problem):
 async def test_a_plugin_provides_its_own_help(server):
     class Plugin(HostedEngine):
         async def describe(self, path):
-            return {"help": f"about {path}"}
+            return {"help": f"about {path}"} if path else {"openapi": {"paths": {"/roles": {}}}}
 
     server.core.core_engines["hosted"] = Plugin
     await enable(server.tenant, MountEntry.new("hosted/", "hosted"))
     assert (await server.call("help", "hosted/roles")).data == {"help": "about roles"}
+    assert "/hosted/roles" in (await server.call("read", "sys/internal/specs/openapi")).data["paths"]
 
 
 async def test_help_for_a_login_path_needs_no_token(server):

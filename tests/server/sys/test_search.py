@@ -164,3 +164,11 @@ async def test_a_search_by_reader_warns_of_child_namespaces_and_needs_the_active
     monkeypatch.setattr(routes, "context", replace(routes.context, active=False))
     with pytest.raises(NeedsLeader):
         await search(server, readable_by=entity)
+
+
+async def test_readable_by_keeps_only_what_the_entity_can_read(server):
+    await server.policy("reader", 'path "kv-v1/shared" { capabilities = ["read"] }')
+    entity = (await server.call("update", "identity/entity", {"policies": ["reader"]})).data["id"]
+    for name in ("shared", "private"):
+        await server.call("update", f"kv-v1/{name}", {"a": "b"})
+    assert (await server.call("read", "sys/search", {"readable_by": entity})).data["keys"] == ["kv-v1/shared"]

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import re
+import runpy
 from collections import Counter
 
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, UnsupportedPath
+from caveau.server.mounts.route_groups import load_group
 from caveau.server.wiring.engines import IdentityEngine, System
+from caveau.tests.kernel.declaration import ROOT
 
 EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }'
 IN_NAMESPACES = {
@@ -77,6 +80,11 @@ async def test_a_namespace_describes_only_the_routes_that_it_has(server, team):
         assert ("/sys/seal" in described) == (not namespace)
 
 
+def test_the_generated_files_match_the_routes():
+    for file, text in runpy.run_path(str(ROOT / "scripts" / "routes.py"))["generated_files"]().items():
+        assert file.read_text() == text, "run scripts/routes.py"
+
+
 @pytest.mark.parametrize("engine", [System, IdentityEngine])
 def test_the_table_finds_every_route_without_loading_all_groups(engine):
     for route in engine.routes:
@@ -89,8 +97,7 @@ def test_the_table_finds_every_route_without_loading_all_groups(engine):
 def test_no_two_groups_have_the_same_handler_or_path(engine):
     owners = Counter(
         key
-        for table in engine.tables
-        for group, _ in table.load()
+        for group in map(load_group, engine.groups)
         for key in {key for r in group.routes for key in (r.handler, *((r.op, shape) for shape in r.shapes()))}
     )
     assert [key for key, count in owners.items() if count > 1] == []

@@ -8,12 +8,12 @@ from dataclasses import replace
 import pytest
 from caveau.framework import Response
 from caveau.framework.errors import PermissionDenied, Sealed
+from caveau.server.access.requests.privileged import transactional
 from caveau.server.access.requests.request import CoreRequest, LogicalRequest, Outcome, ParentRequest
 from caveau.server.access.requests.subrequests import (
     Subrequests,
     constant_handler,
     is_allowed_in_namespace,
-    transactional,
 )
 
 RULES = """

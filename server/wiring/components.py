@@ -1,0 +1,170 @@
+"""The components of a server, which the rest of this package connects."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Callable, Mapping, Sequence
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from ...framework import Context, Engine
+from ...framework.clock import Clock
+from ...framework.errors import Sealed
+from ...framework.metrics import Metrics
+from ...framework.storage import Physical
+from ...storage.repair.location import location_of
+from ..access.logins.lockout import Lockout
+from ..access.requests.quotas import QUOTA_KEYS, Quotas
+from ..access.requests.request import InFlightRequest
+from ..audit import Broker
+from ..audit.anomalies.detector import Finding
+from ..audit.anomalies.watcher import AnomalyWatcher
+from ..audit.client_counts.config import CONFIG_KEY, ClientCounting
+from ..clock.timekeeper import CLOCK_KEY, Timekeeper
+from ..cluster.role import LocalServer, Role
+from ..config.public_address import ADDRESS_KEY, PublicAddress
+from ..config.settings import Setting
+from ..http.body_budget import BodyBudgets
+from ..http.cors import CORS_KEY, Cors
+from ..http.ui.headers import UI_HEADERS_KEY, load_sent_headers
+from ..installation import NO_CLUSTER, load_cluster
+from ..maintenance.integrity.lost_writes import LostWrites
+from ..maintenance.integrity.monitor import StorageMonitor
+from ..maintenance.problems import ProblemReports
+from ..maintenance.snapshots.schedule import Schedules
+from ..mounts.layout import CLUSTER_KEY
+from ..namespaces.server import CurrentValues
+from ..seal.generate_root import GenerateRoot
+from ..seal.rekey import Rekey
+from ..seal.unseal import SealCore
+
+if TYPE_CHECKING:
+    from ..audit.client_counts.counter import ClientCounter
+    from ..audit.record import Record
+    from ..cluster.cluster import Cluster
+    from ..cluster.node import ClusterNode
+    from ..config import ServerConfig
+    from ..events.webhooks.webhooks import Webhooks
+    from ..http.listeners import Listener
+    from ..maintenance.apply.status import WatchStatus
+    from ..maintenance.snapshots.server_snapshots import ServerSnapshots
+    from ..namespaces.events import Events
+    from ..namespaces.namespaces import Namespaces
+    from ..namespaces.tenant import Tenant
+    from ..pipeline.pipeline import Pipeline
+
+AuditFactory = Callable[["ServerConfig", Clock, Metrics, Callable[["Record"], None] | None], Broker]
+
+
+class Components(LocalServer):
+    """The base class of ``Core``, which adds the dispatch of requests and the changes of state."""
+
+    role: Role
+
+    def __init__(
+        self,
+        config: ServerConfig,
+        physical: Physical,
+        seal: SealCore,
+        ha: ClusterNode | None,
+        raft: Cluster | None,
+        audit: AuditFactory,
+        listeners: Sequence[Listener],
+        *,
+        is_worker: bool,
+    ) -> None:
+        self.physical = physical
+        self.seal = seal
+        self.ha = ha
+        self.raft = raft
+        self.clock = self.seal.clock
+        self.timekeeper = Timekeeper(self.clock)
+        self.cors = Setting.of(Cors, CORS_KEY)
+        self.public_address = Setting.of(PublicAddress, ADDRESS_KEY)
+        self.client_counting = Setting.of(ClientCounting, CONFIG_KEY)
+        self.ui_headers = Setting[Mapping[str, str]](dict, load_sent_headers, UI_HEADERS_KEY)
+        self._cluster = Setting(lambda: NO_CLUSTER, load_cluster, CLUSTER_KEY, known_while_sealed=True)
+        self._quotas = Setting(Quotas, Quotas.load, *QUOTA_KEYS)
+        self._time = Setting(lambda: self.timekeeper, lambda view, keeper: keeper.follow(view), CLOCK_KEY)
+        self.settings = [value for value in vars(self).values() if isinstance(value, Setting)]
+        lockout = Lockout(config.user_lockout, self.clock)
+        self.current = CurrentValues(config, lockout, self._cluster, self.public_address, self._quotas)
+        self.storage_health = self.seal.barrier.health
+        self.problems = self.storage_health.problems
+        self.lost_writes = LostWrites(location_of(physical), self.storage_health)
+        self.metrics = Metrics()
+        self.tenant: Tenant | None = None  # of the root namespace
+        self.namespaces: Namespaces | None = None
+        self.pipeline: Pipeline | None = None  # while the server is unsealed
+        self.webhooks: Webhooks | None = None  # on the active node, once there are any
+        self.bodies = BodyBudgets(config)
+        self.anomalies: AnomalyWatcher | None = None
+        if not config.anomaly_detection.disabled:
+            self.anomalies = AnomalyWatcher(config.anomaly_detection, self.clock, self.metrics, self._publish_anomaly)
+        self.audit: Broker = audit(
+            config, self.clock, self.metrics, self.anomalies.tally.record if self.anomalies is not None else None
+        )
+        self.rekey = Rekey(self.seal, "barrier")
+        self.rekey_recovery = Rekey(self.seal, "recovery")
+        self.generate_root = GenerateRoot(self.seal)
+        self.stopping = False  # whether streaming responses must close now
+        self.watched_directories: list[WatchStatus] = []  # directories with declarative configuration
+        self.listeners = listeners
+        self.core_engines: dict[str, Callable[[Context], Engine]] = {}  # additional types, for tests
+        self.on_public_address: Callable[[], None] = lambda: None  # called after it was loaded or changed
+        self.schedules = Schedules(lambda: self.snapshots, self.seal, self.metrics)
+        self.storage_monitor = StorageMonitor(
+            self.seal, self.lost_writes, self.metrics, self.current, lambda: self.role, lambda: self.namespaces,
+            scheduled=not is_worker,
+        )  # fmt: skip
+        self.problem_reports = ProblemReports(
+            self.problems, self.clock, self.metrics, self._events, self.storage_monitor.entry_name
+        )
+
+    @property
+    def config(self) -> ServerConfig:
+        return self.current.config
+
+    @config.setter
+    def config(self, config: ServerConfig) -> None:
+        self.current.config = config
+
+    @cached_property
+    def snapshots(self) -> ServerSnapshots:
+        from ..maintenance.snapshots.server_snapshots import ServerSnapshots
+
+        return ServerSnapshots(
+            self.seal, lambda: self.sealed, lambda: self.role.is_leader, self.suspend, self.resume,
+            on_data_replaced=self.storage_monitor.seal_check.forget,
+        )  # fmt: skip
+
+    @property
+    def sealed(self) -> bool:
+        return self.tenant is None
+
+    def unsealed(self) -> Tenant:
+        """Return the tenant of the root namespace. Raises Sealed if the server is sealed."""
+        if self.tenant is None:
+            raise Sealed
+        return self.tenant
+
+    @property
+    def client_counter(self) -> ClientCounter | None:
+        return None if self.pipeline is None else self.pipeline.clients
+
+    def _events(self) -> Events | None:
+        return None if self.namespaces is None else self.namespaces.events
+
+    def _publish_anomaly(self, finding: Finding) -> None:
+        if self.namespaces is not None:
+            self.namespaces.events.publish_anomaly(finding.kind, finding.to_dict())
+
+    def in_flight_requests(self) -> list[InFlightRequest]:
+        return [request for listener in self.listeners for request in listener.in_flight_requests(self.clock.time())]
+
+    async def resume(self) -> None:
+        """Load the stored state and start serving in this node's role. The caller must hold the seal lock."""
+        await self.role.serve()
+
+    @abstractmethod
+    async def suspend(self) -> None: ...
