@@ -82,6 +82,9 @@ class Owners:
     async def with_caller(self, req: CoreRequest, webhook: Webhook) -> Webhook:
         return await origin.with_caller_as_owner(self._namespaces.root, req, webhook)
 
+    async def with_inferred_login(self, webhook: Webhook) -> Webhook:
+        return await origin.with_inferred_login(self._namespaces.root, webhook)
+
     async def path_names(self, event: Event) -> Sequence[PathName]:
         return await path_names(self._namespaces.root, event)
 

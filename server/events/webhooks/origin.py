@@ -2,6 +2,8 @@
 
 A token's policies are a copy, which is acceptable because the token expires. A webhook does not expire, so it also
 records the login that assigned those policies, and the generations of the entities on whose authority it was created.
+
+A batch token or a webhook from before release 0.4.0 lacks its account. It is attributed by name, as 0.4.0 does.
 """
 
 from __future__ import annotations
@@ -20,6 +22,8 @@ from ...access.tokens.entry import ACCOUNT, CREATOR, TokenEntry, login_key
 from ...identity.accounts import alias_of, login_alias
 from ...namespaces.tenant import Tenant
 from .webhook import Webhook
+
+_ACCOUNT_NAME_KEYS = {"userpass": "username", "approle": "role_name"}  # in a token's metadata
 
 
 async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhook) -> Webhook:
@@ -59,10 +63,27 @@ async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[tuple[str, ..
     account = token.extensions.get(ACCOUNT, ())
     if token.internal and isinstance(engine, AssignsPolicies):
         account = engine.login_account(IssuedInternal(token.internal, token.creation_time))
+    elif not account and isinstance(engine, AssignsPolicies) and (key := _ACCOUNT_NAME_KEYS.get(match[0].entry.type)):
+        account = engine.login_account(IssuedInternal({key: token.meta.get(key, "").lower()}, token.creation_time))
     alias = login_alias(match[0], profile, token) if profile else None
     # A rename may be a new role ID or email address of the same account. In userpass, it means another account.
     alias_id = alias.id if alias and match[0].entry.type != "userpass" else ""
     return (accessor, token.entity_id, alias.name.lower() if alias else "", *account), alias_id
+
+
+async def with_inferred_login(tenant: Tenant, webhook: Webhook) -> Webhook:
+    """Add the login to a webhook of unknown origin, if only one userpass user can have assigned its policies."""
+    home = await tenant.token_tenant(webhook.owner())
+    profile = await home.identity.profile(home.store, webhook.entity_id)
+    if profile is None or len(profile.entity.aliases) != 1:
+        return webhook
+    (alias,) = profile.entity.aliases
+    accessor, name = alias.mount_accessor, alias.name.lower()
+    if not any(mount.entry.accessor == accessor and mount.entry.type == "userpass" for mount in home.router):
+        return webhook
+    inferred = replace(webhook, login=(accessor, webhook.entity_id, name, name))
+    policies = await current_policies(tenant, inferred)
+    return inferred if policies is not None and set(webhook.policies) <= set(policies) else webhook
 
 
 async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] | None:

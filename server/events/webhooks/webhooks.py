@@ -8,6 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -119,6 +120,10 @@ class Webhooks:
     async def _work(self, namespace: Namespace, name: str, delivery: Delivery) -> None:
         """Wait for ``start``, and then run a webhook's delivery loop, restarting it after errors."""
         await self._started.wait()
+        if (old := delivery.webhook).has_unknown_origin:
+            with suppress(CaveauError):  # reading the webhook warns until the next start has succeeded
+                new = await self._owners.with_inferred_login(old)
+                await self._change(namespace, name, lambda stored: new if stored == old else stored)
         job = self._problems.job("maintenance", delivery.name)
 
         async def run() -> None:
@@ -202,11 +207,14 @@ class Webhooks:
 
     async def _disable(self, namespace: Namespace, name: str, id_: str) -> None:
         """Store a webhook as disabled, unless its ID has changed in the meantime."""
+        await self._change(namespace, name, lambda old: replace(old, enabled=False) if old.id == id_ else old)
+
+    async def _change(self, namespace: Namespace, name: str, change: Callable[[Webhook], Webhook]) -> None:
 
         async def store(txn: View) -> None:
             webhooks = stored_webhooks(namespace)
-            if (old := await webhooks.get(txn, name)) is not None and old.id == id_ and old.enabled:
-                webhooks.put(txn, name, new := replace(old, enabled=False))
+            if (old := await webhooks.get(txn, name)) is not None and (new := change(old)) != old:
+                webhooks.put(txn, name, new)
                 on_commit(txn, lambda: self.activate(namespace, name, new))
 
         await self._area.run(store)

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 from caveau.tests.support.peers import caveau_server
-from caveau.tests.support.released import V0_2, V0_3, python
+from caveau.tests.support.released import V0_2, V0_3, V0_4, python
+from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Api, Release, compared_with
 from .installation import Installation
@@ -117,10 +118,35 @@ def batch_webhooks(run, settings):
 
 
 @compared_with(V0_3)
+def test_a_recreated_account_stops_a_batch_webhook(release, batch_webhooks):
+    api, hooks = batch_webhooks
+    recreate_accounts(api)
+    for hook in hooks:
+        received = receives(api, hook=hook)
+        with release.fixed():
+            assert not received
+
+
+@compared_with(V0_3)
 def test_an_update_keeps_a_batch_webhook(batch_webhooks):
     api, hooks = batch_webhooks
     write_accounts(api, token_ttl="1h")
     assert all(receives(api, hook=hook) for hook in hooks)
+
+
+@compared_with(V0_4)
+def test_what_release_0_3_has_issued_follows_its_user(run, settings):
+    with run(V0_3) as api:
+        api.write("sys/mounts/secret", {"type": "kv-v2"})
+        tokens = [api.log_in(name, token_policies="watch")["client_token"] for name in ("kept", "deleted", "demoted")]
+        batch = api.log_in("deleted", token_type="batch")["client_token"]
+        hooks = watch(api, settings, tokens)
+    with run() as api:
+        until(lambda: not any(api.require("GET", hook).warnings for hook in hooks))
+        api.require("DELETE", "auth/userpass/users/deleted")
+        api.write("auth/userpass/users/demoted", {"token_policies": "default"})
+        assert [receives(api, hook=hook) for hook in hooks] == [True, False, False]
+        assert api.call("POST", HOOK, settings, batch).status == 403
 
 
 def renewals(api, tokens):

@@ -9,6 +9,7 @@ import pytest
 from caveau.auth import userpass
 from caveau.framework.errors import PermissionDenied
 from caveau.framework.trials import ADVICE_HEADER
+from caveau.server.access.logins import logins
 from caveau.server.events.webhooks import origin
 from caveau.server.events.webhooks.authorization import Owners
 from caveau.server.events.webhooks.webhook import Webhook
@@ -17,6 +18,7 @@ from caveau.storage.prefix import PrefixView
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.interleaving import run_after
+from caveau.tests.support.waiting import eventually
 
 USER, ENTITY = "auth/userpass/users/ann", "identity/entity/id/"
 STORED = "core/webhooks/config/root/chat"
@@ -264,6 +266,19 @@ async def test_a_webhook_that_is_created_during_a_revocation_does_not_survive_it
         await create(server, receiver, token)
 
 
+async def test_an_upgrade_finds_the_user_of_a_webhook(server, receiver, ann):
+    await create(server, receiver)
+    await restart_as_if_upgraded(server)
+
+    async def is_bound():
+        return not (await server.call("read", HOOK)).warnings
+
+    await eventually(is_bound)
+    assert await received(server, receiver) == "ab"
+    await server.call("update", USER, {"token_policies": "hooks,b,c"})
+    assert await received(server, receiver) == "b"
+
+
 async def test_an_older_webhook_of_unknown_origin_works_and_warns_until_it_is_revoked(server, receiver, ann):
     await server.call("update", "auth/token/roles/job", {"allowed_policies": "hooks,c"})
     await create(server, receiver, await server.token(by=await log_in(server, "ann"), at="auth/token/create/job"))
@@ -279,6 +294,17 @@ async def test_an_owner_without_event_types_is_warned(server, receiver, ann):
     assert len((await create(server, receiver)).warnings) == 1  # about TLS
     response = await create(server, receiver, await server.token(["hooks"]), take_over=True)
     assert "subscribe_event_types" in response.warnings[-1]
+
+
+@pytest.mark.parametrize("has_userpass_alias", [False, True])
+async def test_no_login_is_inferred_for_an_owner_with_another_alias(server, ann, has_userpass_alias):
+    entity = ann if has_userpass_alias else (await server.call("update", "identity/entity", {"name": "job"})).data["id"]
+    accessor = server.tenant.router["auth/token/"].entry.accessor
+    await server.call(
+        "update", "identity/entity-alias", {"name": "ann", "canonical_id": entity, "mount_accessor": accessor}
+    )
+    webhook = Webhook(policies=("a",), entity_id=entity)
+    assert await origin.with_inferred_login(server.tenant, webhook) == webhook
 
 
 async def test_a_login_without_an_entity_or_account_keeps_its_policies(server, ann):
@@ -329,13 +355,36 @@ async def test_a_plugin_overrides_login_account_as_in_release_0_3(server, receiv
     assert await received(server, receiver) == "ab"
 
 
+@pytest.mark.parametrize("method", ["userpass", "approle"])
+async def test_the_webhook_of_an_older_batch_token_stops_with_its_account(server, receiver, ann, monkeypatch, method):
+    monkeypatch.setattr(logins, "ACCOUNT", "unused?")  # Release 0.3.0 does not record the account.
+    path, login, credentials = USER, "auth/userpass/login/ANN", {"password": "another password"}
+    if method == "approle":
+        await server.call("update", "sys/auth/approle", {"type": "approle"})
+        path, login, credentials = "auth/approle/role/App", "auth/approle/login", {"role_id": "app"}
+    settings = {"token_policies": "hooks,a,b", "token_type": "batch", **credentials}
+    await server.call("update", path, settings)
+    if method == "approle":
+        response = await server.call("update", path + "/secret-id", {"metadata": '{"uid": "x", "role_name": "x"}'})
+        credentials["secret_id"] = response.data["secret_id"]
+    server.clock.advance(2)
+    await create(server, receiver, (await server.call("update", login, credentials, "")).auth["client_token"])
+    assert await received(server, receiver) == "ab"
+    await server.call("delete", path)
+    await server.call("update", path, settings)
+    assert await received(server, receiver) == ""
+
+
 async def test_an_adopted_entity_can_have_two_users_on_one_mount(server, receiver, ann):
     entities = server.tenant.identity.entities
     entity = await entities.get(server.tenant.store, ann)
     (alias,) = entity.aliases
     adopted = entity.with_alias(replace(alias, id="second", name="kim"))
+    older = Webhook(policies=("a",), entity_id=ann)
     await server.call("update", "auth/userpass/users/kim", {"password": "secret", "token_policies": "a"})
+    assert (await origin.with_inferred_login(server.tenant, older)).login
     await server.tenant.store.run(lambda txn: entities.save(txn, adopted, entity))
+    assert await origin.with_inferred_login(server.tenant, older) == older
     await create(server, receiver)
     assert await received(server, receiver) == "ab"
     await server.call("delete", f"identity/entity-alias/id/{alias.id}")
