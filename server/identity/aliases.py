@@ -134,6 +134,8 @@ class AliasRoutes(RouteGroup):
             await self.revoker.revoke(req, Event.ALIAS_REMOVED, owner, {old.mount_accessor})
         if target.id != owner.id:
             await self.requirements.save_entity(req, remaining, owner)
+            if not AliasFormatter(self.router).is_same_login(alias, old):  # as if it were moved, and then renamed
+                self.identity.former_logins.put(view, old.mount_accessor, old.name, target.id)
         await self.requirements.save_entity(req, target.with_alias(alias), target)
         return {"canonical_id": target.id, "id": alias.id}
 

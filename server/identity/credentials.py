@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import field
 from enum import Enum
 from functools import partial
 from typing import Final
@@ -22,7 +22,7 @@ from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
-from ..access.tokens.entry import login_key
+from ..access.tokens.entry import UNKNOWN_LOGIN
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
 from .mfa.changes import remove_factors
@@ -79,6 +79,11 @@ class Revocation:
     sessions: int = 0
     warnings: list[str] = field(default_factory=list)
     webhooks: list[str] = field(default_factory=list)  # see ``manageable_webhooks``
+
+    @property
+    def entity_ids(self) -> set[str]:
+        """The user's current and former entities, for the credentials that do not record their login."""
+        return {self.entity.id, *(scope.entity.id for scope in self.scopes)}
 
     def covers(self, mount_accessor: str) -> bool:
         return self.mounts is None or mount_accessor in self.mounts
@@ -139,22 +144,8 @@ class CredentialRevoker:
         elif event is Event.ALIAS_REMOVED:
             for alias in entity.aliases:
                 if r.covers(alias.mount_accessor):
-                    self._identity.former_logins.put(r.view, login_key(alias.mount_accessor, alias.name), entity.id)
-        elif event in (*_RECOVERY, Event.OFFBOARDED):
-            for scope in r.scopes[1:]:
-                await self._recover_former_entity(replace(r, entity=scope.entity), scope.login)
+                    self._identity.former_logins.put(r.view, alias.mount_accessor, alias.name, entity.id)
         return r
-
-    async def _recover_former_entity(self, r: Revocation, login: str) -> None:
-        """Revoke the webhooks and issued invitations of an entity that ``login`` has belonged to.
-
-        They record only their entity, which may be another user's by now. That user loses them only once, because the
-        login can obtain no more of them when it has no session of this entity left.
-        """
-        entity_ids = r.entity.id, *r.entity.merged
-        if await self._identity.former_logins.recover(r.view, login, entity_ids, is_final=not r.spared):
-            await self._withdraw_issued_invitations(r)
-            await self._revoke_webhooks(r)
 
     def webhooks_of(self, req: CoreRequest, entity: Entity) -> list[str]:
         """Return the enabled webhooks of an entity, like ``manageable_webhooks``."""
@@ -214,7 +205,7 @@ class CredentialRevoker:
         await self._identity.refresh_grants.revoke(r.view, r.entity.id, is_revoked)
 
     async def _revoke_access_tokens(self, r: Revocation) -> None:
-        for entity_id in {r.entity.id, *(scope.entity.id for scope in r.scopes)}:
+        for entity_id in r.entity_ids:
             self._identity.access_token_generations.advance(r.view, entity_id)
 
     async def _withdraw_invitation(self, r: Revocation) -> None:
@@ -223,7 +214,8 @@ class CredentialRevoker:
             invitations.delete(r.view, r.entity.id)
 
     async def _withdraw_issued_invitations(self, r: Revocation) -> None:
-        self._identity.issuer_generations.advance(r.view, r.entity.id)
+        for entity_id in r.entity_ids:
+            self._identity.issuer_generations.advance(r.view, entity_id)
 
     async def _remove_factors(self, r: Revocation) -> None:
         assert r.req is not None
@@ -231,13 +223,15 @@ class CredentialRevoker:
 
     async def _revoke_webhooks(self, r: Revocation) -> None:
         assert r.req is not None
-        entity_ids = {r.entity.id, *r.entity.merged}  # a webhook keeps the ID that its owner had before a merge
-        for entity_id in entity_ids:
-            self._identity.webhook_generations.advance(r.view, entity_id)
-        r.webhooks.extend(self.webhooks_of(r.req, r.entity))
+        owners = {r.entity.id, *r.entity.merged}  # a webhook keeps the ID that its owner had before a merge
+        for entity, _, login in r.scopes[1:]:  # see ``Webhook.logins``
+            owners |= {f"{id_}/{key}" for id_ in (entity.id, *entity.merged) for key in (login, UNKNOWN_LOGIN)}
+        for owner in owners:
+            self._identity.webhook_generations.advance(r.view, owner)
+        r.webhooks.extend(manageable_webhooks(r.req, self._webhooks_owned_by(owners)))
         # The generation stops them. They are disabled only after the commit, because an owner who keeps rewriting a
         # webhook would otherwise make the transaction fail.
-        r.req.after_commit.append(partial(self._disable_webhooks, entity_ids))
+        r.req.after_commit.append(partial(self._disable_webhooks, owners))
 
 
 async def _revoke_all_tokens(store: Store, tokens: TokenStore, prefixes: Sequence[str]) -> None:
@@ -338,7 +332,7 @@ KINDS: Final = (
     Kind(
         "Invitation that the user issued",
         "A user who may set another user's password",
-        revoked_by={*_RECOVERY, Event.DISABLED},
+        revoked_by={*_RECOVERY, Event.DISABLED, Event.OFFBOARDED},
         revoke=CredentialRevoker._withdraw_issued_invitations,
         invalid_after={*_ID_REMOVED, Event.REPAIRED},
     ),

@@ -3,7 +3,8 @@
 Such a credential records the entity's current *generation*, and is rejected once the generation has changed. Tokens
 have the same mechanism in ``access/tokens/generations.py``, where a revocation can also spare some of them.
 
-    identity/generation/<kind>/<entity>    a random value; absent until the first revocation
+    identity/generation/<kind>/<entity>            a random value; absent until the first revocation
+    identity/generation/<kind>/<entity>/<login>    the same for only one of its logins
 """
 
 from __future__ import annotations
@@ -26,6 +27,8 @@ class Generations:
         """Revoke the credentials that were issued until now. A counter could repeat a value after a lost write."""
         view.put(self._folder + entity_id, secrets.token_hex(8).encode())
 
-    def delete(self, view: View, entity_id: str) -> None:
+    async def delete(self, view: View, entity_id: str) -> None:
         """Forget a deleted entity. Its credentials must be rejected because it no longer exists."""
         view.delete(self._folder + entity_id)
+        for login in await view.list(f"{self._folder}{entity_id}/"):
+            view.delete(f"{self._folder}{entity_id}/{login}")

@@ -30,7 +30,7 @@ from ..access.tokens.entry import TokenEntry, login_key
 from ..access.tokens.generations import ALL_MOUNTS
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
-from ..mounts.mounts import Router
+from ..mounts.mounts import MountEntry, Router
 from .records import Entity
 from .session_revocations import SessionRevocations
 from .store import IdentityStore
@@ -49,8 +49,10 @@ class Scope(NamedTuple):
     login: str = ""
 
     def has(self, token: TokenEntry) -> bool:
-        is_from_mount = login_path(token).startswith(tuple(self.points.values()))
-        return token.entity_id in _ids(self.entity) and is_from_mount and token.may_be_from(self.login)
+        return login_path(token).startswith(tuple(self.points.values())) and self.has_user_of(token)
+
+    def has_user_of(self, token: TokenEntry) -> bool:
+        return token.entity_id in _ids(self.entity) and token.may_be_from(min(self.points, default=""), self.login)
 
 
 @dataclass
@@ -66,12 +68,14 @@ class Sessions:
 
     async def scopes(self, view: ReadView, entity: Entity, mounts: Collection[str] | None = None) -> list[Scope]:
         """Return the scopes of a user's sessions, the entity's own first. ``mounts`` selects mounts by accessor."""
-        former = [
-            scope
-            for alias in entity.aliases
-            if mounts is None or alias.mount_accessor in mounts
-            for scope in await self.former_scopes(view, alias.mount_accessor, alias.name)
-        ]
+        logins = {(alias.mount_accessor, alias.name) for alias in entity.aliases}
+        for entity_id in _ids(entity):
+            for accessor, name in await self._identity.former_logins.of(view, entity_id):
+                # An alias that was deleted or renamed stays the entity's login until another one has that name.
+                if await self._identity.entities.by_alias(view, accessor, name, self._entry(accessor)) is None:
+                    logins.add((accessor, name))
+        selected = sorted(login for login in logins if mounts is None or login[0] in mounts)
+        former = [scope for login in selected for scope in await self.former_scopes(view, *login)]
         own = Scope(entity, ALL_MOUNTS if mounts is None else self._mount_points(mounts))
         return [own, *(scope for scope in former if scope.entity.id != entity.id)]
 
@@ -80,7 +84,9 @@ class Sessions:
         identity, login, points = self._identity, login_key(accessor, alias_name), self._mount_points([accessor])
         if points[accessor] == "auth/token/":  # Its tokens come from no login, and look like all child tokens.
             return []
-        profiles = [await identity.profile(view, id_) for id_ in await identity.former_logins.entity_ids(view, login)]
+        names = await identity.former_logins.names(view, login)
+        canonical = entry.canonical_alias if (entry := self._entry(accessor)) else str.lower
+        profiles = [await identity.profile(view, id_) for id_ in names if canonical(names[id_]) == canonical(alias_name)]
         entities = {profile.id: profile.entity for profile in profiles if profile}  # some may have been merged
         return [Scope(entity, points, login) for entity in entities.values()]
 
@@ -205,7 +211,7 @@ class Sessions:
         sessions = {
             token.key or self._tokens.hash(req.logical_request.token)  # a batch token has no key
             for token, parent in zip_longest(lineage, lineage[1:])
-            if any(token.entity_id in _ids(scope.entity) and token.may_be_from(scope.login) for scope in scopes)
+            if any(scope.has_user_of(token) for scope in scopes)
             and (parent is None or parent.entity_id != token.entity_id)
         }
         return sessions | {own_anchor(req.caller).key} if sessions and needs_anchor(req.caller) else sessions
@@ -235,10 +241,12 @@ class Sessions:
         if len(accessors) > 1:
             req.after_commit.append(audit_others)
 
+    def _entry(self, accessor: str) -> MountEntry | None:
+        return next((mount.entry for mount in self._router if mount.entry.accessor == accessor), None)
+
     def _mount_points(self, accessors: Iterable[str]) -> Mapping[str, str]:
         """Return the points of auth mounts by accessor. A disabled one, whose batch tokens remain, matches no path."""
-        points = {mount.entry.accessor: mount.point for mount in self._router}
-        return {accessor: points.get(accessor, accessor) for accessor in accessors}
+        return {accessor: entry.point if (entry := self._entry(accessor)) else accessor for accessor in accessors}
 
 
 def manageable_webhooks(req: CoreRequest, full_paths: Iterable[str]) -> list[str]:

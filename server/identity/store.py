@@ -251,7 +251,7 @@ class IdentityStore:
         Call ``Requirements.release_entity`` first.
         """
         for id_ in (entity.id, *entity.merged):
-            self.webhook_generations.delete(view, id_)
+            await self.webhook_generations.delete(view, id_)
             await self.former_logins.delete(view, id_)
         await self._remove(view, entity)
 
@@ -259,9 +259,8 @@ class IdentityStore:
         """Delete an entity, except for what outlives a merge."""
         for id_ in await self.groups.direct_group_ids(view, entity.id):
             await self.groups.remove_member(view, id_, entity.id)
-        self.access_token_generations.delete(view, entity.id)
-        self.issuer_generations.delete(view, entity.id)
-        self.login_generations.delete(view, entity.id)
+        for generations in (self.access_token_generations, self.issuer_generations, self.login_generations):
+            await generations.delete(view, entity.id)
         await self.entities.remove(view, entity)
 
     async def merge(self, view: View, target: Entity, source: Entity, aliases: Iterable[Alias]) -> Entity:

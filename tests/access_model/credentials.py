@@ -122,9 +122,9 @@ class Ledger:
             if each.kind == kind and not each.ended_by and entity in (None, each.entity)
         }
 
-    def end(self, *source, spare=None):
-        """End all credentials that depend on ``source``, except those from the session of the token ``spare``."""
-        spared = {("from", token) for token in spare.lineage()} if spare else set()
+    def end(self, *source, spare=None, kept=()):
+        """End all credentials that depend on ``source``, except those from ``kept`` tokens or the session of ``spare``."""
+        spared = {("from", token) for token in (*kept, *(spare.lineage() if spare else ()))}
         for credential in self.all:
             if source in credential.sources and not credential.ended_by and not spared & credential.sources:
                 self.finish(credential)

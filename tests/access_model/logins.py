@@ -52,20 +52,30 @@ def record_token(world, name, auth, account, *, is_login=False, parent=None):
     return world.ledger.add(token)
 
 
-def end_sessions(world, entity, spare=None):
+def lost_accounts(world, entity):
+    """Return the accounts that have left an entity, and have no other now. They still count as that user's."""
+    directory = world.directory
+    return [
+        account
+        for account in world.accounts.values()
+        if not directory.entity_of(account) and entity in map(directory.successor_of, account.former_entities)
+    ]
+
+
+def end_sessions(world, entity, spare=None, kept=()):
     """End a user's sessions, including those that their accounts opened while they belonged to other entities."""
-    for source in (entity, *world.accounts_of(entity)):
-        world.ledger.end("sessions", source, spare=spare)
+    for source in (entity, *world.accounts_of(entity), *lost_accounts(world, entity)):
+        world.ledger.end("sessions", source, spare=spare, kept=kept)
 
 
 def end_webhooks(world, entity):
-    """End the webhooks of a user who is recovered. Their accounts' former entities may lose all of theirs."""
-    accounts = world.accounts_of(entity)
+    """End the webhooks of a user who is recovered. Their accounts' former entities may lose those without a login."""
+    accounts = [*world.accounts_of(entity), *lost_accounts(world, entity)]
     for source in (entity, *accounts):
         world.ledger.end("recovery", source)
     former = {("recovery", world.directory.successor_of(id_)) for each in accounts for id_ in each.former_entities}
     for webhook in world.webhooks.values():
-        webhook.may_end |= not former.isdisjoint(webhook.sources)
+        webhook.may_end |= not webhook.login and not former.isdisjoint(webhook.sources)
 
 
 def add_token(world, actor, auth, account, **origin):

@@ -34,6 +34,7 @@ ORIGIN = "origin?"
 ROOT_POLICY = "root"
 ROOT_PATH = "auth/token/root"
 """Path of root tokens that the server creates at initialization and with generate-root."""
+UNKNOWN_LOGIN = "unknown"  # in place of a ``login_key``
 _LETTERS = (string.ascii_letters + string.digits).encode()
 _BASE_62 = bytes(_LETTERS[byte % 62] for byte in range(256))
 _BIASED = bytes(range(248, 256))  # 256 values do not map evenly to 62 letters, so the last 8 are dropped
@@ -92,9 +93,16 @@ class TokenEntry(NamedTuple):
         value = self.extensions.get(CREATOR)
         return tuple(zip(value[::2], value[1::2], strict=True)) if value else ()
 
-    def may_be_from(self, login: str) -> bool:
-        """Return whether the token is from the login with this key. Those of release 0.4.0 may be from any."""
-        return not login or self.extensions.get(LOGIN, login) == login
+    def login_on(self, accessor: str) -> str:
+        """Return the ``login_key`` of a token from the auth mount with this accessor, or "" if that is unknown.
+
+        Releases up to 0.4.0 do not record it. Only in userpass does their metadata reliably name the alias.
+        """
+        name = self.meta.get("username", "") if accessor.rpartition("_")[0] == "auth_userpass" else ""
+        return self.extensions.get(LOGIN) or (name and login_key(accessor, name))
+
+    def may_be_from(self, accessor: str, login: str) -> bool:
+        return not login or self.login_on(accessor) in ("", login)
 
     @property
     def is_root(self) -> bool:

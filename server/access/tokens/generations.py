@@ -62,7 +62,8 @@ class Cutoff:
             return False
         mount = self.mount and session.extensions.get(MOUNT)
         is_from_mount = mount == self.mount if mount else login_path(session).startswith(self.point)
-        return issued < self.number and hash_ not in self.spared and is_from_mount and session.may_be_from(self.login)
+        is_selected = is_from_mount and session.may_be_from(self.mount, self.login)
+        return issued < self.number and hash_ not in self.spared and is_selected
 
 
 @dataclass(frozen=True, slots=True)

@@ -39,7 +39,7 @@ async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhoo
     )
     # The token is looked up in the same transaction. A concurrent revocation therefore either rejects this request,
     # or comes later and advances these generations.
-    return replace(webhook, generations=await _generations(tenant, root_view(req), webhook))
+    return await _with_current_generations(tenant, root_view(req), webhook)
 
 
 async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[tuple[str, ...], str]:
@@ -111,13 +111,15 @@ async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] 
 
 async def is_revoked(tenant: Tenant, webhook: Webhook) -> bool:
     """Return whether the webhooks of the owner, or of an entity that created the owner's token, have been revoked."""
-    current = await _generations(tenant, tenant.store, webhook)
-    return current != webhook.generations if webhook.generations else any(current)
+    current = await _with_current_generations(tenant, tenant.store, webhook)
+    if current.login_generation != webhook.login_generation:
+        return True
+    return current.generations != webhook.generations if webhook.generations else any(current.generations)
 
 
-async def _generations(tenant: Tenant, view: ReadView, webhook: Webhook) -> tuple[str, ...]:
-    generations = []
-    for entity_id, namespace in webhook.entities:
+async def _with_current_generations(tenant: Tenant, view: ReadView, webhook: Webhook) -> Webhook:
+    generations, count = [], len(webhook.entities)
+    for entity_id, namespace in webhook.entities + webhook.logins:
         home = await tenant.token_tenant(TokenEntry(namespace=namespace))
         generations.append(await home.identity.webhook_generations.current(view, entity_id))
-    return tuple(generations)
+    return replace(webhook, generations=tuple(generations[:count]), login_generation="".join(generations[count:]))

@@ -19,7 +19,7 @@ from ....framework.stored_record import later_field
 from ....framework.toolkit.stored_config import check_url
 from ....framework.wire import PASTED
 from ...access.requests.request import LogicalRequest, new_request_id
-from ...access.tokens.entry import CREATOR, TokenEntry
+from ...access.tokens.entry import CREATOR, UNKNOWN_LOGIN, TokenEntry, login_key
 from ..subscription import EventSelector
 
 _PREFIX: Final = "whsec_"
@@ -37,8 +37,8 @@ class Webhook(Settings):
 
     ``login`` is the login that assigned those policies: the accessor of its mount, its entity ID, the name of its
     alias, and the result of ``AssignsPolicies.login_account``. It is empty if no login assigned them. ``generations``
-    has the generation of each of the ``entities`` at the time when the owner was set. ``alias_id`` identifies
-    the alias after a rename.
+    has the generation of each of the ``entities`` at the time when the owner was set, and ``login_generation`` joins
+    those of the ``logins``. ``alias_id`` identifies the alias after a rename.
     """
 
     url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", PASTED)] = ""
@@ -72,11 +72,18 @@ class Webhook(Settings):
     login: tuple[str, ...] = later_field((), ignorable=True)
     generations: tuple[str, ...] = later_field((), ignorable=True)
     alias_id: str = later_field("", ignorable=True)
+    login_generation: str = later_field("", ignorable=True)
 
     @property
     def entities(self) -> list[tuple[str, str]]:
         """The owner's entity and those that created the owner's token, each as its ID and ``Namespace.token_id``."""
         return [pair for pair in ((self.entity_id, self.home), *self.owner().creators) if pair[0]]
+
+    @property
+    def logins(self) -> list[tuple[str, str]]:
+        """Like ``entities``, but each ID is followed by the login, so that a revocation can spare their others."""
+        key = login_key(self.login[0], self.login[2]) if self.login else UNKNOWN_LOGIN
+        return [(f"{entity_id}/{key}", namespace) for entity_id, namespace in self.entities]
 
     @property
     def has_unknown_origin(self) -> bool:

@@ -202,7 +202,7 @@ class Webhooks:
         return {
             key: delivery
             for key, delivery in self._deliveries.items()
-            if delivery.webhook.enabled and not owners.isdisjoint(delivery.webhook.entities)
+            if delivery.webhook.enabled and not owners.isdisjoint(delivery.webhook.entities + delivery.webhook.logins)
         }
 
     async def _disable(self, namespace: Namespace, name: str, id_: str) -> None:

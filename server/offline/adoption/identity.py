@@ -10,7 +10,6 @@ from typing import Any
 from ....framework.errors import InvalidRequest
 from ....framework.totp import ALGORITHMS, Totp
 from ....storage.store import Transaction
-from ...access.tokens.entry import login_key
 from ...identity.base import policy_fields
 from ...identity.mfa_records import (
     DuoSettings,
@@ -76,7 +75,7 @@ async def _save_entity(
         else:
             copy = replace(entity, id=new_id(), name=f"{entity.name}-{alias.id}", aliases=(alias,), merged=())
             await identity.entities.save(txn, copy)
-            identity.former_logins.put(txn, login_key(accessor, alias.name), entity.id)  # its tokens stay there
+            identity.former_logins.put(txn, accessor, alias.name, entity.id)  # its tokens stay there
             await _extend_enforcements(old, txn, entity, copy.id)
             copies.append(copy.id)
             old.warn(path, f"it moved to {copy.id}, a copy of entity {entity.id}, which has another on its mount")

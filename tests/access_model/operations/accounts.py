@@ -73,7 +73,10 @@ def change_password(step):
     if step.give_up(f"{account.path}/change-password", password=account.password or "", new_password=new):
         account.password = new
         step.world.ledger.end("logins", step.world.directory.entity_of(account), account.mount, spare=caller)
-        step.world.ledger.end("sessions", account, spare=caller)
+        entity = step.world.directory.entity_of(account)
+        for each in (account, *(logins.lost_accounts(step.world, entity) if entity else ())):
+            if each.mount is account.mount:
+                step.world.ledger.end("sessions", each, spare=caller)
 
 
 def _note_invitation(step, account, entity, invitation):

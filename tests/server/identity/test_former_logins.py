@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.access.logins import logins
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 
@@ -48,6 +49,24 @@ async def rename(server):
     return await move(server)
 
 
+async def move_then_delete(server):
+    entity = await move(server)
+    await server.call("delete", f"{ALIAS}/id/{server.alias}")
+    return entity
+
+
+async def move_then_rename(server):
+    entity = await move(server)
+    await server.call("update", f"{ALIAS}/id/{server.alias}", {"name": "kim"})
+    return entity
+
+
+async def move_and_rename(server):
+    entity = (await server.call("update", "identity/entity")).data["id"]
+    await server.call("update", f"{ALIAS}/id/{server.alias}", {"name": "kim", "canonical_id": entity})
+    return entity
+
+
 async def drop_in_merge(server):
     target = await move(server, "kim")
     kept = (await server.call("read", ENTITY + target)).data["aliases"][0]["id"]
@@ -81,7 +100,8 @@ async def lease_count(server):
 @pytest.mark.parametrize(
     ("change", "event"),
     [(move, event) for event in EVENTS]
-    + [(each, "lost-phone") for each in (move_twice, delete, rename, drop_in_merge)],
+    + [(each, "lost-phone") for each in (move_twice, delete, rename, drop_in_merge)]
+    + [(each, "offboard") for each in (move_then_delete, move_then_rename, move_and_rename)],
 )
 async def test_a_revocation_reaches_the_sessions_from_before_a_change_of_the_alias(server, change, event):
     tokens = await obtain_all(server, "ann")
@@ -101,6 +121,39 @@ async def test_the_next_user_of_the_former_entity_keeps_their_sessions(server, e
     await server.call("update", f"{ENTITY}{entity}/{event}")
     assert await lease_count(server) == len(tokens)
     assert await alive(server, stolen, *tokens) == [False] + [True] * len(tokens)
+
+
+async def test_an_entity_that_a_login_has_only_passed_through_does_not_revoke_it(server):
+    token, entity = await log_in(server, "ann"), await move(server)
+    await move(server)
+    await server.call("update", f"{ENTITY}{entity}/offboard")
+    assert await server.alive(token)
+
+
+async def test_a_userpass_session_of_an_earlier_release_is_attributed_by_its_username(server, monkeypatch):
+    await server.call("update", "auth/userpass/users/kim", {"password": PASSWORD})
+    with monkeypatch.context() as patch:
+        patch.setattr(logins, "LOGIN", "unused?")  # Release 0.4.0 does not record the login.
+        tokens = [await log_in(server, "ANN"), await log_in(server, "kim")]
+    response = await server.call("update", f"{ENTITY}{await drop_in_merge(server)}/lost-phone")
+    assert response.data["revoked_sessions"] == 1
+    assert await alive(server, *tokens) == [False, True]
+
+
+@pytest.mark.parametrize("is_sensitive", [False, True])
+async def test_another_spelling_is_another_login_only_on_a_case_sensitive_mount(server, is_sensitive):
+    async def log_in_as(role_id):
+        return (await server.call("update", "auth/approle/login", {"role_id": role_id}, "")).auth
+
+    mount = {"type": "approle", "config": {"case_sensitive_alias": is_sensitive}}
+    await server.call("update", "sys/auth/approle", mount)
+    for number, role_id in enumerate(("app", "APP")):
+        role = {"role_id": role_id, "bind_secret_id": False, "secret_id_bound_cidrs": "127.0.0.0/8"}
+        await server.call("update", f"auth/approle/role/{number}", role)
+    token = (await log_in_as("app"))["client_token"]
+    await move(server, "app", server.tenant.router["auth/approle/"].entry.accessor)
+    await server.call("update", f"{ENTITY}{(await log_in_as('APP'))['entity_id']}/lost-phone")
+    assert await server.alive(token) == is_sensitive
 
 
 async def test_the_revocation_of_one_former_login_does_not_undo_that_of_another(server):

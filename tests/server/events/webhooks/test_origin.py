@@ -148,19 +148,30 @@ async def test_a_webhook_is_listed_with_the_sessions_of_its_owner(server, app, a
     assert [each["webhooks"] for each in listed] == [[HOOK], []]
 
 
-async def test_a_recovery_revokes_the_webhooks_of_a_former_entity_once(server, receiver, ann):
-    await create(server, receiver)
+@pytest.mark.parametrize("at", ["auth/token/create", "auth/token/create/job"])
+async def test_a_recovery_revokes_the_webhooks_that_a_login_has_left_behind(server, receiver, ann, at):
+    await server.call("update", "auth/token/roles/job", {"allowed_policies": "hooks,c"})  # These come from no login.
+    await create(server, receiver, await server.token(by=await log_in(server, "ann"), at=at))
     alias, named = await alias_path(server, ann), (await server.call("update", "identity/entity")).data["id"]
     await server.call("update", alias, {"canonical_id": named})
     await server.call("update", f"{ENTITY}{named}/lost-phone")
+    assert not (await server.call("read", HOOK)).data["enabled"]
+    await server.call("update", alias, {"canonical_id": ann})
     await server.call("update", HOOK, {"enabled": True})
-    assert "was revoked" in (await server.call("read", HOOK)).warnings[0]
+    assert await received(server, receiver) == ""
+    await create(server, receiver, take_over=True)
+    assert await received(server, receiver) == "ab"
+    await server.call("delete", ENTITY + ann)
+    assert not [key for key in await server.keys_stored() if f"generation/webhook/{ann}" in key]
 
-    await server.call("update", "auth/userpass/users/kim", {"password": "secret", "token_policies": "hooks,a"})
-    kim = {"name": "kim", "canonical_id": ann, "mount_accessor": server.tenant.router["auth/userpass/"].entry.accessor}
-    await server.call("update", "identity/entity-alias", kim)
-    await create(server, receiver, await log_in(server, "kim", "secret"), take_over=True)
-    await server.call("update", f"{ENTITY}{named}/lost-phone")
+
+@pytest.mark.parametrize("recovery", [*RECOVERIES, "offboard"])
+async def test_recovering_the_next_user_of_a_name_spares_the_webhook_of_the_last(server, receiver, ann, recovery):
+    await server.call("update", await alias_path(server, ann), {"name": "smith"})
+    await server.call("update", "auth/userpass/users/smith", {"password": "secret", "token_policies": "hooks,a"})
+    await create(server, receiver, await log_in(server, "smith", "secret"))
+    successor = (await server.lookup(await log_in(server, "ann")))["entity_id"]
+    await server.call("update", f"{ENTITY}{successor}/{recovery}")
     assert await received(server, receiver) == "a"
 
 
