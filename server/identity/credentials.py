@@ -22,6 +22,7 @@ from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests
 from ..access.tokens.entry import UNKNOWN_LOGIN
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
@@ -29,10 +30,11 @@ from .mfa.changes import remove_factors
 from .records import Entity
 from .refresh_grants import SESSIONS_FOLDER, RefreshGrant
 from .session_revocations import SessionRevocations
-from .sessions import MAX_EXAMINED_TOKENS, Scope, Sessions, manageable_webhooks
+from .sessions import MAX_EXAMINED_TOKENS, REVOKE_PATH, Scope, Sessions, manageable_webhooks
 from .store import IdentityStore
 
 _BATCH_SIZE: Final = 200  # tokens that one transaction revokes after a repair
+_ANY: Final = {"accessor": "*"}
 _UNCOUNTED_WARNING: Final = (
     f"The user has more than {MAX_EXAMINED_TOKENS:,} tokens, so not all sessions were counted. All of them are "
     "rejected from now on, and are deleted in the background."
@@ -74,6 +76,7 @@ class Revocation:
     mounts: Collection[str] | None
     req: CoreRequest | None = None
     is_own: bool = False
+    keeps_batch: bool = False
     scopes: Sequence[Scope] = ()
     spared: Collection[str] = ()
     sessions: int = 0
@@ -135,6 +138,10 @@ class CredentialRevoker:
         auth/token/revoke-accessor, or ``is_own`` says that the caller has proved to be the user.
         """
         r = Revocation(self._identity.view(req), entity, mounts, req, is_own)
+        # Batch tokens have no accessor. The other events need a stronger permission, such as that to set the password.
+        if event is Event.SESSIONS_REVOKED and not (is_own or Subrequests(req).may("update", REVOKE_PATH, _ANY)):
+            r.keeps_batch = True
+            r.warnings.append(f"Batch tokens were not revoked, because that requires {REVOKE_PATH} for any accessor.")
         if event in TOKEN.revoked_by:
             r.scopes = await self._sessions.scopes(r.view, entity, mounts)
             r.spared = await self._sessions.of_caller(req, r.scopes)
@@ -190,7 +197,7 @@ class CredentialRevoker:
 
     async def _revoke_sessions(self, r: Revocation) -> None:
         assert r.req is not None
-        r.sessions, is_complete = await self._sessions.revoke_all(r.req, r.scopes, r.spared, is_own=r.is_own)
+        r.sessions, is_complete = await self._sessions.revoke_all(r.req, r.scopes, r.spared, is_own=r.is_own, keeps_batch=r.keeps_batch)
         if not is_complete:
             r.warnings.append(_UNCOUNTED_WARNING)
 

@@ -96,10 +96,6 @@ class SessionRoutes(RouteGroup):
             raise InvalidRequest("provide either accessor or all=true")
         if p.all:
             revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
-            if not (is_own or revoked.sessions):
-                # No accessor has been authorized, but the entity may have batch tokens. The other routes that revoke
-                # those need a stronger permission, such as that to set the password.
-                await self.sessions.authorize(req, ["*"])
             return Response({"revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
         scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
         await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)

@@ -38,7 +38,7 @@ from .store import IdentityStore
 MAX_EXAMINED_TOKENS: Final = 10_000
 """How many tokens a revocation reads to count them, so that its duration does not depend on their number."""
 _MAX_LEASE_OWNERS: Final = 1000  # tokens whose leases are listed
-_REVOKE_PATH: Final = "auth/token/revoke-accessor"
+REVOKE_PATH: Final = "auth/token/revoke-accessor"
 
 
 class Scope(NamedTuple):
@@ -168,28 +168,35 @@ class Sessions:
 
         Unless it is the caller's own, this raises PermissionDenied if the caller may not revoke it by its accessor.
         """
-        trees, token = self._tokens.trees, await self._tokens.by_accessor(root_view(req), accessor, to_revoke=True)
+        token = await self._tokens.by_accessor(root_view(req), accessor, to_revoke=True)
         sessions = await self._sessions_among(scopes, [] if token is None else [token])
         if not sessions:
             raise InvalidRequest("the entity has no session with this accessor")
         if not is_own:
-            await self.authorize(req, [accessor])
-        await trees.revoke(root_view(req), sessions[0].key)
-        req.after_commit.append(partial(trees.wait_until_revoked, sessions[0].key))
+            await self._authorize(req, [accessor])
+        await self._revoke_each(req, sessions)
+
+    async def _revoke_each(self, req: CoreRequest, sessions: Iterable[TokenEntry]) -> None:
+        for session in sessions:
+            await self._tokens.trees.revoke(root_view(req), session.key)
+            req.after_commit.append(partial(self._tokens.trees.wait_until_revoked, session.key))
 
     async def revoke_all(
-        self, req: CoreRequest, scopes: Sequence[Scope], spared: Collection[str], *, is_own: bool
+        self, req: CoreRequest, scopes: Sequence[Scope], spared: Collection[str], *, is_own: bool, keeps_batch: bool
     ) -> tuple[int, bool]:
         """Revoke the sessions in ``scopes`` except ``spared``. Returns their number, and whether all were counted.
 
         Unless they are the caller's own, this raises PermissionDenied if the caller may not revoke them by their
-        accessors.
+        accessors. ``keeps_batch`` leaves batch tokens valid.
         """
         tokens, is_complete = await self._first_tokens_of(scopes, MAX_EXAMINED_TOKENS)
         sessions = [token for token in await self._sessions_among(scopes, tokens) if token.key not in spared]
         if not is_own:
             # The sessions that were not examined need a rule that allows any accessor.
-            await self.authorize(req, [session.accessor for session in sessions] + ([] if is_complete else ["*"]))
+            await self._authorize(req, [session.accessor for session in sessions] + ([] if is_complete else ["*"]))
+        if keeps_batch:
+            await self._revoke_each(req, sessions)
+            return len(sessions), True
         for entity, points, login in scopes:
             await self._session_revocations.revoke(root_view(req), entity, points, spared, login)
             if is_complete:  # then the response can wait until they no longer appear in listings
@@ -216,14 +223,14 @@ class Sessions:
         }
         return sessions | {own_anchor(req.caller).key} if sessions and needs_anchor(req.caller) else sessions
 
-    async def authorize(self, req: CoreRequest, accessors: Sequence[str]) -> None:
+    async def _authorize(self, req: CoreRequest, accessors: Sequence[str]) -> None:
         """Raise PermissionDenied unless the caller may revoke each accessor. Subrequests name them in the audit log.
 
         All but the first follow the commit, so that a user with many sessions cannot delay their revocation.
         """
         subrequests, yielder = Subrequests(req), CooperativeYield()
         for accessor in accessors:
-            if not subrequests.may("update", _REVOKE_PATH, {"accessor": accessor}):
+            if not subrequests.may("update", REVOKE_PATH, {"accessor": accessor}):
                 await _send_revocation(req, accessor)
             await yielder.maybe_yield()
         for accessor in accessors[:1]:
@@ -261,7 +268,7 @@ def manageable_webhooks(req: CoreRequest, full_paths: Iterable[str]) -> list[str
 
 async def _send_revocation(req: CoreRequest, accessor: str) -> None:
     """Make a subrequest that is authorized and audited like the revocation of one accessor, but has no effect."""
-    await Subrequests(req).send("update", _REVOKE_PATH, {"accessor": accessor}, constant_handler({}))
+    await Subrequests(req).send("update", REVOKE_PATH, {"accessor": accessor}, constant_handler({}))
 
 
 def _is_in(scopes: Iterable[Scope], token: TokenEntry) -> bool:

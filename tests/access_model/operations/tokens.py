@@ -85,8 +85,11 @@ def revoke_token(step):
 def revoke_sessions(step):
     step.actor()
     entity = step.user()
-    if step.take_away(entity, "update", f"identity/entity/id/{entity}/sessions/revoke", all=True):
-        logins.end_sessions(step.world, entity, spare=step.caller)
+    if reply := step.take_away(entity, "update", f"identity/entity/id/{entity}/sessions/revoke", all=True):
+        kept = ()
+        if any("Batch tokens were not revoked" in message for message in reply.messages):
+            kept = [token for token in step.world.ledger.all if token.kind == "token" and token.batch]
+        logins.end_sessions(step.world, entity, spare=step.caller, kept=kept)
 
 
 def revoke_own_sessions(step):

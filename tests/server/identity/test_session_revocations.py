@@ -317,10 +317,10 @@ async def test_revoking_batch_tokens_needs_the_permission_for_any_accessor(serve
         await change_password(server, token)
     await server.policy("desk", allow(path))
     await server.policy("revoker", allow("auth/token/revoke-accessor"))
-    with pytest.raises(PermissionDenied, match="revoke-accessor"):
-        await server.call("update", path, {"all": True}, await server.token(["desk"]))
+    response = await server.call("update", path, {"all": True}, await server.token(["desk"]))
+    assert "Batch tokens were not revoked" in response.warnings[0]
     assert await server.alive(token)
-    await server.call("update", path, {"all": True}, await server.token(["desk", "revoker"]))
+    assert not (await server.call("update", path, {"all": True}, await server.token(["desk", "revoker"]))).warnings
     assert not await server.alive(token)
 
 

@@ -335,8 +335,7 @@ async def test_a_spared_batch_token_in_a_namespace_needs_the_permission_for_any_
     await server.call("update", "team/identity/self/sessions/revoke", {"all": True}, auth["client_token"])
     path = f"team/identity/entity/id/{auth['entity_id']}/sessions/revoke"
     await server.policy("desk", allow(path))
-    with pytest.raises(PermissionDenied):
-        await server.call("update", path, {"all": True}, await server.token(["desk"]))
+    assert (await server.call("update", path, {"all": True}, await server.token(["desk"]))).warnings
     assert await server.alive(auth["client_token"])
 
 

@@ -65,12 +65,34 @@ def help_desk(api):
 
 
 @compared_with(V0_3)
-def test_a_revocation_that_may_not_revoke_batch_tokens_is_denied(api, release):
+def test_a_revocation_that_may_not_revoke_batch_tokens_says_so(api, release):
     ann = api.log_in("ann", token_type="batch")
     reply = api.call("POST", f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True}, help_desk(api))
     assert api.accepts(ann["client_token"])
     with release.fixed():
-        assert reply.status == 403
+        assert reply.warnings
+
+
+@compared_with(V0_4)
+def test_revoking_no_sessions_needs_no_permission_for_accessors(api):
+    ann = api.log_in("ann")
+    api.write("auth/token/revoke-self", token=ann["client_token"])
+    reply = api.write(f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True}, help_desk(api))
+    assert reply.data == {"revoked_sessions": 0}
+
+
+@compared_with(V0_4)
+def test_the_permission_for_one_accessor_revokes_that_session_and_no_batch_token(api):
+    ann, bob, batch = api.log_in("ann"), api.log_in("bob"), api.log_in("ann", token_type="batch")
+    api.policy("desk", {"identity/*": ["update"]})
+    for auth in (bob, ann):
+        rule = f'capabilities = ["update"]\nallowed_parameters = {{ accessor = ["{auth["accessor"]}"] }}'
+        api.write("sys/policies/acl/one", {"policy": f'path "auth/token/revoke-accessor" {{\n{rule}\n}}'})
+        path = f"identity/entity/id/{auth['entity_id']}/sessions/revoke"
+        reply = api.call("POST", path, {"all": True}, api.token("desk", "one"))
+    assert not api.accepts(bob["client_token"])
+    assert api.accepts(batch["client_token"])
+    assert reply.status == 403 or reply.warnings
 
 
 @compared_with(V0_3)
