@@ -16,10 +16,7 @@ from ..access.requests.area import Area
 from ..access.requests.handler_checks import uses_sudo
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import random_id
-from ..events.webhooks.authorization import (
-    Owners,
-    OwnerUnavailable,
-)
+from ..events.webhooks.authorization import Owners
 from ..events.webhooks.webhook import Webhook
 from ..events.webhooks.webhooks import Webhooks, stored_webhooks
 from ..mounts.route_groups import RouteGroup
@@ -86,11 +83,7 @@ class WebhookRoutes(RouteGroup):
             )
         webhook = (old or Webhook()).changed(p)
         if old is None or p.take_over:
-            webhook = await self.owners.with_caller(req, webhook)
-            try:
-                owner = await self.owners.load(namespace, webhook)
-            except OwnerUnavailable as reason:
-                raise PermissionDenied(hint=f"the webhook would receive no events, because {reason}") from None
+            webhook, owner = await self.owners.with_caller(req, webhook)
             if missing := set(webhook.event_types) - set(owner.types):
                 raise PermissionDenied(
                     hint=f"this request requires the read capability for sys/events/subscribe/{min(missing)}"
@@ -101,7 +94,7 @@ class WebhookRoutes(RouteGroup):
             elif webhook.url != old.url:
                 # Several users can create tokens for one entity. The events must stop with the access of the user
                 # who has chosen their receiver.
-                webhook = await self.owners.with_caller(req, webhook)
+                webhook, _ = await self.owners.with_caller(req, webhook)
         warnings = []
         if old is None or webhook.url != old.url:
             webhook = replace(webhook, id=random_id(_ID_LENGTH))

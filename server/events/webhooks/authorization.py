@@ -79,8 +79,13 @@ class Owners:
             raise OwnerUnavailable("its owner is disabled or no longer exists") from None
         return Owner(webhook, recipients)
 
-    async def with_caller(self, req: CoreRequest, webhook: Webhook) -> Webhook:
-        return await origin.with_caller_as_owner(self._namespaces.root, req, webhook)
+    async def with_caller(self, req: CoreRequest, webhook: Webhook) -> tuple[Webhook, Owner]:
+        """Make the caller the owner. Raises PermissionDenied if the webhook would then receive nothing."""
+        webhook = await origin.with_caller_as_owner(self._namespaces.root, req, webhook)
+        try:
+            return webhook, await self.load(req.namespace, webhook)
+        except OwnerUnavailable as reason:
+            raise PermissionDenied(hint=f"the webhook would receive no events, because {reason}") from None
 
     async def with_inferred_login(self, webhook: Webhook) -> Webhook:
         return await origin.with_inferred_login(self._namespaces.root, webhook)

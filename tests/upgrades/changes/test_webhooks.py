@@ -74,6 +74,24 @@ def test_a_respelled_alias_allows_a_new_webhook(api, ann, settings):
     assert receives_after_rename(api, ann, settings, "Ann")
 
 
+def sets_url_after_rename(api, ann, settings, name):
+    (alias,) = api.read(f"identity/entity/id/{ann['entity_id']}")["aliases"]
+    api.write(f"identity/entity-alias/id/{alias['id']}", {"name": name})
+    return api.call("POST", HOOK, {"url": settings["url"] + "/new"}, ann["client_token"]).ok
+
+
+@compared_with(V0_4)
+def test_a_renamed_alias_allows_no_new_url(release, api, ann, settings):
+    is_accepted = sets_url_after_rename(api, ann, settings, "kim")
+    with release.fixed():
+        assert not is_accepted
+
+
+@compared_with(V0_4)
+def test_a_respelled_alias_allows_a_new_url(api, ann, settings):
+    assert sets_url_after_rename(api, ann, settings, "Ann")
+
+
 def receives_after_rotation(api, settings, role_id):
     """Give a role a new role ID, and return whether a login with ``role_id`` can then create a webhook that works."""
     api.write("sys/auth/approle", {"type": "approle"})
