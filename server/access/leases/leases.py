@@ -8,6 +8,7 @@ token. Irrevocable leases also have an entry at ``sys/lease/irrevocable/<id>``.
 
 from __future__ import annotations
 
+import asyncio
 import logging
 from collections.abc import Callable, Mapping
 from dataclasses import replace
@@ -17,6 +18,7 @@ from typing import Any, NamedTuple
 from ....framework import Lease, Request, Response
 from ....framework.clock import Clock
 from ....framework.errors import CaveauError, InvalidRequest
+from ....framework.listing import list_recursive
 from ....framework.problems import Job
 from ....framework.records import dataclass
 from ....framework.storage import ReadView, View
@@ -262,6 +264,14 @@ class Leases:
         folders = [token_leases_prefix(entry.token)]
         folders += [f"{_entity_leases_prefix(entity)}{entry.token}/" for entity in entry.entities]
         return [f"{folder}{self._namespace.id}.{escape(entry.id)}" for folder in folders if entry.token]
+
+    async def delete_stale_pointers(self) -> None:
+        """Delete the entities' pointers to the leases that release 0.4.0 has revoked, which deletes only the token's."""
+        for name in await list_recursive(self._store, folder := f"{self._namespace.prefix}sys/lease/entity/"):
+            _, token, lease = name.split("/")
+            if await self._store.get(token_leases_prefix(token) + lease) is None:
+                await self._store.remove(folder + name)
+            await asyncio.sleep(0)  # give other requests a turn
 
     def revocation_job(self, id_: str) -> Job:
         return self._store.problems.job("revocation", self._namespace.path + id_)

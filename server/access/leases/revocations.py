@@ -371,6 +371,7 @@ class Revocations:
 
         Leases whose token no longer exists become due, and the lease IDs of deleted tokens are deleted.
         """
+        await self._leases.delete_stale_pointers()
         repaired = 0
         async for id_ in self._leases.index.walk():
             raw = await self._store.get(self._leases.index.key(id_))

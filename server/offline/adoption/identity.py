@@ -78,7 +78,8 @@ async def _save_entity(
             identity.former_logins.put(txn, accessor, alias.name, entity.id)  # its tokens stay there
             await _extend_enforcements(old, txn, entity, copy.id)
             copies.append(copy.id)
-            old.warn(path, f"it moved to {copy.id}, a copy of entity {entity.id}, which has another on its mount")
+            reason = f"it moved to {copy.id}, a copy of entity {entity.id}, which has another on its mount"
+            old.warn(path, f"{reason}. Templated rules, even deny rules, now use the name and ID of the copy")
     return copies
 
 

@@ -64,6 +64,21 @@ def test_offboard_has_its_own_exit_code_if_something_remains(run_as):
     assert 'The entity "bob" does not exist' in run_as("root", "user offboard bob", code=2)
 
 
+def test_the_sessions_of_a_user_include_their_webhooks(run_as):
+    run_as("root", "auth enable -path=staff userpass")
+    run_as("root", "policy write hooks -", 'path "sys/events/*" { capabilities = ["create", "read", "update"] }')
+    run_as("root", "write auth/staff/users/eve password=secret token_policies=hooks")
+    token = log_in(run_as, "eve", "secret", "-path=staff")
+    entity = json.loads(run_as(token, "token lookup -format=json"))["data"]["entity_id"]
+    run_as("root", f"write identity/entity/id/{entity} name=eve")
+    assert "Webhooks" not in run_as("root", "user sessions eve")
+    run_as(token, "write sys/events/webhooks/chat url=http://127.0.0.1:9/ event_types=kv-v2/*")
+    run_as(token, "token revoke -self")
+    expected = "Webhooks, which continue without a session: sys/events/webhooks/chat\n\nNo sessions\n"
+    assert run_as("root", "user sessions eve") == expected
+    run_as("root", "auth disable staff")  # The other tests expect only one userpass mount.
+
+
 def test_user_lifecycle_in_a_household(run_as, monkeypatch):
     """An administrator, a user with an authenticator app, and a user who is offboarded. No one writes a policy."""
     run_as("root", "auth enable userpass")

@@ -100,6 +100,7 @@ async def test_a_second_alias_on_a_mount_gets_a_copy_of_its_entity(server: Serve
     )
     await restart(server)
     assert [warning.path[-2:] for warning in report.warnings] == ["a2", "a3"]
+    assert "deny rules" in report.warnings[0].reason
     assert [each["id"] for each in (await data(server, "identity/entity/id/e1"))["aliases"]] == ["a1", "a4"]
     kim = await data(server, "identity/lookup/entity", alias_name="kim", alias_mount_accessor="acc")
     assert (kim["name"], kim["policies"], kim["group_ids"]) == ("ann-a2", ("app",), ["g1"])
