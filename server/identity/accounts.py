@@ -19,7 +19,7 @@ from ...storage.prefix import PrefixView
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
-from ..access.tokens.entry import TokenEntry, login_key
+from ..access.tokens.entry import LOGIN, TokenEntry, login_key
 from ..mounts.mounts import Mount, MountEntry, Router, stored_mounts
 from .records import Alias, Entity, Profile
 
@@ -87,10 +87,13 @@ def username_on(mount: Mount, profile: Profile) -> str | None:
 def login_alias(mount: Mount, profile: Profile, token: TokenEntry) -> Alias | None:
     """Return the alias through which a token logged in, or None if its entity has lost that alias.
 
-    After a rename or a merge, the entity's alias can name another user.
+    After a rename or a merge, the entity's alias can name another user. Of the tokens that do not record their login,
+    only those from userpass reliably show that.
     """
-    login = token.login_on(mount.entry.accessor)
-    return alias_of(profile, login) if login else profile.aliases.get(mount.entry.accessor)
+    accessor = mount.entry.accessor
+    if LOGIN not in token.extensions and username_on(mount, profile) is None:
+        return profile.aliases.get(accessor)
+    return alias_of(profile, token.extensions.get(LOGIN) or login_key(accessor, token.meta.get("username", "")))
 
 
 def alias_of(profile: Profile, login: str) -> Alias | None:

@@ -76,9 +76,9 @@ class Revocation:
     mounts: Collection[str] | None
     req: CoreRequest | None = None
     is_own: bool = False
-    keeps_batch: bool = False
     scopes: Sequence[Scope] = ()
     spared: Collection[str] = ()
+    keeps_batch: bool = False
     sessions: int = 0
     warnings: list[str] = field(default_factory=list)
     webhooks: list[str] = field(default_factory=list)  # see ``manageable_webhooks``
@@ -197,7 +197,9 @@ class CredentialRevoker:
 
     async def _revoke_sessions(self, r: Revocation) -> None:
         assert r.req is not None
-        r.sessions, is_complete = await self._sessions.revoke_all(r.req, r.scopes, r.spared, is_own=r.is_own, keeps_batch=r.keeps_batch)
+        r.sessions, is_complete = await self._sessions.revoke_all(
+            r.req, r.scopes, r.spared, is_own=r.is_own, keeps_batch=r.keeps_batch
+        )
         if not is_complete:
             r.warnings.append(_UNCOUNTED_WARNING)
 

@@ -96,6 +96,8 @@ class SessionRoutes(RouteGroup):
             raise InvalidRequest("provide either accessor or all=true")
         if p.all:
             revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
+            if not (is_own or revoked.sessions or revoked.keeps_batch):
+                await self.sessions.authorize(req, ["*"])  # This stands for the batch tokens in the audit log.
             return Response({"revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
         scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
         await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)

@@ -86,7 +86,9 @@ class Sessions:
             return []
         names = await identity.former_logins.names(view, login)
         canonical = entry.canonical_alias if (entry := self._entry(accessor)) else str.lower
-        profiles = [await identity.profile(view, id_) for id_ in names if canonical(names[id_]) == canonical(alias_name)]
+        profiles = [
+            await identity.profile(view, id_) for id_ in names if canonical(names[id_]) == canonical(alias_name)
+        ]
         entities = {profile.id: profile.entity for profile in profiles if profile}  # some may have been merged
         return [Scope(entity, points, login) for entity in entities.values()]
 
@@ -173,7 +175,7 @@ class Sessions:
         if not sessions:
             raise InvalidRequest("the entity has no session with this accessor")
         if not is_own:
-            await self._authorize(req, [accessor])
+            await self.authorize(req, [accessor])
         await self._revoke_each(req, sessions)
 
     async def _revoke_each(self, req: CoreRequest, sessions: Iterable[TokenEntry]) -> None:
@@ -193,7 +195,7 @@ class Sessions:
         sessions = [token for token in await self._sessions_among(scopes, tokens) if token.key not in spared]
         if not is_own:
             # The sessions that were not examined need a rule that allows any accessor.
-            await self._authorize(req, [session.accessor for session in sessions] + ([] if is_complete else ["*"]))
+            await self.authorize(req, [session.accessor for session in sessions] + ([] if is_complete else ["*"]))
         if keeps_batch:
             await self._revoke_each(req, sessions)
             return len(sessions), True
@@ -223,7 +225,7 @@ class Sessions:
         }
         return sessions | {own_anchor(req.caller).key} if sessions and needs_anchor(req.caller) else sessions
 
-    async def _authorize(self, req: CoreRequest, accessors: Sequence[str]) -> None:
+    async def authorize(self, req: CoreRequest, accessors: Sequence[str]) -> None:
         """Raise PermissionDenied unless the caller may revoke each accessor. Subrequests name them in the audit log.
 
         All but the first follow the commit, so that a user with many sessions cannot delay their revocation.

@@ -123,7 +123,7 @@ class Ledger:
         }
 
     def end(self, *source, spare=None, kept=()):
-        """End all credentials that depend on ``source``, except those from ``kept`` tokens or the session of ``spare``."""
+        """End what depends on ``source``, except what is from ``kept`` tokens or from the session of ``spare``."""
         spared = {("from", token) for token in (*kept, *(spare.lineage() if spare else ()))}
         for credential in self.all:
             if source in credential.sources and not credential.ended_by and not spared & credential.sources:

@@ -42,6 +42,19 @@ def test_a_revocation_after_a_change_of_the_alias_keeps_the_rules(change):
     assert not replay(sequence)
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("change", ["delete", "rename"])
+def test_offboarding_after_a_move_and_another_change_of_the_alias_keeps_the_rules(change):
+    step = {"by": "admin", "adversary's tactic": "none"}
+    sequence = [
+        {"namespace": "", "duties": [], "audited": False},
+        step | {"do": "change_alias", "account": "short", "change": "link", "user": "editor"},
+        step | {"do": "change_alias", "account": "short", "change": change},
+        step | {"do": "offboard", "user": "editor"},
+    ]
+    assert not replay(sequence)
+
+
 @pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.timeout(_SECONDS + 600)

@@ -266,11 +266,11 @@ class Leases:
         return [f"{folder}{self._namespace.id}.{escape(entry.id)}" for folder in folders if entry.token]
 
     async def delete_stale_pointers(self) -> None:
-        """Delete the entities' pointers to the leases that release 0.4.0 has revoked, which deletes only the token's."""
-        for name in await list_recursive(self._store, folder := f"{self._namespace.prefix}sys/lease/entity/"):
-            _, token, lease = name.split("/")
+        """Delete the entities' pointers to the leases that release 0.4.0 has revoked."""
+        for key in await list_recursive(self._store, f"{self._namespace.prefix}sys/lease/entity/"):
+            *_, token, lease = key.split("/")
             if await self._store.get(token_leases_prefix(token) + lease) is None:
-                await self._store.remove(folder + name)
+                await self._store.remove(key)
             await asyncio.sleep(0)  # give other requests a turn
 
     def revocation_job(self, id_: str) -> Job:

@@ -93,16 +93,13 @@ class TokenEntry(NamedTuple):
         value = self.extensions.get(CREATOR)
         return tuple(zip(value[::2], value[1::2], strict=True)) if value else ()
 
-    def login_on(self, accessor: str) -> str:
-        """Return the ``login_key`` of a token from the auth mount with this accessor, or "" if that is unknown.
-
-        Releases up to 0.4.0 do not record it. Only in userpass does their metadata reliably name the alias.
-        """
-        name = self.meta.get("username", "") if accessor.rpartition("_")[0] == "auth_userpass" else ""
-        return self.extensions.get(LOGIN) or (name and login_key(accessor, name))
-
     def may_be_from(self, accessor: str, login: str) -> bool:
-        return not login or self.login_on(accessor) in ("", login)
+        """Return whether a token from the mount ``accessor`` may be from the login with this key, if there is one.
+
+        Releases up to 0.4.0 do not record the login. Only in userpass does their metadata reliably name the alias.
+        """
+        name = login and accessor.rpartition("_")[0] == "auth_userpass" and self.meta.get("username")
+        return not login or self.extensions.get(LOGIN, login_key(accessor, name) if name else login) == login
 
     @property
     def is_root(self) -> bool:
