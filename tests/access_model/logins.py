@@ -54,12 +54,14 @@ def record_token(world, name, auth, account, *, is_login=False, parent=None):
 
 def lost_accounts(world, entity):
     """Return the accounts that have left an entity, and have no other now. They still count as that user's."""
-    directory = world.directory
-    return [
-        account
-        for account in world.accounts.values()
-        if not directory.entity_of(account) and entity in map(directory.successor_of, account.former_entities)
-    ]
+    directory, lost = world.directory, []
+    for account in world.accounts.values():
+        if not directory.entity_of(account) and entity in map(directory.successor_of, account.former_entities):
+            # The directory lacks the entity that a check of the account's password has created since.
+            alias = {"alias_name": account.username, "alias_mount_accessor": account.mount.accessor}
+            if not world.client.send(world.client.root_token, "update", "identity/lookup/entity", **alias).data:
+                lost.append(account)
+    return lost
 
 
 def end_sessions(world, entity, spare=None, kept=()):

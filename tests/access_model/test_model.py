@@ -49,6 +49,7 @@ def test_offboarding_after_a_move_and_another_change_of_the_alias_keeps_the_rule
     sequence = [
         {"namespace": "", "duties": [], "audited": False},
         step | {"do": "change_alias", "account": "short", "change": "link", "user": "editor"},
+        step | {"do": "delete_account", "account": "short"},  # Another login would create a new alias.
         step | {"do": "change_alias", "account": "short", "change": change},
         step | {"do": "offboard", "user": "editor"},
     ]
