@@ -97,9 +97,8 @@ async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] 
         return None
     if entity_id:
         profile = await home.identity.profile(home.store, entity_id)
-        if profile is None:
-            return None
-        alias = alias_of(profile, login_key(accessor, alias_name)) or profile.entity.alias(webhook.alias_id)
+        login = login_key(accessor, alias_name)
+        alias = (alias_of(profile, login) or profile.entity.alias(webhook.alias_id)) if profile else None
         if alias is None or alias.mount_accessor != accessor:
             return None
     if not account or not isinstance(mount.engine, AssignsPolicies):
