@@ -10,6 +10,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from ....framework.errors import CaveauError
+from ....framework.host.paths import exists, is_directory, is_file
 from ....storage.seals.group import SealGroup
 from ....storage.seals.static import StaticSeal
 from ...config import ConfigError, SealConfig, ServerConfig, load
@@ -66,7 +67,7 @@ def _prepare_rereading(paths: Sequence[str]) -> bool:
     """Make the next reads come from the disk, and return whether there are files. A pipe can be read only once."""
     for path in map(Path, paths):
         with suppress(OSError):  # reading the file reports it
-            if path.exists() and not (path.is_file() or path.is_dir()):
+            if exists(path) and not (is_file(path) or is_directory(path)):
                 return False
             if hasattr(os, "posix_fadvise"):
                 with path.open("rb") as file:
