@@ -158,19 +158,16 @@ class LeaseIndex:
 
     async def walk(self, prefix: str = "") -> AsyncIterator[str]:
         """Yield all lease IDs below a path (empty, or ending in a slash) in byte order, reading them in pages."""
-        folders = [(prefix, "")]
-        while folders:
-            folder, after = folders.pop()
-            names = await self._store.list(self._root + folder, after, PAGE_SIZE)
-            for name in names:
-                if name.endswith("/"):
-                    folders.append((folder, name))
-                    folders.append((folder + name, ""))
-                    break
-                yield folder + name
-            else:
-                if len(names) == PAGE_SIZE:
-                    folders.append((folder, names[-1]))
+        pending: list[tuple[str, str | None]] = [(prefix, "")]  # IDs, and folders with the name after which to list
+        while pending:
+            path, after = pending.pop()
+            if after is None:
+                yield path
+                continue
+            names = await self._store.list(self._root + path, after, PAGE_SIZE)
+            if len(names) == PAGE_SIZE:
+                pending.append((path, names[-1]))
+            pending += ((path + name, "" if name.endswith("/") else None) for name in reversed(names))
 
     # Counts
 

@@ -99,3 +99,19 @@ async def test_stored_leases_are_counted_only_once():
     for _ in range(2):
         await index.count_all()
         assert index.counts == {"m/": 2}
+
+
+async def test_a_walk_reads_each_name_once(monkeypatch):
+    """Each user has a folder, and logins wait for the first count."""
+    store = Store(InmemStore(), PlainCipher())
+    index, ids = LeaseIndex(store, "n/"), [f"login/{number:03}/x" for number in range(600)]
+    await change(index, store, add=ids)
+    list_, listed = store.list, []
+
+    async def record(*arguments):
+        listed.extend(names := await list_(*arguments))
+        return names
+
+    monkeypatch.setattr(store, "list", record)
+    assert [id_ async for id_ in index.walk()] == ids
+    assert len(listed) == 1 + 2 * len(ids)
