@@ -119,8 +119,10 @@ class Subscription:
 
     async def offer(self, event: Event) -> None:
         """Queue the event if the token may receive it and it is selected. Abort if the queue is full."""
+        if not self._selector.is_candidate(event):
+            return
         try:
-            if not (self._selector.is_candidate(event) and await self._allows(event) and self._selector.matches(event)):
+            if not (await self._allows(event) and self._selector.matches(event)):
                 return
         except CaveauError as error:
             self.abort("; ".join(error.messages))
@@ -153,7 +155,8 @@ class Subscription:
                     self._wakeup.clear()  # no other task can run between the check of ``_close_reason`` and this line
                     await wait_at_most(_TOKEN_CHECK_INTERVAL_SECONDS, self._wakeup)
                 event = self._queue.popleft() if self._queue else None
-                yield event.text if await self._allows(event) and event else b""
+                await self._req.authorize_again()
+                yield event.text if event and await self._allows(event) else b""
                 await yielder.maybe_yield()
         except CaveauError as error:
             self.abort("; ".join(error.messages))
@@ -161,8 +164,8 @@ class Subscription:
             subscriptions.discard(self)
             _log.info("event subscription closed: %s", self._close_reason or "the client has disconnected")
 
-    async def _allows(self, event: Event | None) -> bool:
-        """Return whether the token may receive the event now. Raises CaveauError if it may no longer subscribe."""
-        req, names = self._req, await path_names(self._tenant, event) if event else ()
-        await req.authorize_again()
-        return bool(event and Recipient(self._tenant.routing, req.caller, req.permissions).may_receive(event, names))
+    async def _allows(self, event: Event) -> bool:
+        """Return whether the token's current policies allow the event. Raises CaveauError if its entity is gone."""
+        tenant, token = self._tenant, self._req.caller
+        names = await path_names(tenant, event)
+        return Recipient(tenant.routing, token, await tenant.acl(token)).may_receive(event, names)

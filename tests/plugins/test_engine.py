@@ -206,7 +206,7 @@ class Subscriber:
     def __init__(self):
         self.events = []
 
-    def offer(self, event):
+    async def offer(self, event):
         self.events.append(event)
 
 

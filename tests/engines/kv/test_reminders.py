@@ -16,7 +16,7 @@ class Subscriber:
     def __init__(self) -> None:
         self.seen: list[tuple[str, str]] = []
 
-    def offer(self, event) -> None:
+    async def offer(self, event) -> None:
         if event.type == "kv-v2/expires":
             details = orjson.loads(event.text)["data"]["event"]["metadata"]
             self.seen.append((details["data_path"], details["days"]))
