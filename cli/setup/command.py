@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 
 from ... import __version__
 from ...framework.host.files import write_private
-from ...framework.host.paths import exists, is_file
+from ...framework.host.paths import exists, is_file, list_directory
 from .. import terminal
 from ..client import APIError, ClientError
 from ..command import Command
@@ -35,7 +35,7 @@ from .local_server import LocalServer
 from .private_server import PrivateServer, private_server
 from .service import ChildProcessService, Service, select_service
 from .site import Site, is_port_in_use
-from .snapshot import build_data
+from .snapshot import SavedAddress, build_data
 from .snapshot import inspect as inspect_snapshot
 from .undo import undo
 
@@ -153,10 +153,8 @@ def _setup(run: Invocation, site: Site) -> int:
     snapshot = Path(run.flags.get_string("restore")) if run.flags.get_string("restore") else None
     complete = configuration.is_generated(site) and not exists(site.password_file)
     has_data = exists(site.data) and any(site.data.iterdir())
-    data_lost = complete and not has_data
-    if data_lost and not snapshot:
-        raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
-                           "-restore=FILE", 1)  # fmt: skip
+    if not snapshot:
+        _check_no_data_is_missing(site, complete=complete, has_data=has_data)
     replaces_data = complete and snapshot is not None and has_data
     if snapshot and not is_file(snapshot):
         raise CommandError(f"-restore: file not found: {snapshot}", 1)
@@ -183,14 +181,17 @@ def _setup(run: Invocation, site: Site) -> int:
               flush=True)  # fmt: skip
     if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
-    if not exists(site.unseal_key) and (snapshot or exists(site.config_file)):
-        _ask_unseal_key(run, site)
+    key = _ask_unseal_key(run, site) if not exists(site.unseal_key) and (snapshot or exists(site.config_file)) else ""
+    allow_incomplete = run.flags.get_bool("allow-incomplete")
+    address = inspect_snapshot(site, snapshot, key, allow_incomplete=allow_incomplete) if snapshot else None
+    if key:  # only now, so that a mistyped key is not kept
+        configuration.write_secret(site, site.unseal_key, key)
     changed = installation.install() if site.system else False
     if site.system and not exists(site.config_file):
         certificate_sync.set_source(site, endpoint.certificate)
     configuration.write_missing_files(site, endpoint)
     if snapshot:
-        change = _prepare_restore(run, site, snapshot, change, keeps_config=complete)
+        change = _prepare_restore(run, site, address, change, keeps_config=complete)
         if replaces_data:
             damaged_data.stop_if_damaged(site, runner)
         else:
@@ -207,6 +208,16 @@ def _setup(run: Invocation, site: Site) -> int:
         _write_endpoint(site, change.new)
     _start(run, site, snapshot, change, restart=changed or bool(change or snapshot), awaits_snapshot=is_scheduled)
     return 0
+
+
+def _check_no_data_is_missing(site: Site, *, complete: bool, has_data: bool) -> None:
+    """Raise CommandError if the setup would initialize an empty server in place of an earlier one."""
+    if exists(site.restore_marker):
+        raise CommandError("The last restore did not finish: run the setup again with -restore=FILE", 1)
+    if not has_data and (complete or list_directory(site.snapshots, "*.snap")):
+        advice = "" if complete else f". To set up an empty server instead, move {site.snapshots} away"
+        raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
+                           f"-restore=FILE{advice}", 1)  # fmt: skip
 
 
 def _choose_endpoint(run: Invocation, site: Site, *, complete: bool) -> tuple[Endpoint, AddressChange | None]:
@@ -233,10 +244,9 @@ def _choose_endpoint(run: Invocation, site: Site, *, complete: bool) -> tuple[En
 
 
 def _prepare_restore(
-    run: Invocation, site: Site, snapshot: Path, change: AddressChange | None, *, keeps_config: bool
+    run: Invocation, site: Site, saved: SavedAddress | None, change: AddressChange | None, *, keeps_config: bool
 ) -> AddressChange | None:
-    """Check the snapshot, and configure a new machine like the old one. Returns what to store after the restore."""
-    saved = inspect_snapshot(site, snapshot, allow_incomplete=run.flags.get_bool("allow-incomplete"))
+    """Configure a new machine like the old one. Returns what to store after the restore."""
     current = Endpoint.from_config(site)
     if keeps_config:
         # The snapshot may be older than a change of the listener. Only the server's own CA can follow its name.
@@ -354,8 +364,8 @@ def _remove_forbidden_names(site: Site, local_server: LocalServer, runner: Servi
         local_server.wait_until_ready(runner)
 
 
-def _ask_unseal_key(run: Invocation, site: Site) -> None:
-    """Read the unseal key from a prompt or standard input, and save it. Raises CommandError if it is malformed."""
+def _ask_unseal_key(run: Invocation, site: Site) -> str:
+    """Read the unseal key from a prompt or standard input. Raises CommandError if it is malformed."""
     if sys.stdin.isatty():
         key = run.prompt("Unseal key of the server (will be hidden): ", lambda reason: reason)
     else:
@@ -366,7 +376,7 @@ def _ask_unseal_key(run: Invocation, site: Site) -> None:
             f"{site.unseal_key} is missing: enter the unseal key (64 hexadecimal digits)",
             1,
         )
-    configuration.write_secret(site, site.unseal_key, key)
+    return key
 
 
 def _first_login(run: Invocation, site: Site, server: PrivateServer) -> None:

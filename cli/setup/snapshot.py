@@ -7,11 +7,13 @@ import os
 import pwd
 import tempfile
 import time
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from ...framework.errors import CaveauError
+from ...framework.host.files import sync_path, write_private
 from ...framework.host.paths import exists, list_directory
 from ..errors import CommandError
 from . import daily_snapshot
@@ -21,6 +23,7 @@ from .site import LOCAL_NAMES, SERVICE_USER, Site, authority, load_config
 
 if TYPE_CHECKING:
     from ...framework.storage import ReadView
+    from ...storage.seals.group import ServerSeal
 
 
 class SavedAddress(NamedTuple):
@@ -31,33 +34,49 @@ class SavedAddress(NamedTuple):
     is_stored: bool
 
 
-def inspect(site: Site, snapshot: Path, *, allow_incomplete: bool) -> SavedAddress | None:
+def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> SavedAddress | None:
     """Raise CommandError if the unseal key does not open the snapshot, or if the server would reject it as incomplete.
 
-    This must happen before any data is moved aside. It must also happen before the server first starts, because the
-    server cannot switch to another key afterwards.
+    ``key`` stands in for a missing key file. This changes nothing, and needs no configuration file.
     """
     from ...framework.toolkit.intact_reads import IntactView
     from ...server.maintenance.snapshots.reader import open_snapshot
-    from ...server.process.parts import make_seal
     from ...storage.snapshots.archive import incomplete_reason
     from ...storage.store import Store
 
     async def read() -> tuple[str, SavedAddress | None]:
         async with open_snapshot(snapshot) as reader:
-            await reader.unseal(await asyncio.to_thread(lambda: make_seal(load_config(site))), ())
+            try:
+                await reader.unseal(await asyncio.to_thread(_make_seal, site, key), ())
+            except CaveauError as error:
+                name = "this unseal key" if key else str(site.unseal_key)
+                advice = "" if key else "\nIf the snapshot has another key, move that file away, and keep it."
+                raise CommandError(f"{snapshot} cannot be decrypted with {name}: {error}{advice}", 1) from None
             view = IntactView(Store(reader.state, reader.barrier))
             return incomplete_reason(reader.meta), await _read_address(view, site.port)
 
     try:
         incomplete, address = asyncio.run(read())
     except CaveauError as error:
-        if not exists(site.data):
-            site.unseal_key.unlink()  # the next setup asks for it again
-        raise CommandError(f"{snapshot} cannot be decrypted with this unseal key: {error}", 1) from None
+        raise CommandError(f"{snapshot} cannot be read: {error}", 1) from None
     if incomplete and not allow_incomplete:
         raise CommandError(f"{snapshot}: {incomplete}. Restore a complete snapshot, or add -allow-incomplete.", 1)
     return address
+
+
+def _make_seal(site: Site, key: str) -> ServerSeal:
+    """Create the seal that the server has, or is going to have, with ``key`` in place of its key file."""
+    from ...server.config.model import SealConfig
+    from ...server.process.parts import make_seals
+    from ...storage.seals.shamir import ShamirSeal
+
+    file = f"file://{site.unseal_key}"
+    default = SealConfig(type="static", options={"current_key_id": "1", "current_key": file})  # as in caveau.hcl
+    seals = (
+        replace(seal, options={name: key if key and value == file else value for name, value in seal.options.items()})
+        for seal in (load_config(site).active_seals if exists(site.config_file) else [default])
+    )
+    return make_seals(seals) or ShamirSeal()
 
 
 def build_data(site: Site, snapshot: Path) -> bool:
@@ -75,9 +94,13 @@ def build_data(site: Site, snapshot: Path) -> bool:
         )
     site.state.mkdir(mode=0o700, parents=True, exist_ok=True)
     data.mkdir(mode=0o700, parents=True, exist_ok=True)
+    write_private(marker := data / site.restore_marker.name, b"")
     try:
         with tempfile.TemporaryDirectory(dir=data, prefix="restoring-") as work:
-            return asyncio.run(_write_store(site, snapshot, Path(work)))
+            is_scheduled = asyncio.run(_write_store(site, snapshot, Path(work)))
+        marker.unlink()
+        sync_path(data)
+        return is_scheduled
     except CaveauError as error:
         raise CommandError(f"{snapshot} could not be restored: {error}") from None
     finally:
@@ -92,7 +115,7 @@ async def _write_store(site: Site, snapshot: Path, work: Path) -> bool:
     """Create a single Raft node with the snapshot's entries. For the result, see ``build_data``."""
     from ...framework.toolkit.intact_reads import IntactView
     from ...server.cluster.store import ClusterStore
-    from ...server.maintenance.integrity.rollback import accept_snapshots
+    from ...server.maintenance.snapshots.local_directories import accept_snapshots
     from ...server.maintenance.snapshots.reader import SnapshotReader
     from ...server.mounts.layout import NO_NAMESPACES
     from ...server.process.parts import make_seal, make_store

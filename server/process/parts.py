@@ -55,17 +55,17 @@ def make_seal(config: ServerConfig) -> ServerSeal:
     """Create the active seals, or ``shamir`` if none is configured. Raises ConfigError."""
     from ...storage.seals.shamir import ShamirSeal
 
-    return _make_seals(config.active_seals) or ShamirSeal()
+    return make_seals(config.active_seals) or ShamirSeal()
 
 
 def make_disabled_seals(config: ServerConfig) -> SealGroup | None:
     """Create the disabled seals that the server is migrating away from, if there are any. Raises ConfigError on
     failure.
     """
-    return _make_seals([seal_config for seal_config in config.seals if seal_config.disabled])
+    return make_seals([seal_config for seal_config in config.seals if seal_config.disabled])
 
 
-def _make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
+def make_seals(configs: Iterable[SealConfig]) -> SealGroup | None:
     """Create the configured auto-unseal seals as one group, or return None if there are none."""
     seals, variants = {}, {}
     for name, create in _seal_factories(configs).items():

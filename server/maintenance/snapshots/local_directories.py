@@ -6,10 +6,12 @@ The schedules themselves are encrypted, and are in the storage that a repair fin
 from __future__ import annotations
 
 import errno
+import hashlib
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -21,7 +23,7 @@ from ....storage.repair.location import Location
 
 _log = logging.getLogger("caveau.server.snapshots.local_directories")
 
-_FILE_NAME = "snapshot-directories"
+_FILE_NAME, _COMPARED_FILE_NAME = "snapshot-directories", "snapshots-compared"
 _MAX_DIRECTORIES = 16
 _MAX_RECENT_SNAPSHOTS = 100
 
@@ -45,6 +47,33 @@ def remember_directory(location: Location, directory: Path) -> None:
         _log.warning("failed to record the snapshot directory for `caveau operator repair`: %s", error)
 
 
+def accept_snapshots(location: Location, time: float) -> None:
+    """Record that the snapshots from before ``time`` have no writes that this Raft node is missing. Raises OSError.
+
+    They may be from another log, because a restore into an empty directory starts a new one. Their indexes therefore
+    cannot be compared with the node's own, or with those of later snapshots.
+    """
+    write_private(location.side_file(_COMPARED_FILE_NAME), str(time).encode())
+
+
+def accepted_until(location: Location) -> float:
+    """Return the time that ``accept_snapshots`` has recorded, or 0."""
+    with suppress(OSError, ValueError):
+        return float(location.side_file(_COMPARED_FILE_NAME).read_text())
+    return 0.0
+
+
+def is_taken_after(meta: Mapping[str, Any], time: float) -> bool:
+    with suppress(KeyError, TypeError, ValueError):  # the scrub reports a damaged snapshot
+        return datetime.fromisoformat(meta["time"]).timestamp() > time
+    return False
+
+
+def directory_id(location: Location) -> str:
+    """Return what a snapshot records about the data directory that it was taken from."""
+    return hashlib.sha256(os.fsencode(location.directory.absolute())).hexdigest()[:16]
+
+
 def _known_directories(location: Location, on_skipped: Callable[[str], None]) -> list[Path]:
     """Return the recorded directories, the one that ``caveau setup`` uses, and that of the node's own snapshot."""
     defaults = [location.directory.absolute().parent / "snapshots", location.own_snapshot_directory.absolute()]
@@ -61,20 +90,21 @@ def local_snapshots(
     """Return the scheduled snapshots and the node's own, newest first. Those of already damaged storage come last.
 
     The clock may have been wrong, so the number of writes in a snapshot counts more than the time in its name. That
-    number starts again in a new store. It is therefore ignored if it is from another ``sqlite`` store, or if it exceeds
-    ``log_index``, which is the end of the Raft log if that is known.
+    number starts again in a new store. It is therefore ignored if it is from another ``sqlite`` store, from before
+    ``accept_snapshots``, or greater than ``log_index``, which is the end of the Raft log if that is known.
 
     ``on_skipped`` receives a message for each directory that may not be listed, and for an unreadable list of them.
     Other errors raise InvalidRequest, because a repair would give up entries that a snapshot still has.
     """
     counter = None if location.is_raft else CommitCounter.recorded(location)
+    accepted = accepted_until(location)
 
     def rank(file: Path) -> tuple[bool, int, str]:
-        match _read_meta(file):
+        match meta := _read_meta(file):
             case {"commits": dict(commits)}:
                 writes = commits.get(str(counter and counter.store))
             case {"index": int(index)} if location.is_raft and (log_index is None or index <= log_index):
-                writes = index
+                writes = index if is_taken_after(meta, accepted) else 0
             case _:
                 writes = 0
         is_complete = not file.name.endswith(".incomplete.snap")

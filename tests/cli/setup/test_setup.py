@@ -273,6 +273,41 @@ def test_a_restored_machine_has_no_problems_and_can_be_restored_from_its_own_sna
         assert third.admin().request_data("GET", "sys/rotate/recovery/init")["required"] == 1
 
 
+_INTERRUPTED_RESTORE = """
+import os, runpy
+from caveau.server.cluster.store import ClusterStore
+ClusterStore.restoring = lambda *_: os._exit(9)
+runpy.run_module("caveau", run_name="__main__")
+"""
+
+
+@pytest.mark.slow
+def test_a_failed_restore_keeps_the_right_key_and_never_leads_to_an_empty_server(manual_setup, home):
+    key_file, state = home / ".config/caveau/unseal.key", home / ".local/share/caveau"
+    assert manual_setup("-yes").returncode == 0
+    key, snapshot = key_file.read_text(), max(state.glob("snapshots/*.snap"))
+    (state / "data").rename(home / "aside")
+    (home / "cut.snap").write_bytes(snapshot.read_bytes()[:2000])
+    assert "cut.snap cannot be read" in manual_setup("-yes", f"-restore={home / 'cut.snap'}").stderr
+    assert key_file.read_text() == key
+
+    restore = "-yes", f"-restore={snapshot}"
+    key_file.write_text("0" * 64)
+    assert f"cannot be decrypted with {key_file}" in manual_setup(*restore).stderr
+    key_file.unlink()
+    assert "cannot be decrypted with this unseal key" in manual_setup(*restore, text="0" * 64).stderr
+    assert not key_file.exists()
+
+    command = [sys.executable, "-c", _INTERRUPTED_RESTORE, "setup", *restore]
+    assert subprocess.run(command, env=manual_setup.environment, input=key.encode(), cwd=home).returncode == 9
+    assert "restore did not finish" in manual_setup("-yes").stderr
+    (state / "data").rename(home / "unfinished")
+    assert "data is missing" in manual_setup("-yes").stderr
+    (home / "unfinished").rename(state / "data")
+    assert "The snapshot was restored" in manual_setup(*restore).stdout
+    assert not (state / "data/restore-unfinished").exists()
+
+
 def test_nothing_is_written_without_confirmation(manual_setup, home):
     dry_run = manual_setup("-dry-run")
     assert dry_run.returncode == 0
