@@ -59,8 +59,8 @@ class LostEntry:
 class RepairRules:
     """The rules for one area of the storage, such as a mount. All keys are relative to that area.
 
-    The arguments are the prefixes of the keys with each ``Risk``. A repair calls only ``risk``. The other methods exist
-    for the plugins that override or call them.
+    The arguments are the prefixes of the keys with each ``Risk``. A repair calls only ``risk`` and ``reconcile``. The
+    other methods exist for the plugins that override or call them.
     """
 
     def __init__(self, *, grants: Sequence[str] = (), data: Sequence[str] = (), essential: Sequence[str] = ()) -> None:
@@ -68,6 +68,13 @@ class RepairRules:
 
     def risk(self, key: str) -> Risk:
         return next((risk for risk, prefixes in self._prefixes.items() if key.startswith(prefixes)), Risk.RESTRICTS)
+
+    async def reconcile(self, storage: ReadView, key: str, older: bytes | None, now: float) -> bytes | None:
+        """Return the value to store instead of ``older``, if that would contradict intact entries, or else None.
+
+        ``older`` is None for an entry that is being discarded.
+        """
+        return None
 
     async def missing(self, storage: ReadView, key: str) -> list[str]:
         return []

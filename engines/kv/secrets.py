@@ -27,12 +27,11 @@ from ...framework.errors import DamagedEntry
 from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
-from ...framework.repair import RepairRules
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from ...framework.toolkit.kv_backend import KvBackend
 from . import reminders, v1
-from .lost_metadata import rebuild_metadata
+from .lost_metadata import SecretRepairRules, rebuild_metadata
 from .records import (
     Config,
     Secret,
@@ -69,7 +68,7 @@ class SecretStore(KvBackend):
     """Loads, lists and stores the secrets of a KV version 2 mount."""
 
     family = "kv"
-    repair_rules = RepairRules(data=("v1/", "metadata/", "versions/", "deleted/", "deleted-versions/"))
+    repair_rules = SecretRepairRules(data=("v1/", "metadata/", "versions/", "deleted/", "deleted-versions/"))
     replaces_damaged_entries = False  # see ``rebuild_secret``
 
     def __init__(self, context: Context) -> None:

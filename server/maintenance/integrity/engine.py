@@ -136,6 +136,7 @@ class RepairEngine:
         is_usable = older is not None and (not is_mount or await can_return(storage, key, older))
         if is_usable and (risk is Risk.DATA or self._target.allows_older(key, risk)):
             self._target.restore(storage, key, copy)
+            await self._risks.reconcile(storage, key, older, self._now)
             fate = Fate.OLDER
         elif is_usable and key not in self._discard:
             self.withheld.add(key)
@@ -146,6 +147,7 @@ class RepairEngine:
             fate = await detach_mount(storage, key, older, self._now)
         else:
             storage.delete(key)
+            await self._risks.reconcile(storage, key, None, self._now)
             if key.startswith(NAMESPACES):
                 await detach_namespace(storage, key)
             fate = Fate.DISCARDED

@@ -9,8 +9,9 @@ from typing import Any
 
 from ....framework import Context
 from ....framework.repair import RepairRules, Risk
-from ....framework.storage import ReadView
+from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
+from ....storage.prefix import PrefixView
 from ...mounts import plugins
 from ...mounts.layout import TOKEN_SALT_KEY
 from ...mounts.mounts import MountEntry
@@ -32,10 +33,20 @@ class Risks:
     async def of(self, view: ReadView, key: str) -> Risk:
         if (data := MOUNT_DATA_KEY.match(key)) is None:
             return Risk.ESSENTIAL if _ESSENTIAL_KEY.match(key) else Risk.RESTRICTS
+        return (await self._rules(view, data)).risk(key.removeprefix(data[0]))
+
+    async def reconcile(self, storage: View, key: str, older: bytes | None, now: float) -> None:
+        """Let the engine correct an entry that has just been restored to ``older``, or been discarded."""
+        if data := MOUNT_DATA_KEY.match(key):
+            rules, mount = await self._rules(storage, data), PrefixView(storage, data[0])
+            if (value := await rules.reconcile(mount, key.removeprefix(data[0]), older, now)) is not None:
+                storage.put(key, value)
+
+    async def _rules(self, view: ReadView, data: re.Match[str]) -> RepairRules:
         if data[0] not in self._mounts:
             entry = await _mount_entry(view, data)
             self._mounts[data[0]] = await asyncio.to_thread(_engine_rules, entry) if entry else _NO_RULES
-        return self._mounts[data[0]].risk(key.removeprefix(data[0]))
+        return self._mounts[data[0]]
 
 
 async def _mount_entry(view: ReadView, data: re.Match[str]) -> MountEntry | None:

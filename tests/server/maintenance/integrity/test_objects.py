@@ -12,7 +12,7 @@ from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.damaging import damage, key_ending
 from caveau.tests.server.harness import Server, SlowStore
 
-from .test_damaged_entries import repair, token_with, verify
+from .test_damaged_entries import data, repair, token_with, verify
 from .test_older_versions import snapshot_entry
 
 
@@ -88,3 +88,26 @@ async def test_an_engine_declares_which_entries_need_no_consent(server, monkeypa
     await damage(server, "metadata/wifi")
     await verify(server)
     assert await repair(server, entries=older) == {"kv-v2/wifi, metadata": action}
+
+
+@pytest.mark.parametrize("has_snapshot", [True, False])
+async def test_repaired_metadata_neither_hides_nor_overwrites_newer_versions(server, has_snapshot):
+    async def read(version):
+        return (await data(server, "kv-v2/data/wifi", data={"version": version}))["data"]
+
+    await server.call("update", "kv-v2/metadata/wifi", {"custom_metadata": {"owner": "ann"}})
+    await server.call("update", "kv-v2/data/wifi", {"data": {"value": "1"}})
+    older = await snapshot_entry(server, "metadata/wifi")
+    for value in "23":
+        await server.call("update", "kv-v2/data/wifi", {"data": {"value": value}})
+    await damage(server, "metadata/wifi")
+    await verify(server)
+    await repair(server, **({"entries": older} if has_snapshot else {"discard": True}))
+    assert await read(0) is None
+    assert bool((await server.call("read", "kv-v2/metadata/wifi")).data["custom_metadata"]) == has_snapshot
+
+    assert (await server.call("update", "kv-v2/data/wifi", {"data": {"value": "4"}})).data["version"] == 4
+    await server.call("update", "kv-v2/undelete/wifi", {"versions": [1, 2, 3]})
+    assert [(await read(version))["value"] for version in (1, 2, 3, 4)] == [*"1234"]
+    await server.call("delete", "kv-v2/metadata/wifi")
+    assert not [key for key in await server.keys_stored() if "/versions/wifi/" in key]
