@@ -191,7 +191,8 @@ REPAIR = Command(
             "allow-older",
             "bool",
             "Restore lost policies, users and other entries that are not secrets or certificates from the snapshot, "
-            "without prompting. This can give back access that you have revoked. With false, they stay damaged.",
+            "without prompting. This can give back access that you have revoked. With false, only those that "
+            "unsealing needs are restored, and the others stay damaged.",
         ),
         Flag("config", "strings", "The server's configuration file or directory. May be repeated."),
         Flag("dry-run", "bool", "Print the report without changing the storage."),

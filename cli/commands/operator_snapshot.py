@@ -112,7 +112,8 @@ def inspect(run: Invocation) -> int:
             return dict(snapshot.meta), await asyncio.to_thread(snapshot.areas, run.flags.get_string("filter"), parts)
 
     meta, areas = _run_async(run, read_snapshot)
-    meta.pop("commits", None)  # only ``operator repair`` needs this counter
+    for name in ("commits", "directory"):  # these only tie the snapshot to a server's files
+        meta.pop(name, None)
     _print_contents(run, meta, areas)
     if reason := incomplete_reason(meta) or (damaged and "the snapshot has damaged entries"):
         raise CommandError("\n  ".join([f"{run.args[0]}: {reason}", *damaged.values()]), 2)

@@ -2,11 +2,17 @@
 
 import shutil
 import socket
+import subprocess
 import sys
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
+from caveau.server.offline.repair.keys import Credentials
+from caveau.server.offline.repair.run import Request, repair
+from caveau.storage.repair.location import Location
+from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.waiting import until
 
 from .deployment import Node
@@ -144,6 +150,49 @@ def test_a_new_server_in_place_of_a_lost_one_reports_it_and_keeps_its_snapshot(o
     assert earlier in owner.problems()["storage_lost_writes"]
     later = owner.take_scheduled_snapshot()
     assert {str(file) for file in tmp_path.glob("snapshots/*")} == {earlier, later}
+
+
+def test_a_new_server_next_to_the_snapshots_of_another_has_no_alarm(owner, tmp_path):
+    owner.initialize()
+    owner.take_scheduled_snapshot()
+    owner.node.stop()
+    owner.node.config.write_text(owner.node.config.read_text().replace(str(owner.node.data), str(tmp_path / "second")))
+    owner.initialize()
+    assert (tmp_path / "second/node-id").exists()
+    assert owner.problems() == {}
+    assert "do not initialize this node" not in owner.node.log
+
+
+@pytest.mark.parametrize("is_upgraded", [False, True])
+def test_a_repair_does_not_take_a_snapshot_from_before_a_restore_for_newer_data(owner, tmp_path, is_upgraded):
+    owner.initialize()
+    for number in range(60):
+        owner.call("PUT", "kv/counter", {"value": number})
+    taken = Path(owner.take_scheduled_snapshot())
+    owner.node.stop()
+    earlier = taken.rename(taken.with_name("earlier-20200101T000000Z.snap"))
+    shutil.rmtree(owner.node.data)
+    owner.node.start()
+    assert owner.node.wait_until_listening(120)
+    restore = "operator", "raft", "snapshot", "restore", "-force", f"-address=http://{owner.node.host}:8200", earlier
+    subprocess.run([*CAVEAU, *restore], check=True, capture_output=True)
+    owner.call("PUT", "sys/unseal", {"key": owner.deployment.key})
+    owner.call("PUT", "kv/new", {"value": "1"})
+    later = until(lambda: [*earlier.parent.glob("vault-*.snap")])[0]
+    if is_upgraded:  # 0.4.0 kept no such record
+        (owner.node.data / "snapshots-compared").unlink()
+        owner.restart()
+    owner.node.stop(crash=False)
+    location = Location(owner.node.data, is_raft=True)
+    for file in location.log_files():
+        file.unlink()
+
+    credentials = Credentials([], lambda threshold: [owner.deployment.key])
+    request = Request(location=location, credentials=credentials, should_revoke_tokens=lambda _: False, dry_run=True)
+    assert repair(request).snapshot.startswith(str(later))
+    assert repair(replace(request, snapshot=earlier, dry_run=False)).saved_in
+    assert owner.start()
+    assert owner.call("GET", "kv/new") == {"value": "1"}
 
 
 def test_the_scrub_notices_a_damaged_configuration(owner):

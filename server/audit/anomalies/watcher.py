@@ -29,7 +29,7 @@ from .tally import RequestTally
 
 _log = logging.getLogger("caveau.server.anomalies")
 
-_STORAGE_PREFIX: Final = "core/anomalies/"
+STORAGE_PREFIX: Final = "core/anomalies/"
 PROCESS_INTERVAL_SECONDS: Final = 5.0  # a longer interval batches more identical requests
 _SAVE_INTERVAL_SECONDS: Final = 3600.0
 _SAVE_TIMEOUT_SECONDS: Final = 1.0  # sealing waits for this
@@ -121,7 +121,7 @@ class AnomalyWatcher:
     async def _load(self, store: Store) -> None:
         """Load the baselines that this node or another one stored. If that fails, they are learned again."""
         try:
-            chunks = [await get_intact(store, _STORAGE_PREFIX + name) for name in await store.list(_STORAGE_PREFIX)]
+            chunks = [await get_intact(store, STORAGE_PREFIX + name) for name in await store.list(STORAGE_PREFIX)]
             detector = Detector(self._limits)
             for chunk in chunks:
                 detector.restore(orjson.loads(chunk or b"{}"))
@@ -136,14 +136,14 @@ class AnomalyWatcher:
         """Replace the stored baselines if they changed. A timeout or storage error is only reported."""
 
         async def write_chunks(txn: Transaction) -> None:
-            stale_names = set(await txn.list(_STORAGE_PREFIX))
+            stale_names = set(await txn.list(STORAGE_PREFIX))
             for number, chunk in enumerate(self._detector.state()):
                 name = f"{number:04}"
-                txn.put(_STORAGE_PREFIX + name, orjson.dumps(chunk))
+                txn.put(STORAGE_PREFIX + name, orjson.dumps(chunk))
                 stale_names.discard(name)
                 await asyncio.sleep(0)
             for name in stale_names:
-                txn.delete(_STORAGE_PREFIX + name)
+                txn.delete(STORAGE_PREFIX + name)
 
         if not self._unsaved:
             return

@@ -10,14 +10,18 @@ from __future__ import annotations
 import asyncio
 import logging
 from contextlib import suppress
-from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ....framework.errors import StorageDamaged, StoreError
-from ....framework.host.files import write_private
 from ....storage.repair.location import Location
-from ..snapshots.local_directories import recent_snapshots
+from ..snapshots.local_directories import (
+    accept_snapshots,
+    accepted_until,
+    directory_id,
+    is_taken_after,
+    recent_snapshots,
+)
 from .lost_writes import LostWrites
 
 if TYPE_CHECKING:
@@ -27,13 +31,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.lost_writes")
 
-_FILE_NAME = "snapshots-compared"
 _TIMEOUT_SECONDS = 10.0  # a snapshot directory may be on a network share that hangs
-
-
-def accept_snapshots(location: Location, time: float) -> None:
-    """Record that the snapshots from before ``time`` say nothing about this directory. Raises OSError."""
-    write_private(location.side_file(_FILE_NAME), str(time).encode())
 
 
 async def warn_of_missing_data(location: Location) -> None:
@@ -68,29 +66,31 @@ async def compare_with_snapshots(
         try:
             async with asyncio.timeout(_TIMEOUT_SECONDS):
                 newer = await asyncio.to_thread(_find_newer, location, cluster_id, index or 0, data_time)
-            if newer is None:
-                return
             # An empty directory that now has the ID of an earlier server has been restored from a snapshot.
-            if index is not None or not cluster_id:
+            if newer and (index is not None or not cluster_id):
                 data = "is newer than this node's data" if cluster_id else "is from before this node was initialized"
                 details = (
                     f"The snapshot {newer} {data}, so {location.path} was lost or replaced. Unless that was on "
                     "purpose, move the right directory back, or restore the snapshot."
                 )
                 await lost_writes.raise_alarm(now, details)
-            await asyncio.to_thread(accept_snapshots, location, now)
+            # Without a record, this log is new, or an earlier release may have started it with a restore.
+            if newer or not await asyncio.to_thread(accepted_until, location):
+                await asyncio.to_thread(accept_snapshots, location, now)
         except (StoreError, OSError) as error:  # includes TimeoutError
             _log.warning("the data could not be compared with the snapshots: %s", str(error) or "timed out")
 
 
 def _find_newer(location: Location, cluster_id: str, index: int, data_time: float) -> Path | None:
-    """Return a snapshot with writes that the data lacks. A new server, which has no ID yet, lacks those of all."""
-    with suppress(OSError, ValueError):
-        data_time = max(data_time, float(location.side_file(_FILE_NAME).read_text()))
+    """Return a snapshot with writes that the data lacks.
+
+    A new server, which has no ID yet, lacks those of every earlier server in its directory, but not of a neighbour.
+    """
+    data_time = max(data_time, accepted_until(location))
     # Neither sign is enough. The time of the data is approximate, and the index starts again on a new machine.
     for file, meta in recent_snapshots(location, data_time):
-        with suppress(KeyError, TypeError, ValueError):  # the scrub reports a damaged snapshot
-            is_later = datetime.fromisoformat(meta["time"]).timestamp() > data_time
-            if is_later and (not cluster_id or (meta["cluster_id"] == cluster_id and meta["index"] > index)):
+        with suppress(KeyError, TypeError):  # a damaged snapshot, or one of an earlier release
+            is_own = meta["cluster_id"] == cluster_id if cluster_id else meta["directory"] == directory_id(location)
+            if is_own and meta["index"] > (index if cluster_id else 0) and is_taken_after(meta, data_time):
                 return file
     return None

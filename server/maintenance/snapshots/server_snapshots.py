@@ -22,6 +22,7 @@ from ....storage.barrier import CorruptEntry, WrongRootKey
 from ....storage.data_file import HasDataFile, StoredRows
 from ....storage.health import MAX_FINDINGS_PER_KIND
 from ....storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually, truncate_and_close
+from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
 from ....storage.snapshots import Archive, Scratch, archive_chunks
 from ....storage.snapshots.archive import SUMS_KEY, incomplete_reason
@@ -32,6 +33,7 @@ from ....storage.snapshots.verification import verify_snapshot
 from ...mounts.layout import NO_NAMESPACES
 from ...seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
+from .local_directories import directory_id
 
 _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
 
@@ -128,6 +130,8 @@ class ServerSnapshots:
         }
         if commits:  # tells ``operator repair`` whether the snapshot is newer than the files that it salvages
             meta["commits"] = commits
+        if (location := location_of(store)) and location.is_raft:  # see ``rollback.py``
+            meta["directory"] = directory_id(location)
         if contents.damaged or damaged_pages:
             meta |= {"incomplete": True, "damaged_entries": len(contents.damaged), "damaged_pages": damaged_pages}
             _log.warning("%s; run `caveau operator verify`", incomplete_reason(meta))

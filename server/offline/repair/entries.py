@@ -5,20 +5,23 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 from contextlib import suppress
-from itertools import islice
+from itertools import chain, filterfalse, islice
 
 from ....framework.clock import system_time
 from ....framework.repair import Risk
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import decrypt_intact
-from ....storage.barrier import ROOT, Barrier
+from ....storage.barrier import KEYRING, ROOT, Barrier
 from ....storage.damaged_keys import original_key
 from ....storage.repair.salvage import KeyRange, Salvage
 from ...access.tokens.entry import TokenEntry
 from ...access.tokens.tokens import BATCH_GENERATION_KEY
+from ...audit.anomalies.watcher import STORAGE_PREFIX as ANOMALIES_PREFIX
+from ...clock.timekeeper import CLOCK_KEY
 from ...maintenance.integrity.copies import FallbackSnapshot
 from ...maintenance.integrity.engine import MAX_KEY_SEARCHES, RepairEngine, Step, UncachedView
 from ...maintenance.integrity.lost_tokens import TOKEN_KEY
+from ...maintenance.snapshots.schedule import STATUS_PREFIX
 from ...mounts.entry_names import EntryNames
 from ...namespaces import deletions
 from ...namespaces.lost_mounts import owner_keys
@@ -29,6 +32,9 @@ from .outcome import Fate, Outcome
 PLACEHOLDER = b"lost in a repair"
 """The value of an entry that may have been deleted on purpose, or may be lost. It does not decrypt."""
 _UNVERIFIABLE_KEYS = {*UNENCRYPTED_KEYS, MARKER_KEY}
+_BOOKKEEPING_PREFIXES = (STATUS_PREFIX, CLOCK_KEY, ANOMALIES_PREFIX, KEYRING)
+"""The server writes these without any request, so they are no reason to prefer a repair to a restore. The keyring
+changes with its count of encryptions."""
 
 
 class _Ciphertexts:
@@ -100,8 +106,10 @@ class EntryRecovery:
         asyncio.run(engine.replace([*lost, *missing]))
         outcome.fates |= engine.fates
         outcome.names = asyncio.run(EntryNames.load(self.view))
+        if has_newer_writes or engine.withheld:  # a restore would bring back the versions that the owner has rejected
+            return
         unfilled = (key for key, fate in engine.fates.items() if fate not in (Fate.REPAIRED, Fate.OLDER))
-        if not has_newer_writes and any(self.view.is_intact(key, self.older_copy(key)) for key in unfilled):
+        if any(self.view.is_intact(key, self.older_copy(key)) for key in unfilled):
             outcome.worse_because = "it would keep nothing newer, and would lose tokens or other entries"
 
     # The target of the engine
@@ -171,9 +179,9 @@ class EntryRecovery:
         """Return whether the files have kept a write or a deletion that the snapshot lacks."""
         salvage, snapshot = self._salvage, self._snapshot
         deleted = (key for key in snapshot.keys_between(*KeyRange()) if salvage.get(key) is None)
-        return any(key not in lost and value != snapshot.get(key) for key, value in salvage.entries()) or any(
-            not salvage.may_be_missing(key) for key in deleted
-        )
+        written = (key for key, value in salvage.entries() if key not in lost and value != snapshot.get(key))
+        changed = chain(written, filterfalse(salvage.may_be_missing, deleted))
+        return any(not key.startswith(_BOOKKEEPING_PREFIXES) for key in changed)
 
     def _newest_token_time(self) -> float:
         newest = 0.0

@@ -30,6 +30,7 @@ from ....storage.repair.replacement import finish_replacement, replace_files, wo
 from ....storage.repair.salvage import Salvage
 from ...cluster.settings import NODE_ID_FILE_NAME
 from ...maintenance.integrity.copies import FallbackSnapshot, snapshots_to_try
+from ...maintenance.snapshots.local_directories import accepted_until, is_taken_after
 from . import membership
 from .entries import EntryRecovery
 from .keys import Credentials, KeyRecovery
@@ -57,8 +58,8 @@ class Declined(InvalidRequest):
 class Request:
     """The functions are called before anything is changed, starting with ``show_report``.
 
-    ``allow_older`` is the owner's consent to older entries. With False, they stay damaged, and with None,
-    ``confirm_older`` is called if there are any.
+    ``allow_older`` is the owner's consent to older entries. With False, they stay damaged unless unsealing needs
+    them, and with None, ``confirm_older`` is called if there are any.
     """
 
     location: Location
@@ -187,20 +188,20 @@ def _recover(
     outcome.gaps, outcome.was_decrypted = salvage.gaps, barrier is not None
     outcome.lost_writes = [*dict.fromkeys(outcome.lost_writes + salvage.lost_writes)]
     outcome.entries = sum(1 for _ in salvage.entries())
-    if outcome.lost_writes and snapshot.unpack() and _is_ahead(snapshot, salvage):
+    if outcome.lost_writes and snapshot.unpack() and _is_ahead(snapshot, salvage, request.location):
         outcome.worse_because = "the files lack writes that the snapshot has"
     if snapshot.file:
         outcome.snapshot_time = str(snapshot.meta.get("time"))
         outcome.snapshot = f"{snapshot.file}, taken at {outcome.snapshot_time}"
 
 
-def _is_ahead(snapshot: FallbackSnapshot, salvage: Salvage) -> bool:
+def _is_ahead(snapshot: FallbackSnapshot, salvage: Salvage, location: Location) -> bool:
     """Return whether the snapshot has commits of this store, or entries of the Raft log, that the files lack."""
     match snapshot.meta, salvage.commit_count:
         case {"commits": dict(commits)}, (store, own):
             return isinstance(count := commits.get(str(store)), int) and count > own
         case {"index": int(index)}, _:
-            return 0 < salvage.complete_index < index
+            return 0 < salvage.complete_index < index and is_taken_after(snapshot.meta, accepted_until(location))
     return False
 
 
@@ -219,12 +220,11 @@ def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> N
             "Entries may be lost, and the repair needs the keys to replace them. Run the command again with -config, "
             "and with -keys-file if the server has unseal keys."
         )
-    is_allowed = request.allow_older
-    if outcome.needs_consent and not (request.confirm_older() if is_allowed is None else is_allowed):
+    if outcome.needs_consent and request.allow_older is None and not request.confirm_older():
         raise Declined(
             "Without the entries that need your consent, a repair could lock you out, which is worse than restoring "
-            "the snapshot. To take them from the snapshot, run the command again with -allow-older."
-            + (" With -allow-older=false, they stay damaged." if is_allowed is None else " Unsealing needs them.")
+            "the snapshot. To take them from the snapshot, run the command again with -allow-older. To take only "
+            "those that unsealing needs, use -allow-older=false."
         )
 
 

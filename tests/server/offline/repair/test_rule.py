@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -9,6 +10,7 @@ from caveau.framework.errors import StorageDamaged
 from caveau.server.identity.credentials import KINDS
 from caveau.server.offline.repair.outcome import Fate, format_sections
 from caveau.server.offline.repair.run import Declined
+from caveau.storage.barrier import KEYRING
 from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.location import Location
 from caveau.tests.storage.repair.stores import contents, overwrite, write_raft, write_sqlite
@@ -54,11 +56,30 @@ def test_a_secret_needs_no_consent_and_a_deleted_one_outside_the_damage_stays_de
     assert history.stored(location) == {key: value for key, value in history.entries.items() if key != deleted}
 
 
-def test_the_server_is_not_left_unable_to_unseal(history, files):
-    location = files("sqlite")
-    destroy(location, history, "/token/salt")
-    with pytest.raises(Declined, match="Unsealing needs them"):
-        history.repair(location, snapshot=history.snapshot, allow_older=False)
+def test_without_older_entries_the_owner_gets_only_those_that_unsealing_needs(history, files):
+    location, salt, policy = files("sqlite"), history.key("/token/salt"), history.key("/policy/kept")
+    destroy(location, history, salt, policy)
+    outcome = history.repair(location, snapshot=history.snapshot, allow_older=False)
+    assert (outcome.fates, outcome.needs_consent) == ({salt: Fate.OLDER, policy: Fate.LOST}, {salt})
+    assert history.run(location, lambda server: read_secret(server, "kv/changed")) == {"value": "new"}
+
+
+@pytest.mark.parametrize(
+    ("key", "is_worth_keeping"),
+    [("core/snapshots/status/daily", False), ("core/clock", False), ("namespaces/root/logical/x/v1/new", True)],
+)
+def test_the_servers_own_bookkeeping_is_no_reason_to_lose_a_token(history, files, tmp_path, key, is_worth_keeping):
+    async def encrypt(server):
+        await server.call("update", "kv/counted", {"value": "1"})
+        await server.core.seal.barrier.store_encryptions()
+        return {key: server.core.seal.barrier.encrypt(key, b"{}"), KEYRING: await server.store.get(KEYRING)}
+
+    later = history.run(files("sqlite"), encrypt)
+    assert later[KEYRING] != history.entries[KEYRING]
+    location = replace(history, batches=[history.entries | later]).write("sqlite", tmp_path / "damaged")
+    destroy(location, history, next(key for key in history.entries if "/token/id/" in key))
+    with nullcontext() if is_worth_keeping else pytest.raises(Declined, match="would keep nothing newer"):
+        history.repair(location, snapshot=snapshot_of(tmp_path, history.entries))
 
 
 @pytest.mark.parametrize("folder", [kind.folder for kind in KINDS if kind.folder])
@@ -87,6 +108,20 @@ def test_a_repair_that_would_only_lose_the_tokens_of_the_snapshot_advises_a_rest
     with pytest.raises(Declined, match=r"worse than restoring .*daily-2025.* snapshot restore -force"):
         history.repair(location, snapshot=history.snapshot)
     assert contents(location.directory) == before
+
+
+def test_an_owner_who_rejects_older_entries_is_not_sent_to_a_restore(history, files):
+    location = files("sqlite")
+    overwrite(location.database, 4096, bytes(4096))
+    history.repair(location, snapshot=history.snapshot, allow_older=False)
+
+    async def check(server):
+        server.root = await generate_root_token(server)
+        with pytest.raises(StorageDamaged):
+            await server.call("read", "auth/userpass/users/gone")
+        return await read_secret(server, "kv/030")
+
+    assert history.run(location, check) == {"value": "x" * 300}
 
 
 def test_a_log_with_a_hole_does_not_make_an_old_state_file_look_newer_than_the_snapshot(history, tmp_path):
