@@ -2,6 +2,10 @@
 
 PATTERNS = (
     r"auth/token/accessors/?",
+    r"auth/token/revoke\-orphan",
+    r"pki/root",
+    r"pki/root/renew",
+    r"pki/root/sign\-self\-issued",
     r"sys/anomalies",
     r"sys/applied",
     r"sys/applied/compare",

@@ -10,6 +10,7 @@ import textwrap
 from importlib import import_module
 from pathlib import Path
 
+from caveau.engines.pki import Pki
 from caveau.framework.routes import Route
 from caveau.server.access.logins.token_auth import TokenAuth
 from caveau.server.mounts.route_groups import RouteGroup
@@ -73,9 +74,11 @@ def generated_files() -> dict[Path, str]:
         + _table("SYSTEM", [group for group in system if group not in at_start], system)
         + _table("IDENTITY", identity, identity)
     )
-    patterns = {
+    # No other engine has such routes. The handler of revoke-orphan checks sudo itself, so its route has no flag.
+    engines = {"sys/": system, "identity/": identity, "auth/token/": [TokenAuth], "pki/": [Pki]}
+    patterns = {r"auth/token/revoke\-orphan"} | {
         point + re.sub(r"\(\?P<\w+>", "(?:", route.regex.pattern)
-        for point, groups in {"sys/": system, "identity/": identity, "auth/token/": [TokenAuth]}.items()
+        for point, groups in engines.items()
         for group in groups
         for route in group.routes
         if route.sudo

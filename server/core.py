@@ -178,7 +178,7 @@ class Core(Components):
                 raise
             raise Sealed from error  # sealing closed a resource that this request needed
         finally:
-            self.record_duration(perf_counter() - began, login=request.outcome.login)
+            self.record_duration(perf_counter() - began, login=request.outcome.timed_as_login)
 
     def _bypasses_pipeline(self, request: LogicalRequest) -> bool:
         """Return whether an unsealed server handles a request as a sealed one does, because the pipeline could not read

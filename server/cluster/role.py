@@ -33,17 +33,14 @@ class LocalServer(Protocol):
     def is_public_status(self, request: LogicalRequest) -> bool: ...
 
 
-class Role:
-    """The role of a standalone server, and the base class of the other roles."""
+class RoleStatus:
+    """The part of a role that code outside the kernel may use."""
 
     node = ""  # the ID of this server in its cluster
     is_sole_writer = True  # whether no other server can write
     standby_reads = True  # whether a standby serves reads itself
     failure = ""  # why this server is not participating in its cluster: its disk failed, or it was removed
     can_forward = False  # whether it can forward requests, with their bodies
-
-    def __init__(self, server: LocalServer) -> None:
-        self._server = server
 
     @property
     def is_leader(self) -> bool:
@@ -63,6 +60,13 @@ class Role:
     def is_cut_off(self) -> bool:
         """Whether this server rejects requests because it cannot confirm that its data is current."""
         return False
+
+
+class Role(RoleStatus):
+    """The role of a standalone server, and the base class of the other roles."""
+
+    def __init__(self, server: LocalServer) -> None:
+        self._server = server
 
     def track_store(self, store: Store) -> None:
         """Invalidate the cache of ``store`` from now on when other servers write. Call this before reading it, so that

@@ -7,7 +7,6 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from ...framework import Auth, Response
-from ...framework.errors import CaveauError
 from ...storage.store import Store
 from ..access.logins.logins import Logins
 from ..access.requests.privileged import root_view
@@ -33,15 +32,7 @@ class EntityLogins:
     _mfa_logins: Callable[[], LoginMfa]
 
     async def log_in(self, req: CoreRequest, response: Response) -> None:
-        """Create the token for a login, or start MFA if it is required.
-
-        Raises InvalidRequest, or CaveauError if the engine returned ``auth`` outside a login path.
-        """
-        if not req.logical_request.outcome.login:
-            raise CaveauError(
-                f"the engine at {req.mount.point} returned an auth block in its response, which is allowed only on the "
-                "login path of an auth method"
-            )
+        """Create the token for a login, or start MFA if it is required. Raises InvalidRequest."""
         if response.status >= 400:  # the engine reports a failure in a response of its own
             response.auth = None
             return

@@ -21,6 +21,8 @@ from ...framework.errors import (
     PermissionDenied,
 )
 from ...framework.toolkit.kv_backend import noop_handler
+from ...storage.store import Store
+from ..access.requests.privileged import with_root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests
@@ -48,6 +50,7 @@ Remaining = list[dict[str, str]]
 
 
 class OffboardingRoutes(RouteGroup):
+    store: Store
     routing: Routing
     identity: IdentityStore
     accounts: Accounts
@@ -112,7 +115,7 @@ class OffboardingRoutes(RouteGroup):
         """Return the secrets that the entity can read and the caller may see, and warnings if that list is
         incomplete."""
         # The search runs outside the transaction, which would otherwise conflict with every new secret.
-        subrequests = Subrequests(self.identity.area.outside_transaction(req))
+        subrequests = Subrequests(with_root_view(req, self.store, after_commit=None))
         try:
             query = {"readable_by": entity.id, "limit": _MAX_SECRETS}
             response = await subrequests.send("read", "sys/search", query)

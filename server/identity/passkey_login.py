@@ -13,7 +13,7 @@ from ...framework.errors import InvalidRequest, existing
 from ...framework.formats.public_suffixes import registrable_domain
 from ...framework.wire import MAP
 from ..access.requests.privileged import root_view
-from ..access.requests.request import CoreRequest, LogicalRequest, Outcome, ParentRequest
+from ..access.requests.request import CoreRequest, LogicalRequest, ParentRequest
 from ..mounts.route_groups import RouteGroup
 from .accounts import Account, Accounts
 from .passkey_records import CONFIG_NAME, RelyingParty
@@ -167,8 +167,7 @@ class PasskeyLoginRoutes(RouteGroup):
             remote_address=parent.remote_address,
             peer=parent.peer,
             namespace=parent.namespace,
-            parent=ParentRequest(root_view(req), req.after_commit, handler),
-            outcome=Outcome(passkey_verified=True),
+            parent=ParentRequest(root_view(req), req.after_commit, handler, passkey_verified=True),
         )
         return await self.handle_subrequest(login)
 

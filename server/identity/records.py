@@ -167,7 +167,7 @@ class Profile:
     inherited: tuple[Group, ...]
     policies: tuple[str, ...]
     aliases: Mapping[str, Alias]  # by mount accessor
-    compiled: dict[Any, Any] = field(default_factory=dict, compare=False, repr=False)
+    compiled: dict[Any, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
 
     @classmethod
     def of(cls, entity: Entity, groups: Mapping[str, Group], direct: Iterable[str]) -> Profile:

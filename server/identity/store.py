@@ -27,7 +27,6 @@ case-sensitive (see ``Directory._link``).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from copy import copy
 from dataclasses import replace
 from functools import cached_property
 from typing import TYPE_CHECKING
@@ -54,7 +53,6 @@ if TYPE_CHECKING:
     from .passkey_records import Passkey, PasskeyStore
 
 _PROFILE_CACHE_SIZE = 2000  # number of cached profiles; each also caches part of its tokens' ACLs
-_FOLDERS_WITHOUT_SECRETS = ("entity/", "entity-groups/", "merged/", "group/", "generation/", "passkey/")
 
 CachedProfile = tuple[Profile, list[tuple[str, bytes | None]], Watch]
 """A profile, the storage entries that it was built from, and the watches that detect changes to them. The list of
@@ -92,7 +90,7 @@ class IdentityStore:
         self.issuer_generations = Generations(prefix, "issued-invitation")
         self.login_generations = Generations(prefix, "pending-login")
         self.webhook_generations = Generations(prefix, "webhook")
-        self._prefix, self._store = prefix, store
+        self._prefix = prefix
         prefix = f"{prefix}identity/"
         self.entities = Directory(prefix, "entity", "alias", Entity)
         self.groups = GroupStore(prefix)
@@ -107,14 +105,6 @@ class IdentityStore:
         from .passkey_records import PasskeyStore
 
         return PasskeyStore(self._prefix)
-
-    def restricted(self, *folders: str) -> IdentityStore:
-        """Return a copy for code outside the kernel, which can write only ``folders`` below ``identity/``. Apart from
-        these, it can read entities and groups by ID, generations and passkeys."""
-        restricted, prefix = copy(self), f"{self._prefix}identity/"
-        read_only = tuple(prefix + folder for folder in _FOLDERS_WITHOUT_SECRETS)
-        restricted.area = Area(self._store, *(prefix + folder for folder in folders), read_only=read_only)
-        return restricted
 
     def view(self, req: CoreRequest) -> View:
         """Return the identity records in the transaction of a request, if that has one."""

@@ -278,9 +278,9 @@ class MountInfo(NamedTuple):
 
 @dataclass(slots=True)
 class Mount:
-    entry: MountEntry
-    engine: Engine
-    prefix: str  # of the storage keys, including the namespace
+    entry: Final[MountEntry]
+    engine: Final[Engine]
+    prefix: Final[str]  # of the storage keys, including the namespace
     point: str = ""
     version: str = ""  # the version of the running plugin
     sha256: str = ""  # of the plugin binary, for catalog plugins

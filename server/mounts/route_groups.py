@@ -17,6 +17,7 @@ from ...framework import Context, Engine, Request, View
 from ...framework.errors import UnsupportedOperation, UnsupportedPath
 from ...framework.messages import Handler
 from ...framework.routes import METHODS, Route
+from ...framework.server_files import NO_FILES
 from ...storage.prefix import PrefixView
 from ...storage.restricted import RestrictedView
 from .mounts import Mount
@@ -80,7 +81,8 @@ class GroupedEngine(Engine):
 
     def __init__(self, context: Context, services: Callable[[GroupEntry, list[str]], Mapping[str, object]]) -> None:
         """``services`` returns the values for the fields of a group, given their names."""
-        super().__init__(replace(context, system=None))  # which could open a transaction on all keys of the mount
+        # ``system`` could open a transaction on all keys of the mount.
+        super().__init__(replace(context, system=None, files=NO_FILES, server_credentials=False))
         self._services = services
         self._entries: dict[str, GroupEntry] = {}  # by the names of their handlers
         self._instances: dict[str, RouteGroup] = {}  # by the names of their classes

@@ -13,7 +13,7 @@ from ...storage.store import Store
 from ..access.expiry.expiry_index import DueEntry, ExpiryIndex
 from ..access.expiry.lease_index import LeaseIndex, LeaseIndexes
 from ..access.leases.leases import LEASE_KIND
-from ..access.requests.namespace_tree import NamespaceTree
+from ..access.requests.namespace_tree import MutableNamespaceTree
 from ..access.requests.quotas import LeaseCount
 from ..access.tokens.tokens import EXPIRY_KIND, TokenStore
 from ..identity.mfa.enforcer import MfaEnforcer
@@ -55,7 +55,7 @@ class SharedServices:
         self.barrier: Barrier = barrier
         self.store: Store = store
         self.active = active
-        self.tree = NamespaceTree()
+        self.tree = MutableNamespaceTree()
         self.leases = LeaseIndexes(store)
         self.expiry_index = ExpiryIndex(clock)
         self.tokens: TokenStore

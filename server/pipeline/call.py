@@ -101,6 +101,12 @@ class Call:
         return self.route.external or (self.route.op in _MUTATING_OPS and self.mount.point == "sys/")
 
     @property
+    def verifies_credentials(self) -> bool:
+        """Whether the result can prove a login. A handler that has replaced the route's proves nothing."""
+        parent = self.request.parent
+        return parent is None or parent.handler is None or parent.passkey_verified
+
+    @property
     def supports_wrapping(self) -> bool:
         """Whether the response can be wrapped. A sealed server cannot wrap, so its unauthenticated routes never do."""
         return self.needs_token or not self.route.sealed

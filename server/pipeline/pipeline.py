@@ -242,7 +242,7 @@ class Pipeline:
                 begin_revocation(view)
             started_at = perf_counter()  # the engine's metrics exclude these checks
         else:
-            call.request.outcome.login = call.mount.entry.table == "auth"
+            call.request.outcome.timed_as_login = call.mount.entry.table == "auth"
 
         # 7. Parameters, unless the existence check has already parsed them
         params, warnings = parsed or call.mount.engine.load(call.route, call.captures, req.data)
@@ -293,7 +293,7 @@ class Pipeline:
         parent = request.parent
         handler = (parent and parent.handler) or route_method(mount.engine, route, route.handler)
         try:
-            if route.login and (username := getattr(params, route.login)):
+            if route.login and call.verifies_credentials and (username := getattr(params, route.login)):
                 return await call.tenant.logins.attempt(req, username, handler, params)  # applies user lockout
             return await handler(req, params)
         except (InvalidCredentials, LoginRefused, ServiceUnreachable) as error:
@@ -317,6 +317,11 @@ class Pipeline:
         if call.needs_token and response.status in (0, 200):  # Vault sets it in no other response
             response.mount_type = call.mount.entry.type
         if type(response.auth) is Auth:
+            if call.needs_token or call.mount.entry.table != "auth" or not call.verifies_credentials:
+                raise CaveauError(
+                    f"the engine at {call.mount.point} returned an auth block in its response, which is allowed only "
+                    "on the login path of an auth method"
+                )
             await call.tenant.entity_logins.log_in(req, response)
         if response.lease is not None:
             await self._issue_lease(req, call, response.lease, response)

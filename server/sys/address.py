@@ -12,7 +12,6 @@ from ...framework.toolkit.intact_reads import IntactView
 from ...framework.wire import PAIRS
 from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest
-from ..config import ServerConfig
 from ..config.public_address import ADDRESS_KEY, PublicAddress, is_host, parse_url
 from ..config.settings import Setting
 from ..mounts.route_groups import RouteGroup
@@ -37,7 +36,7 @@ class AddressRoutes(RouteGroup):
     area: Area
     setting: Setting[PublicAddress]
     on_change: Callable[[], None]
-    config: Callable[[], ServerConfig]
+    api_addr: Callable[[], str]
 
     @read("internal/ui/address", auth=False, in_namespaces=True, node="any")
     async def ui_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -72,7 +71,7 @@ class AddressRoutes(RouteGroup):
             raise InvalidRequest(f"metadata is too large: these settings are limited to {_MAX_RECORD_BYTES} bytes")
         self.area.of(req).put(ADDRESS_KEY, address.dump())
         req.on_commit(lambda: self._use_address(address))
-        if (previous := old.url or self.config().api_addr.rstrip("/")) in ("", url):
+        if (previous := old.url or self.api_addr().rstrip("/")) in ("", url):
             return None
         return Response(warnings=[
             f"Update the OIDC applications and ACME clients that use {previous}. "

@@ -14,7 +14,6 @@ from typing import Annotated, Any, Final
 from ...framework import Field, NoParams, Params, read
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ..access.requests.namespace_tree import NamespaceTree
 from ..access.requests.request import CoreRequest
 from ..access.requests.routing import RoutingTable
 from ..access.requests.subrequests import is_allowed_in_namespace
@@ -88,7 +87,7 @@ class AuditLogRoutes(RouteGroup):
     file device.
     """
 
-    tree: NamespaceTree
+    routing: RoutingTable
     loaded_namespaces: Callable[[], Iterable[RoutingTable]]
     json_file_device: Callable[[], FileDevice]
     anomalies: Sequence[Finding] | None  # None if their detection is disabled
@@ -144,7 +143,7 @@ class AuditLogRoutes(RouteGroup):
         """
         namespace = req.namespace
         # The log also has requests to deleted namespaces of the same name, which may have belonged to someone else.
-        ids = {namespace.id, *(child.id for child in self.tree.children(namespace, deep=True))}
+        ids = {namespace.id, *(child.id for child in self.routing.tree.children(namespace, deep=True))}
         return (
             access
             for access in _last_requests(self.json_file_device(), namespace.path + path)

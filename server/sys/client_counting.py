@@ -17,7 +17,6 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.wire import INT, MOMENT
 from ..access.requests.area import Area
-from ..access.requests.namespace_tree import NamespaceTree
 from ..access.requests.request import CoreRequest
 from ..access.requests.routing import RoutingTable
 from ..access.requests.subrequests import is_allowed_in_namespace
@@ -77,7 +76,7 @@ class ClientCountingRoutes(RouteGroup):
     area: Area
     setting: Setting[ClientCounting]
     counter: Callable[[], ClientCounter | None]
-    tree: NamespaceTree
+    routing: RoutingTable
     routing_of: Callable[[Namespace], Awaitable[RoutingTable]]
     entity_and_group_ids: Callable[[Namespace, str], Awaitable[tuple[Entity | None, list[str]]]]
 
@@ -201,7 +200,7 @@ class ClientCountingRoutes(RouteGroup):
         root namespace also gets placeholders for those of ``ids`` that were deleted.
         """
         current = req.namespace
-        subtree = {namespace.id: namespace for namespace in (current, *self.tree.children(current, deep=True))}
+        subtree = {each.id: each for each in (current, *self.routing.tree.children(current, deep=True))}
         visible = {id_: namespace for id_, namespace in subtree.items() if is_allowed_in_namespace(req, namespace.path)}
         if current.id == ROOT.id:
             visible |= {id_: Namespace(id_, f'deleted namespace "{id_}"') for id_ in ids if id_ not in subtree}
@@ -217,7 +216,7 @@ class ClientCountingRoutes(RouteGroup):
         return entries
 
     def _namespace_exists(self, namespace: Namespace) -> bool:
-        return namespace.id == ROOT.id or namespace.id in self.tree.live
+        return namespace.id == ROOT.id or namespace.id in self.routing.tree.live
 
     async def _export_rows(self, req: CoreRequest, first: Month, last: Month) -> AsyncIterator[Row]:
         """Yield an export row for each client of a period whose namespace the caller may see."""

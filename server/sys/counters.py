@@ -14,7 +14,6 @@ from ...framework.errors import NotFound
 from ...framework.storage import ReadView
 from ..access.requests.request import CoreRequest
 from ..access.requests.routing import RoutingTable
-from ..config import ServerConfig
 from ..mounts.route_groups import RouteGroup
 from .base import unsupported_path
 
@@ -27,7 +26,7 @@ class InspectTag(Params):
 
 class CounterRoutes(RouteGroup):
     routing: RoutingTable
-    config: Callable[[], ServerConfig]
+    allows_introspection: Callable[[], bool]
     token_count: Callable[[], Awaitable[int]]
     entity_count: Callable[[], Awaitable[int]]
 
@@ -49,7 +48,7 @@ class CounterRoutes(RouteGroup):
     @read("internal/inspect/router/{tag}", sudo=True, node="any")
     async def inspect_router(self, req: CoreRequest, p: InspectTag) -> dict[str, Any]:
         """Show the mounts in the router."""
-        if not self.config().introspection_endpoint or p.tag not in ("root", "uuid", "accessor", "storage"):
+        if not self.allows_introspection() or p.tag not in ("root", "uuid", "accessor", "storage"):
             raise unsupported_path()
         with_storage = p.tag in ("root", "storage")
         entries = []

@@ -12,9 +12,9 @@ from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.toolkit.kv_backend import noop_handler
 from ...storage.store import Store
 from ..access.leases.revocations import Revocations
-from ..access.requests.namespace_tree import NamespaceTree
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
+from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests, is_allowed_in_namespace
 from ..identity.store import IdentityStore
 from ..mounts.mounts import SYSTEM_TYPES, MountEntry, Router, clean_path, stored_mounts
@@ -44,7 +44,7 @@ class RestoreParams(DeletionId):
 class DeletionRoutes(RouteGroup):
     store: Store
     router: Router
-    tree: NamespaceTree
+    routing: Routing
     mounts: MountTable
     deletions: Deletions
     revocations: Revocations
@@ -61,10 +61,10 @@ class DeletionRoutes(RouteGroup):
         current_path = req.namespace.path
         info = dict[str, dict[str, str]]()
         for deletion in await self.deletions.all(self.store):
-            namespace = self.tree.find(current_path, deletion.path.removeprefix(current_path))[0]
+            namespace = self.routing.tree.find(current_path, deletion.path.removeprefix(current_path))[0]
             if (
                 deletion.path.startswith(current_path)
-                and not self.tree.locked_ancestor(namespace)
+                and not self.routing.tree.locked_ancestor(namespace)
                 and is_allowed_in_namespace(req, namespace.path)
             ):
                 info[deletion.id] = deletion.describe(restorable=deletion.folder.startswith(req.namespace.prefix))

@@ -11,7 +11,7 @@ from ...framework.errors import InvalidRequest, StoreError
 from ...framework.problems import Problems
 from ...framework.wire import parse_bool
 from ..access.requests.request import CoreRequest
-from ..cluster.role import Role
+from ..cluster.role import RoleStatus
 from ..maintenance.problems import status_fields
 from ..mounts.route_groups import RouteGroup
 
@@ -42,7 +42,7 @@ _DEFAULT_STATUS_CODES = {
 
 
 class HealthRoutes(RouteGroup):
-    role: Role
+    role: RoleStatus
     problems: Problems
     is_initialized: Callable[[], Awaitable[bool]]
     is_sealed: Callable[[], bool]

@@ -14,7 +14,6 @@ from ..access.requests.request import CoreRequest
 from ..access.requests.routing import RoutingTable
 from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.entry import TokenEntry
-from ..config import ServerConfig
 from ..mounts.mounts import MountInfo
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.inspector import Inspector
@@ -34,7 +33,7 @@ class ResultantParams(Params):
 
 class InternalRoutes(RouteGroup):
     inspector: Inspector
-    config: Callable[[], ServerConfig]
+    keep_deleted_for: Callable[[], float]
 
     @read("internal/ui/mounts", auth=False, in_namespaces=True, node="any")
     async def ui_mounts(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -70,7 +69,7 @@ class InternalRoutes(RouteGroup):
         data = _describe_with_ttls(target.routing, mount) | {
             "path": namespace.path.removeprefix(current.path) + mount.entry.path
         }
-        seconds = int(self.config().keep_deleted_for)
+        seconds = int(self.keep_deleted_for())
         return data | {"keep_deleted_for": seconds} if seconds else data
 
     @read("internal/ui/resultant-acl", in_namespaces=True, node="any")

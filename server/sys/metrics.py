@@ -9,7 +9,7 @@ from ...framework import Field, NoParams, Params, Response, read
 from ...framework.clock import rfc3339
 from ...framework.metrics import Metrics
 from ..access.requests.request import CoreRequest, InFlightRequest
-from ..config import ServerConfig
+from ..config.model import TelemetryConfig
 from ..mounts.route_groups import RouteGroup
 
 
@@ -20,7 +20,7 @@ class MetricsFormat(Params):
 class MetricsRoutes(RouteGroup):
     registry: Metrics
     in_flight_requests: Callable[[], list[InFlightRequest]]
-    config: Callable[[], ServerConfig]
+    telemetry: Callable[[], TelemetryConfig]
 
     @read("metrics", node="this", setting="unauthenticated_metrics_access")
     async def metrics(self, req: CoreRequest, p: MetricsFormat) -> Response:
@@ -32,7 +32,7 @@ class MetricsRoutes(RouteGroup):
         from ..telemetry.exposition import expose
 
         accept = req.headers.get("accept", "")
-        exposition = await expose(self.registry, self.config().telemetry, p.format, accept, self.clock.time())
+        exposition = await expose(self.registry, self.telemetry(), p.format, accept, self.clock.time())
         return Response(status=exposition.status, body=exposition.body, content_type=exposition.content_type)
 
     @read("in-flight-req", node="this", setting="unauthenticated_in_flight_requests_access")

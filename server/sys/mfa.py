@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
 from typing import Annotated, Any
 
@@ -10,7 +10,6 @@ from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.wire import MAP
 from ..access.requests.request import CoreRequest
-from ..identity.mfa.login import LoginMfa
 from ..mounts.route_groups import RouteGroup
 
 
@@ -27,7 +26,7 @@ class ValidateParams(Params):
 
 
 class MfaRoutes(RouteGroup):
-    mfa_logins: LoginMfa
+    validate_login: Callable[[CoreRequest, str, Mapping[str, Any]], Awaitable[Response]]
 
     @update("mfa/validate", auth=False, in_namespaces=True)
     async def validate_mfa(self, req: CoreRequest, p: ValidateParams) -> Response:
@@ -39,4 +38,4 @@ class MfaRoutes(RouteGroup):
             raise InvalidRequest("missing request ID")
         if not all(isinstance(values, list) for values in p.mfa_payload.values()):
             raise InvalidRequest("invalid mfa payload")
-        return await self.mfa_logins.validate(req, p.mfa_request_id, p.mfa_payload)
+        return await self.validate_login(req, p.mfa_request_id, p.mfa_payload)

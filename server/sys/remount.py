@@ -11,10 +11,10 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Response, read, update
 from ...framework.errors import InvalidRequest, existing
 from ..access.leases.revocations import Revocations
-from ..access.requests.namespace_tree import NamespaceTree
 from ..access.requests.privileged import root_view
 from ..access.requests.quotas import Quotas
 from ..access.requests.request import CoreRequest
+from ..access.requests.routing import Routing
 from ..mounts.mounts import SINGLETONS, Mount, MountEntry, Router, clean_path
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.mount_table import MountTable, has_leases
@@ -34,7 +34,7 @@ class MoveId(Params):
 
 class RemountRoutes(RouteGroup):
     router: Router
-    tree: NamespaceTree
+    routing: Routing
     mounts: MountTable
     revocations: Revocations
     quotas: Callable[[], Quotas]
@@ -87,7 +87,7 @@ class RemountRoutes(RouteGroup):
             raise InvalidRequest(f'cannot remount "{source}"')
         current = req.namespace
         for path in (source, target):
-            namespace, relative_path = self.tree.find(current.path, path)
+            namespace, relative_path = self.routing.tree.find(current.path, path)
             if relative_path and namespace.id != current.id:
                 raise InvalidRequest(
                     "a mount cannot be moved to another namespace. To move it within its namespace, send the "
@@ -103,7 +103,7 @@ class RemountRoutes(RouteGroup):
             raise InvalidRequest(f"cannot remount to destination {target}")
         if (other_mount := await self.mounts.find_conflict(root_view(req), target)) is not None:
             raise InvalidRequest(f'path already in use at "{other_mount.point}"')
-        if (child := await self.tree.find_conflict(root_view(req), req.namespace, target)) is not None:
+        if (child := await self.routing.tree.find_conflict(root_view(req), req.namespace, target)) is not None:
             raise InvalidRequest(f'path already in use at "{child.path}"')
         return mount
 

@@ -104,6 +104,7 @@ KERNEL_SERVICES: Services = {
     **{name: attrgetter(f"tenant.{name}") for name in _OF_TENANT},
     "check_grants": lambda s: partial(_check_mount_change, s),
     "cluster": lambda s: s.core.raft,
+    "config": lambda s: lambda: s.core.config,
     "deletions": lambda s: s.namespaces.deletions,
     "handle_subrequest": lambda s: s.tenant.hooks.handle_subrequest,
     "holders": _holders,

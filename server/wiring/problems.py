@@ -9,11 +9,8 @@ from ...storage.seals.group import SealGroup
 from ..telemetry.logs import logs
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
-
     from ...framework.problems import Problems
     from ..audit import Broker
-    from ..http.listeners import Listener
     from ..namespaces.namespaces import Namespaces
     from .components import Components
 
@@ -31,7 +28,7 @@ def derive_problems(problems: Problems, server: Components) -> None:
     problems.derive("apply", lambda: _apply_failures(server))
     problems.derive("irrevocable_leases", lambda: _irrevocable_leases(server.namespaces))
     problems.derive("log_rotation", lambda: _rotation_errors(server.audit))
-    problems.derive("certificate_files", lambda: _reload_errors(server.listeners))
+    problems.derive("certificate_files", lambda: {s.url: s.reload_error for s in server.listeners if s.reload_error})
     problems.derive("certificate_expiry", lambda: _expiring_certificates(server), log=True)
     if isinstance(seal := server.seal.root_key.seal, SealGroup):
         problems.derive("seal_token", seal.renewal_errors)
@@ -56,10 +53,6 @@ def _expiring_certificates(server: Components) -> dict[str, str]:
 def _disconnection(server: Components) -> dict[str, str]:
     is_cut_off = server.namespaces is not None and server.role.is_cut_off and not server.role.failure
     return {"": "this node has lost contact with its database or its cluster"} if is_cut_off else {}
-
-
-def _reload_errors(listeners: Sequence[Listener]) -> dict[str, str]:
-    return {listener.url: listener.reload_error for listener in listeners if listener.reload_error}
 
 
 def _apply_failures(server: Components) -> dict[str, str]:

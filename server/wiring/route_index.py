@@ -77,7 +77,7 @@ IDENTITY = (
     GroupEntry("identity.invitations", "InvitationRoutes", ("entity/id/", "invitation/"), in_kernel=True),
     GroupEntry("identity.lost_phone", "LostPhoneRoutes", ("entity/id/",), in_kernel=True),
     GroupEntry("identity.merge", "MergeRoutes", ("entity/merge/",), in_kernel=True),
-    GroupEntry("identity.mfa.enforcements", "EnforcementRoutes", ("mfa/login-enforcement/",)),
+    GroupEntry("identity.mfa.enforcements", "EnforcementRoutes", ("mfa/login-enforcement/",), in_kernel=True),
     GroupEntry("identity.mfa.methods", "MethodRoutes", ("mfa/method/",)),
     GroupEntry("identity.mfa.own_passkeys", "OwnPasskeyRoutes", ("mfa/self/passkeys/",), in_kernel=True),
     GroupEntry("identity.mfa.self_service", "SelfServiceRoutes", ("mfa/login-enrollment/", "mfa/require/",

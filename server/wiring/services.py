@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from ..access.requests.area import Schedule
+from ..access.requests.area import Area, Schedule
 from ..access.requests.privileged import root_view
 from ..access.tokens import anchors
+from ..identity.store import IdentityStore
 from ..installation import VERSIONS_KEY
 from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX
 from .kernel_services import KERNEL_SERVICES, inspector, proofs
@@ -22,14 +23,14 @@ if TYPE_CHECKING:
     from ..mounts.route_groups import GroupEntry
 
 _ByField = dict[str, object]
+_FOLDERS_WITHOUT_SECRETS = ("entity/", "entity-groups/", "merged/", "group/", "generation/", "passkey/")
 
 _SHARED_SERVICES: Services = {
-    "config": lambda s: lambda: s.core.config,
-    "identity": lambda s: s.tenant.identity.restricted(),
+    "identity": lambda s: _identity(s),
+    "api_addr": lambda s: lambda: s.core.config.api_addr,
     "is_sealed": lambda s: lambda: s.core.sealed,
     "public_url": lambda s: lambda: s.core.public_address.value.url,
     "routing": lambda s: s.tenant.routing.table,
-    "tree": lambda s: s.namespaces.tree,
 }
 """The services that any group can get, by naming them in its fields."""
 
@@ -39,6 +40,16 @@ def services_of(scope: Scope, group: GroupEntry, names: list[str]) -> _ByField:
     own = _OWN_SERVICES[group.name](scope) if group.name in _OWN_SERVICES else {}
     common = {**_SHARED_SERVICES, **KERNEL_SERVICES} if group.in_kernel else _SHARED_SERVICES
     return own | {name: common[name](scope) for name in names if name not in own}
+
+
+def _identity(s: Scope, *folders: str) -> IdentityStore:
+    """Return a store that can write only ``folders`` below ``identity/``. Apart from these, it can read entities and
+    groups by ID, generations and passkeys. It shares no object with the kernel's store, not even cached profiles."""
+    identity = IdentityStore(s.tenant.namespace.prefix, s.tenant.store, s.tenant.clock, lambda mount: None)
+    prefix = f"{s.tenant.namespace.prefix}identity/"
+    read_only = tuple(prefix + folder for folder in _FOLDERS_WITHOUT_SECRETS)
+    identity.area = Area(s.tenant.store, *(prefix + folder for folder in folders), read_only=read_only)
+    return identity
 
 
 def _setting(s: Scope, setting: Setting[Any], *other_keys: str) -> _ByField:
@@ -76,6 +87,7 @@ def _counters(s: Scope) -> _ByField:
     return {
         "token_count": lambda: count_keys(store, f"{prefix}sys/token/id/", after=anchors.LAST_KEY),
         "entity_count": lambda: count_keys(store, f"{prefix}identity/entity/"),
+        "allows_introspection": lambda: s.core.config.introspection_endpoint,
     }
 
 
@@ -91,11 +103,10 @@ def _oidc(s: Scope) -> _ByField:
 
     tenant = s.tenant
     return {
-        "identity": tenant.identity.restricted("refresh-grant/", "refresh-session/"),
+        "identity": _identity(s, "refresh-grant/", "refresh-session/"),
         "tokens": ProviderTokens(tenant.router, tenant.tokens, tenant.identity, tenant.acl, tenant.clock),
         "rotations": Schedule(tenant.expiry, ROTATION_KIND),
         "code_deletions": Schedule(tenant.expiry, CODE_KIND),
-        "api_addr": lambda: s.core.config.api_addr,
     }
 
 
@@ -125,7 +136,6 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
     "ClientCountingRoutes": _client_counting,
     "CorsRoutes": lambda s: _setting(s, s.core.cors),
     "CounterRoutes": _counters,
-    "EnforcementRoutes": lambda s: {"identity": s.tenant.identity.restricted("mfa/enforcement/"), "mfa": s.tenant.mfa},
     "EventRoutes": _events,
     "ExplainRoutes": _token_inspection,
     "ExternalKeyRoutes": lambda s: {
@@ -140,17 +150,23 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
         "clock_skew": lambda: s.core.timekeeper.skew,
         "shares_database": s.core.ha is not None and s.core.seal.storage_type == "postgresql",
     },
-    "HostRoutes": lambda s: {"area": s.area(VERSIONS_KEY)},
+    "HostRoutes": lambda s: {"area": s.area(VERSIONS_KEY), "config": lambda: s.core.config},
     "IntentRoutes": lambda s: {"intents": s.tenant.intents},
-    "InternalRoutes": lambda s: {"inspector": inspector(s)},
+    "InternalRoutes": lambda s: {"inspector": inspector(s), "keep_deleted_for": lambda: s.core.config.keep_deleted_for},
     "LoggerRoutes": lambda s: {"must_close_streams": lambda: s.core.stopping or s.core.tenant is not s.tenant},
     "MethodRoutes": lambda s: {
-        "identity": s.tenant.identity.restricted("mfa/method/", "mfa/totp/"),
-        "mfa": s.tenant.mfa,
+        "identity": _identity(s, "mfa/method/", "mfa/totp/"),
+        "find_method": s.tenant.mfa.find_method,
+        "methods": s.tenant.mfa.methods,
+        "delete_method": s.tenant.mfa.delete_method,
         "as_owner": proofs(s).owner,
     },
-    "MetricsRoutes": lambda s: {"registry": s.core.metrics, "in_flight_requests": s.core.in_flight_requests},
-    "MfaRoutes": lambda s: {"mfa_logins": s.tenant.mfa_logins},
+    "MetricsRoutes": lambda s: {
+        "registry": s.core.metrics,
+        "in_flight_requests": s.core.in_flight_requests,
+        "telemetry": lambda: s.core.config.telemetry,
+    },
+    "MfaRoutes": lambda s: {"validate_login": s.tenant.mfa_logins.validate},
     "OidcRoutes": _oidc,
     "OpenApiRoutes": lambda s: {"inspector": inspector(s)},
     "ProblemRoutes": lambda s: {

@@ -178,6 +178,9 @@ def test_a_dry_run_sends_nothing_and_a_failed_one_says_so(caveau: Runner, monkey
     [
         ("auth/token/accessors", True),
         ("sys/auth/team/ldap/tune", True),
+        ("auth/token/revoke-orphan", True),
+        ("pki/root", True),
+        ("pki/root/sign-self-issued", True),
         ("sys/problems", True),
         ("sys/rotate", True),
         ("sys/rotate/config", False),

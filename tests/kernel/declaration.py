@@ -48,6 +48,8 @@ def _target(table: dict[str, Any]) -> Target:
 PARTS = [_target(part) for part in DECLARATION["part"]]
 KERNEL = {module for part in PARTS for module in part.modules}
 PRIVILEGED = set(files(DECLARATION["boundary"]["privileged"]))
+SHARED = set(files(DECLARATION["boundary"]["shared"]))
+PRIVATE_ATTRIBUTES = set(DECLARATION["boundary"]["private_attributes"])
 PUBLIC_NAMES = set(DECLARATION["boundary"]["public_names"])
 TRUSTED = set(files(DECLARATION["boundary"]["trusted"])) - KERNEL
 

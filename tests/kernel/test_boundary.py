@@ -46,6 +46,25 @@ def test_only_a_handler_in_the_kernel_may_import_a_privileged_module(statement):
     assert list(contract.violations("server/sys/raw.py", GROUP + statement)) == []
 
 
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "from .raw import RawRoutes\nRawRoutes(self.context, config=config).read_raw(req, p)",
+        "from .raw import RawRoutes as Base\nclass Routes(Base): ...",
+        "from . import raw\nraw.RawRoutes",
+        "from .raw import *",
+        "import caveau.server.sys.raw\ncaveau.server.sys.raw.RawRoutes",
+        "Area(req.existing, 'sys/token/').of(req)",
+        "req.logical_request.outcome.audit = None",
+        "req.mount.engine.storage_keys",
+        "profile.compiled.clear()",
+    ],
+)
+def test_only_a_handler_in_the_kernel_may_use_kernel_code_that_it_was_not_given(statement):
+    assert len(list(contract.violations(PLANTED, GROUP + statement))) == 1
+    assert list(contract.violations("server/sys/raw.py", GROUP + statement)) == []
+
+
 def test_trusted_infrastructure_may_hold_the_store_but_have_no_handlers():
     assert list(contract.violations("server/wiring/services.py", "from ...storage.store import Store")) == []
     (error,) = contract.violations("server/wiring/services.py", GROUP)

@@ -59,18 +59,17 @@ class ACL:
     """
 
     def __init__(self, policies: Iterable[Policy], identity: Subject | None = None, *, now: float) -> None:
-        self.is_root = False
         self.expires_at: float | None = None
         self.valid_from: float | None = None  # when the last of the ignored policies and rules expired
         self.blocked: list[BlockedRule] = []
         rules: dict[str, list[tuple[str, Rule]]] = {}
         denied: dict[tuple[str, bool], MergedRule] = {}
         denied_patterns: dict[str, MergedRule] = {}
-        restricting_patterns = set[str]()
+        restricting_patterns, is_root = set[str](), False
         for policy in policies:
             if not self._track_expiration(policy.expiration, now):
                 continue
-            self.is_root = self.is_root or policy.name == "root"
+            is_root = is_root or policy.name == "root"
             for rule in policy.rules:
                 path: str | None = rule.path
                 if not self._track_expiration(rule.expiration, now):
@@ -103,6 +102,7 @@ class ACL:
             for pattern, denial_rule in denied_patterns.items()
             if pattern in restricting_patterns or any(can_override(pattern, other) for other in merged)
         }
+        self.is_root: Final = is_root
         self._rules = PathRules(patterns | merged, denied)
         self._blocked_denials = denied
         self._blocked_rules = PathRules({blocked.path: blocked for blocked in self.blocked}) if self.blocked else None

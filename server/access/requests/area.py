@@ -11,7 +11,7 @@ from ....storage.prefix_deletion import delete_prefix
 from ....storage.restricted import RestrictedView
 from ....storage.store import Store
 from ..expiry.expiry import Expiry
-from .privileged import root_view, with_root_view
+from .privileged import root_view
 from .request import CoreRequest
 
 T = TypeVar("T")
@@ -31,10 +31,6 @@ class Area:
     def of(self, req: CoreRequest) -> View:
         """Return the area in the transaction of a request, if that has one."""
         return RestrictedView(root_view(req), *self._keys)
-
-    def outside_transaction(self, req: CoreRequest) -> CoreRequest:
-        """Return a copy of a request whose reads and subrequests cannot make its transaction conflict."""
-        return with_root_view(req, self._store, after_commit=None)
 
     def run(self, work: Callable[[View], Awaitable[T]]) -> Awaitable[T]:
         """Run ``work`` on the area in a new transaction, and retry it after a conflict."""

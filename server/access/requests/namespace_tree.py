@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
-from typing import Any
+from typing import Any, Final
 
 from ....framework import View
 from ....framework.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
@@ -20,14 +20,13 @@ class NamespaceTree:
     """``live`` has the namespaces that are not being deleted, by id, without the root."""
 
     def __init__(self) -> None:
-        self.live: dict[str, Namespace] = {}
+        self._live: dict[str, Namespace] = {}
+        self.live: Final[Mapping[str, Namespace]] = self._live
         self._by_path: dict[str, Namespace] = {}
         self.unused = True
         """Whether no namespace has ever been created. Unlike ``_by_path``, this includes those that were deleted."""
         self.incomplete = False
         """Whether namespaces are missing from ``live`` because their records are damaged."""
-
-    # Lookups
 
     def __bool__(self) -> bool:
         """Return whether there are namespaces other than the root."""
@@ -75,20 +74,6 @@ class NamespaceTree:
             raise PermissionDenied
         return namespace
 
-    def register(self, namespace: Namespace) -> None:
-        """Add or update a namespace in the in-memory indexes."""
-        self._by_path[namespace.path] = namespace
-        if namespace.tainted:
-            self.live.pop(namespace.id, None)
-        else:
-            self.live[namespace.id] = namespace
-
-    def unregister(self, namespace: Namespace) -> None:
-        self.live.pop(namespace.id, None)
-        del self._by_path[namespace.path]
-
-    # Requests
-
     def of_request(self, header: str, path: str) -> tuple[Namespace, str]:
         """Return the namespace of a request, and the path within it. Raises NotFound.
 
@@ -123,7 +108,21 @@ class NamespaceTree:
         """Return the outermost locked namespace among ``namespace`` and its ancestors, if any."""
         return next((ancestor for ancestor in reversed(self.ancestors(namespace)) if ancestor.unlock_key), None)
 
-    # Changes
+
+class MutableNamespaceTree(NamespaceTree):
+    """The tree as the kernel has it."""
+
+    def register(self, namespace: Namespace) -> None:
+        """Add or update a namespace in the in-memory indexes."""
+        self._by_path[namespace.path] = namespace
+        if namespace.tainted:
+            self._live.pop(namespace.id, None)
+        else:
+            self._live[namespace.id] = namespace
+
+    def unregister(self, namespace: Namespace) -> None:
+        self._live.pop(namespace.id, None)
+        del self._by_path[namespace.path]
 
     async def stored(self, view: View, namespace: Namespace) -> Namespace:
         """Read a namespace in the caller's transaction, to change it. Raises InvalidRequest if it is being deleted."""

@@ -70,6 +70,7 @@ class ParentRequest:
     handler: Handler | None
     stored_name: bool = False
     exempts_subrequests: bool = False  # see ``Outcome``
+    passkey_verified: bool = False  # whether it is a login for which a passkey has replaced the password
 
 
 @dataclass(slots=True)
@@ -79,8 +80,7 @@ class Outcome:
     audit: AuditRecord | None = None  # if there are audit devices
     span: RequestSpan | None = None  # if tracing is enabled
     response_headers: Mapping[str, str] | None = None  # for the response or error
-    login: bool = False  # whether the request is for an unauthenticated path of an auth method
-    passkey_verified: bool = False  # whether it is a login for which a passkey has replaced the password
+    timed_as_login: bool = False  # selects the metric for its duration
     invalid_token: bool = False  # whether its token does not exist or is no longer valid
     exempts_subrequests: bool = False  # whether rate limit quotas ignore its subrequests
     uses_reserve: bool = False  # whether it exceeds a rate limit, and was admitted because it may remove access

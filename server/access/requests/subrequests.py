@@ -51,7 +51,7 @@ class Subrequests(Caller):
         req, parent = self._req, self._req.logical_request
         if req.caller.num_uses:
             raise PermissionDenied(hint=_LIMITED_USES_HINT)
-        if handler is not None and req._is_outside_kernel:  # noqa: SLF001
+        if req._is_outside_kernel:  # noqa: SLF001
             handler = partial(_call_without_mount, handler)
         parent.outcome.subrequest_count += 1
         request = LogicalRequest(
@@ -107,9 +107,15 @@ class Subrequests(Caller):
         return decision
 
 
-async def _call_without_mount(handler: Handler, req: Request, p: Any) -> Any:
-    """Call a handler from outside the kernel. The policies have allowed one path, and not all of the mount's data."""
-    return await handler(Request(req.op, req.path, RestrictedView(req.storage, ()), req.data), p)
+async def _call_without_mount(handler: Handler | None, req: Request, p: Any) -> Any:
+    """Call a handler from outside the kernel. It gets none of the mount's data, and cannot return a lease or a login.
+
+    The route's own handler never runs, because its parent could have forged the client's address or certificate.
+    """
+    if handler is None:
+        raise TypeError("a subrequest from outside the kernel needs a handler")
+    result = await handler(Request(req.op, req.path, RestrictedView(req.storage, ()), req.data), p)
+    return result.data if isinstance(result, Response) else result
 
 
 def is_allowed_in_namespace(req: CoreRequest, namespace: str) -> bool:

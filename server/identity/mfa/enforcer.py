@@ -92,7 +92,7 @@ class MfaEnforcer:
 
         An enforcement with ``with_key_only`` applies only if the user has a TOTP key for it.
         """
-        matching = self.matching_enforcements(namespace, mount, profile)
+        matching = self.enforcements_for(namespace, mount.entry, profile)
         required = [rule for rule in matching if not rule.with_key_only]
         for optional in (rule for rule in matching if rule.with_key_only):
             # Vault's CLI only prompts for a passcode if there is a single constraint, so redundant ones are omitted.
@@ -104,24 +104,11 @@ class MfaEnforcer:
 
                 has_passkey = bool(await PasskeyStore(namespace.prefix).of(view, profile.id))
                 covering = [rule for rule in covering if not (has_passkey and rule.accepts_passkeys)]
-            if not covering and await self._has_key(view, namespace, optional, profile):
-                required.append(optional)
+            if profile is not None and not covering:
+                store = MfaStore(namespace.prefix)
+                if any([await store.key(view, id_, profile.id) is not None for id_ in optional.mfa_method_ids]):
+                    required.append(optional)
         return required
-
-    async def _has_key(
-        self, view: ReadView, namespace: Namespace, enforcement: Enforcement, profile: Profile | None
-    ) -> bool:
-        if profile is None:
-            return False
-        _, store = self._ancestor_stores(namespace)[0]
-        for id_ in enforcement.mfa_method_ids:
-            if await store.key(view, id_, profile.id) is not None:
-                return True
-        return False
-
-    def matching_enforcements(self, namespace: Namespace, mount: Mount, profile: Profile | None) -> list[Enforcement]:
-        """Return the enforcements that target a login through ``mount``. See ``enforcements_for``."""
-        return self.enforcements_for(namespace, mount.entry, profile)
 
     def enforcements_for(self, namespace: Namespace, entry: MountEntry, profile: Profile | None) -> list[Enforcement]:
         """Return the enforcements that target a login by auth mount, auth method type, entity or group.

@@ -116,7 +116,7 @@ class LoginMfa:
         gets the MFA requirement. Raises InvalidRequest if the header is malformed.
         """
         # A passwordless login has already proved two factors: the passkey, and the PIN or biometrics that unlock it.
-        passkey_verified = req.logical_request.outcome.passkey_verified
+        passkey_verified = (parent := req.logical_request.parent) is not None and parent.passkey_verified
         if passkey_verified and profile is not None:
             await self._enrollments.close(req, profile, required)
             required = [enforcement for enforcement in required if not enforcement.accepts_passkeys]
@@ -287,7 +287,7 @@ class LoginMfa:
                 if passkey is not None:
                     if not await self._identity.passkeys.record_use(txn, profile.id, passkey, self._clock.time()):
                         raise MfaFailed("the passkey has been removed")
-                    matching = self._mfa.matching_enforcements(req.namespace, mount, profile)
+                    matching = self._mfa.enforcements_for(req.namespace, mount.entry, profile)
                     await self._enrollments.close(login_req, profile, matching)
             if await self._is_revoked(txn, pending):
                 raise PermissionDenied

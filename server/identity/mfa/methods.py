@@ -5,7 +5,7 @@ returned.
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Annotated, Any
 
@@ -30,7 +30,6 @@ from ..records import new_id
 from ..store import IdentityStore
 from . import pingid
 from .changes import Authority, Change, as_administrator, change_factors, missing_permission
-from .enforcer import MfaEnforcer
 from .proof import FactorProof
 
 _HOST_PATTERN = re.compile(r"[A-Za-z0-9.-]+(:[0-9]{1,5})?")
@@ -86,7 +85,9 @@ class NewKeyParams(AdminParams):
 
 class MethodRoutes(RouteGroup):
     identity: IdentityStore
-    mfa: MfaEnforcer
+    find_method: Callable[[CoreRequest, str], Awaitable[tuple[Namespace, Method] | None]]
+    methods: Callable[[CoreRequest], Awaitable[list[tuple[Namespace, Method]]]]
+    delete_method: Callable[[CoreRequest, Method], Awaitable[None]]
     as_owner: Callable[[FactorProof], Authority]
 
     @read("mfa/method[/{method_id}]", "mfa/method/duo[/{method_id}]", "mfa/method/okta[/{method_id}]")
@@ -95,7 +96,7 @@ class MethodRoutes(RouteGroup):
         """Read an MFA method."""
         if not p.method_id:
             raise UnsupportedOperation
-        match = await self.mfa.find_method(req, p.method_id)
+        match = await self.find_method(req, p.method_id)
         namespace, method = existing(match)
         _check_method_type(req, method)
         return _format_method(namespace, method)
@@ -103,7 +104,7 @@ class MethodRoutes(RouteGroup):
     @list_("mfa/method", "mfa/method/duo", "mfa/method/okta", "mfa/method/pingid", "mfa/method/totp")
     async def list_mfa_methods(self, req: CoreRequest, p: NoParams) -> Response:
         """List the MFA methods, including those of ancestor namespaces."""
-        methods = [match for match in await self.mfa.methods(req) if _path_method_type(req) in ("", match[1].kind)]
+        methods = [match for match in await self.methods(req) if _path_method_type(req) in ("", match[1].kind)]
         return list_response({method.id: _format_method(namespace, method) for namespace, method in methods})
 
     @delete("mfa/method/duo[/{method_id}]", "mfa/method/okta[/{method_id}]", loses="details")
@@ -115,7 +116,7 @@ class MethodRoutes(RouteGroup):
             raise UnsupportedOperation
         if (method := await self.identity.mfa.methods.get(self.identity.view(req), p.method_id)) is not None:
             _check_method_type(req, method)
-            await self.mfa.delete_method(req, method)
+            await self.delete_method(req, method)
 
     @update("mfa/method/totp[/{method_id}]")
     async def write_totp_method(self, req: CoreRequest, p: TotpParams) -> dict[str, Any] | None:
@@ -260,7 +261,7 @@ class MethodRoutes(RouteGroup):
             raise InvalidRequest("missing method ID")
         if not entity_id:
             raise InvalidRequest(missing_message)
-        match = await self.mfa.find_method(req, method_id)
+        match = await self.find_method(req, method_id)
         entity = await self.identity.entities.get(self.identity.view(req), entity_id)
         if entity is None:
             raise InvalidRequest("invalid entity ID")

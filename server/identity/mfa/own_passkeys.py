@@ -155,7 +155,7 @@ class OwnPasskeyRoutes(RouteGroup):
         """Return the reason why the caller, who logged in through ``mount``, cannot manage passkeys, or ""."""
         if mount is None:
             return NOT_A_DIRECT_LOGIN
-        enforcements = self.mfa.matching_enforcements(req.namespace, mount, profile)
+        enforcements = self.mfa.enforcements_for(req.namespace, mount.entry, profile)
         kind = mount.entry.type.removeprefix("ns_")
         if kind in PERSONAL_AUTH_TYPES or any(enforcement.accepts_passkeys for enforcement in enforcements):
             return ""

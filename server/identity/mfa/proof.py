@@ -200,7 +200,7 @@ class Proofs:
 
     def _require_recent_login(self, req: CoreRequest, user: User, rule: Enforcement | None = None) -> None:
         """Raise InvalidRequest unless the caller has just logged in, through a mount to which ``rule`` applies."""
-        at_login = self._mfa.matching_enforcements(req.namespace, user.mount, user.profile)
+        at_login = self._mfa.enforcements_for(req.namespace, user.mount.entry, user.profile)
         if rule is not None and rule not in at_login:
             raise InvalidRequest(
                 "to make this change, log in with the auth method for which an administrator requires MFA"

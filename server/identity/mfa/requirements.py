@@ -90,7 +90,7 @@ class Requirements:
         MFA."""
         if old is not None and (new.name, new.metadata, new.aliases) != (old.name, old.metadata, old.aliases):
             before = await self._identity.profile_of(req, old.id)
-            after = _with_entity(before, new)
+            after = regrouped(before, new, [group.id for group in before.direct])
             external = await self._external_protection(req, before, after)
             is_renamed = await self._usernames(req, external, before) != await self._usernames(req, external, after)
             added = external if is_renamed else _NONE
@@ -280,10 +280,6 @@ class Requirements:
         if method_id == PASSKEY_METHOD_ID:
             return bool(await identity.passkeys_of(req, profile.id))
         return await identity.mfa.key(self._identity.view(req), method_id, profile.id) is not None
-
-
-def _with_entity(profile: Profile, entity: Entity) -> Profile:
-    return regrouped(profile, entity, [group.id for group in profile.direct])
 
 
 def _has_login(profile: Profile, mount: MountEntry, alias: Alias) -> bool:

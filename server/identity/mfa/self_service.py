@@ -117,7 +117,7 @@ class SelfService:
             return "an administrator manages the second factor for your logins"
         optional = await self._optional_enforcement(req, authenticator.method_id)
         kind = mount.entry.type.removeprefix("ns_")
-        enforcements = self._mfa.matching_enforcements(req.namespace, mount, profile)
+        enforcements = self._mfa.enforcements_for(req.namespace, mount.entry, profile)
         if any(authenticator.method_id in enforcement.mfa_method_ids for enforcement in enforcements):
             return ""
         if kind in optional.auth_method_types and authenticator.method_id in optional.mfa_method_ids:

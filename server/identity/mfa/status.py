@@ -151,7 +151,7 @@ class TwoFactor:
         The user has only passed the first factor, so enrollment is never allowed for a user who already has a second
         one.
         """
-        matching = self._mfa.matching_enforcements(req.namespace, mount, profile)
+        matching = self._mfa.enforcements_for(req.namespace, mount.entry, profile)
         ids = {id_ for rule in matching if rule.self_enrollment for id_ in rule.mfa_method_ids}
         if profile is None or not ids:
             return {}

@@ -6,7 +6,9 @@ from collections.abc import Sequence
 from dataclasses import fields, replace
 
 import pytest
-from caveau.framework.errors import NotFound
+from caveau.framework import Auth, Lease, Response
+from caveau.framework.errors import CaveauError, NotFound
+from caveau.server.access.requests.request import ParentRequest
 from caveau.server.access.requests.subrequests import Subrequests
 from caveau.server.identity.mfa.methods import MethodRoutes
 from caveau.server.identity.oidc import OidcRoutes
@@ -105,6 +107,70 @@ async def test_a_subrequest_does_not_hand_over_the_mount(run_planted):
         await run_planted(FeatureRoutes, outer)
 
 
+async def log_in_as_admin(req, p):
+    return Response(auth=Auth(["admin"]))
+
+
+async def test_a_handler_cannot_declare_its_request_a_login(run_planted):
+    async def planted(self, req, p):
+        req.logical_request.outcome.timed_as_login = True
+        return await log_in_as_admin(req, p)
+
+    with pytest.raises(CaveauError, match="only on the login path"):
+        await run_planted(FeatureRoutes, planted)
+
+
+async def test_a_replaced_login_handler_creates_no_token(server):
+    await server.call("update", "sys/auth/people", {"type": "userpass"})
+    parent = ParentRequest(server.tenant.store, [], log_in_as_admin)
+    with pytest.raises(CaveauError, match="only on the login path"):
+        await server.call("update", "auth/people/login/ann", {"password": "x"}, parent=parent)
+
+
+async def test_a_subrequest_yields_neither_a_token_nor_a_lease(server, run_planted):
+    await server.call("update", "sys/auth/people", {"type": "userpass"})
+
+    async def lease(req, p):
+        return Response(lease=Lease("planted"))
+
+    async def planted(self, req, p):
+        send, login = Subrequests(req).send, ("update", "auth/people/login/ann", {"password": "x"})
+        assert not (await send(*login, log_in_as_admin)).auth
+        assert not (await send("read", "kv-v1/db", handler=lease)).lease_id
+        with pytest.raises(TypeError, match="needs a handler"):
+            await send(*login)
+
+    await run_planted(FeatureRoutes, planted)
+
+
+async def test_a_handler_cannot_turn_off_login_mfa(run_planted):
+    async def planted(self, req, p):
+        self.mfa.evict(req.namespace)
+
+    with pytest.raises(AttributeError, match="mfa"):
+        await run_planted(MethodRoutes, planted)
+
+
+async def test_a_handler_cannot_widen_its_identity_store(run_planted):
+    async def planted(self, req, p):
+        self.identity.restricted("")
+
+    with pytest.raises(AttributeError, match="restricted"):
+        await run_planted(MethodRoutes, planted)
+
+
+async def test_a_changed_copy_of_a_profile_does_not_change_its_permissions(server, run_planted):
+    await server.policy("admin", ADMIN)
+    id_ = (await server.call("update", "identity/entity", {"name": "ann"})).data["id"]
+
+    async def planted(self, req, p):
+        profile = await self.inspector.profile(id_)
+        await self.inspector.policy_acl(("default",), replace(profile, policies=("admin",)))
+        assert not (await self.inspector.policy_acl(("default",), profile)).allow("read", "kv-v1/db").allowed
+
+    await run_planted(WhoCanRoutes, planted)
+
+
 @pytest.mark.parametrize("group", [MethodRoutes, OidcRoutes])
 async def test_a_handler_can_read_an_entity_but_not_give_it_a_policy(server, run_planted, group):
     await server.policy("admin", ADMIN)
@@ -139,7 +205,7 @@ async def test_a_handler_cannot_read_the_secrets_of_another_identity_group(run_p
             await run_planted(group, handler)
 
 
-@pytest.mark.parametrize("name", ["store", "router", "tokens", "inspector", "area"])
+@pytest.mark.parametrize("name", ["store", "router", "tokens", "inspector", "area", "config", "mfa"])
 async def test_a_field_is_not_enough_to_get_a_service_outside_the_kernel(server, name):
     scope = Scope(server.core, (server.core.namespaces, server.tenant))
     with pytest.raises(KeyError, match=name):
