@@ -166,7 +166,7 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
         "in_flight_requests": s.core.in_flight_requests,
         "telemetry": lambda: s.core.config.telemetry,
     },
-    "MfaRoutes": lambda s: {"validate_login": s.tenant.mfa_logins.validate},
+    "MfaRoutes": lambda s: {"validate_login": lambda *arguments: s.tenant.mfa_logins.validate(*arguments)},
     "OidcRoutes": _oidc,
     "OpenApiRoutes": lambda s: {"inspector": inspector(s)},
     "ProblemRoutes": lambda s: {
