@@ -102,7 +102,7 @@ class AliasRoutes(RouteGroup):
         """Update an alias, and move it to another entity if ``canonical_id`` differs. Returns None if nothing
         changes.
         """
-        entities, view = self.identity.entities, self.identity.view(req)
+        entities, view, mounts = self.identity.entities, self.identity.view(req), AliasFormatter(self.router)
         alias = replace(
             old,
             name=p.name or old.name,
@@ -130,12 +130,11 @@ class AliasRoutes(RouteGroup):
         if target.id != owner.id and alias.name.lower() in map(str.lower, alias_names(remaining, alias.mount_accessor)):
             raise InvalidRequest("another alias of the entity differs from this one only in case: delete it first")
         alias = replace(alias, last_update_time=self.clock.time())
-        if target.id != owner.id or not AliasFormatter(self.router).is_same_login(alias, old):
+        if target.id != owner.id or not mounts.is_same_login(alias, old):
             await self.revoker.revoke(req, Event.ALIAS_REMOVED, owner, {old.mount_accessor})
+            await self.identity.former_logins.add(view, old, mounts.entry(old.mount_accessor), owner.id, old.id)
         if target.id != owner.id:
             await self.requirements.save_entity(req, remaining, owner)
-            if not AliasFormatter(self.router).is_same_login(alias, old):  # as if it were moved, and then renamed
-                self.identity.former_logins.put(view, old.mount_accessor, old.name, target.id)
         await self.requirements.save_entity(req, target.with_alias(alias), target)
         return {"canonical_id": target.id, "id": alias.id}
 
@@ -150,9 +149,10 @@ class AliasRoutes(RouteGroup):
     @delete("alias/id/{id}", "persona/id/{id}", restricts=True)
     async def delete_alias(self, req: CoreRequest, p: AliasId) -> None:
         """Delete an alias. The next login with its name creates a new entity."""
-        entities = self.identity.entities
-        if (owner := await entities.by_alias_id(self.identity.view(req), p.id)) is not None:
-            await self.revoker.revoke(req, Event.ALIAS_REMOVED, owner, {existing(owner.alias(p.id)).mount_accessor})
+        view, mounts = self.identity.view(req), AliasFormatter(self.router)
+        if (owner := await self.identity.entities.by_alias_id(view, p.id)) and (alias := owner.alias(p.id)):
+            await self.revoker.revoke(req, Event.ALIAS_REMOVED, owner, {alias.mount_accessor})
+            await self.identity.former_logins.add(view, alias, mounts.entry(alias.mount_accessor), owner.id, owner.id)
             await self.requirements.save_entity(req, owner.without_alias(p.id), owner)
 
     @list_("entity-alias/id", "alias/id", "persona/id")

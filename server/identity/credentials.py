@@ -138,7 +138,7 @@ class CredentialRevoker:
         auth/token/revoke-accessor, or ``is_own`` says that the caller has proved to be the user.
         """
         r = Revocation(self._identity.view(req), entity, mounts, req, is_own)
-        # Batch tokens have no accessor. The other events need a stronger permission, such as that to set the password.
+        # Batch tokens have no accessor. The other events revoke them regardless, since an attacker may hold one.
         if event is Event.SESSIONS_REVOKED and not (is_own or Subrequests(req).may("update", REVOKE_PATH, _ANY)):
             r.keeps_batch = True
             r.warnings.append(f"Batch tokens were not revoked, because that requires {REVOKE_PATH} for any accessor.")
@@ -148,10 +148,6 @@ class CredentialRevoker:
         await self._apply(event, r)
         if event is Event.DELETED:
             await self._session_revocations.forget(root_view(req), entity)
-        elif event is Event.ALIAS_REMOVED:
-            for alias in entity.aliases:
-                if r.covers(alias.mount_accessor):
-                    self._identity.former_logins.put(r.view, alias.mount_accessor, alias.name, entity.id)
         return r
 
     def webhooks_of(self, req: CoreRequest, entity: Entity) -> list[str]:
@@ -255,10 +251,6 @@ async def _revoke_all_tokens(store: Store, tokens: TokenStore, prefixes: Sequenc
             after = keys[-1]
 
 
-async def _revoke_all_batch_tokens(store: Store, tokens: TokenStore, prefixes: Sequence[str]) -> None:
-    await tokens.revoke_batch_tokens(store, prefixes)
-
-
 _ALL_SESSIONS: Final = {Event.SESSIONS_REVOKED, Event.PASSWORD_CHANGED, Event.PASSWORD_RESET, Event.LOST_PHONE}
 _RECOVERY: Final = {Event.PASSWORD_RESET, Event.LOST_PHONE}  # an attacker may have had the account
 _LOGIN_REMOVED: Final = {Event.PASSWORD_OVERWRITTEN, Event.ALIAS_REMOVED}
@@ -281,7 +273,7 @@ KINDS: Final = (
         "Batch token from a login",
         "A user whose auth method issues batch tokens",
         revoked_by={Event.REPAIRED},
-        revoke_all=_revoke_all_batch_tokens,
+        revoke_all=lambda store, tokens, prefixes: tokens.revoke_batch_tokens(store, prefixes),
         invalid_after={*_ALL_SESSIONS, *_DELETION},
         suspended_by={Event.DISABLED},
     ),

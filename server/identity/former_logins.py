@@ -1,41 +1,51 @@
 """Remembers which entities a login has belonged to, because a token keeps its entity when the alias leaves it.
 
+A login belongs to the last alias that had its name, or to that alias's last entity if the alias was deleted.
 A revocation follows these records, so using or issuing a token needs to read only the generation of its entity.
 
-    identity/former-login/<login key>/<entity>      the name of the alias, because the key ignores case
-    identity/former-logins-of/<entity>/<login key>  the accessor of its mount, a slash and that name
+    identity/former-login/<login key>/<entity>  a ``Record``, which has the name because the key ignores case
+    identity/former-logins-of/<id>/<login key>  marks an entity or alias that such a record has named
 """
 
 from __future__ import annotations
 
 from ...framework.storage import ReadView, View
 from ..access.tokens.entry import login_key
+from ..mounts.mounts import MountEntry
+from .records import Alias
+
+Record = list[str]  # the ID of the alias or entity that owns the login, the former entity, the accessor and the name
 
 
 class FormerLogins:
     """The records of the namespace with the storage ``prefix``."""
 
     def __init__(self, prefix: str) -> None:
-        self._by_login, self._by_entity = f"{prefix}identity/former-login/", f"{prefix}identity/former-logins-of/"
+        self._by_login, self._by_id = f"{prefix}identity/former-login/", f"{prefix}identity/former-logins-of/"
 
-    def put(self, view: View, accessor: str, name: str, entity_id: str) -> None:
-        view.put(f"{self._by_login}{login_key(accessor, name)}/{entity_id}", name.encode())
-        view.put(f"{self._by_entity}{entity_id}/{login_key(accessor, name)}", f"{accessor}/{name}".encode())
+    async def add(self, view: View, alias: Alias, mount: MountEntry | None, entity_id: str, owner_id: str) -> None:
+        """Record that an alias leaves an entity or its name, and give all of its logins to ``owner_id``."""
+        records = await self.owned_by(view, alias.id) + await self.named(view, alias.mount_accessor, alias.name, mount)
+        await self.delete(view, alias.id)
+        for _, former_id, accessor, name in (*records, [owner_id, entity_id, alias.mount_accessor, alias.name]):
+            key = login_key(accessor, name)
+            view.put(f"{self._by_login}{key}/{former_id}", f"{owner_id}/{former_id}/{accessor}/{name}".encode())
+            view.put(f"{self._by_id}{former_id}/{key}", b"")
+            view.put(f"{self._by_id}{owner_id}/{key}", b"")
 
-    async def names(self, view: ReadView, login: str) -> dict[str, str]:
-        """Return the name that the login with this key had in each of its former entities, by their IDs."""
-        return await _read_folder(view, f"{self._by_login}{login}/")
+    async def named(self, view: ReadView, accessor: str, name: str, mount: MountEntry | None) -> list[Record]:
+        canonical, key = mount.canonical_alias if mount else str.lower, login_key(accessor, name)
+        return [record for record in await self._read(view, key) if canonical(record[-1]) == canonical(name)]
 
-    async def of(self, view: ReadView, entity_id: str) -> list[tuple[str, str]]:
-        """Return the accessor and the name of each login that has left an entity."""
-        values = (await _read_folder(view, f"{self._by_entity}{entity_id}/")).values()
-        return [value.partition("/")[::2] for value in values]
+    async def owned_by(self, view: ReadView, id_: str) -> list[Record]:
+        keys = await view.list(f"{self._by_id}{id_}/")
+        return [record for key in keys for record in await self._read(view, key) if record[0] == id_]
 
-    async def delete(self, view: View, entity_id: str) -> None:
-        for login in await view.list(f"{self._by_entity}{entity_id}/"):
-            view.delete(f"{self._by_login}{login}/{entity_id}")
-            view.delete(f"{self._by_entity}{entity_id}/{login}")
+    async def delete(self, view: View, id_: str) -> None:
+        for key in await view.list(f"{self._by_id}{id_}/"):
+            view.delete(f"{self._by_login}{key}/{id_}")
+            view.delete(f"{self._by_id}{id_}/{key}")
 
-
-async def _read_folder(view: ReadView, folder: str) -> dict[str, str]:
-    return {key: (await view.get(folder + key) or b"").decode() for key in await view.list(folder)}
+    async def _read(self, view: ReadView, key: str) -> list[Record]:
+        values = [await view.get(f"{self._by_login}{key}/{id_}") for id_ in await view.list(f"{self._by_login}{key}/")]
+        return [raw.decode().split("/", 3) for raw in values if raw]

@@ -44,7 +44,7 @@ class MergeRoutes(RouteGroup):
         Tokens of the merged entities then belong to the target. If two entities have an alias on the same mount, you
         must choose which alias to keep, and can only merge two entities per request.
         """
-        identity, view = self.identity, self.identity.view(req)
+        identity, view, mounts = self.identity, self.identity.view(req), AliasFormatter(self.router)
         if not p.to_entity_id:
             raise InvalidRequest("missing entity id to merge to")
         if not p.from_entity_ids:
@@ -78,8 +78,9 @@ class MergeRoutes(RouteGroup):
             _alias_to_drop(target_alias, source_alias, keep_ids).id for target_alias, _, source_alias in conflicts
         }
         for entity in (target, *sources):
-            if dropped := {alias.mount_accessor for alias in entity.aliases if alias.id in drop_ids}:
-                await self.revoker.revoke(req, Event.ALIAS_REMOVED, entity, dropped)
+            for alias in (each for each in entity.aliases if each.id in drop_ids):
+                await self.revoker.revoke(req, Event.ALIAS_REMOVED, entity, {alias.mount_accessor})
+                await identity.former_logins.add(view, alias, mounts.entry(alias.mount_accessor), entity.id, target.id)
         merged = replace(target, aliases=tuple(alias for alias in target.aliases if alias.id not in drop_ids))
         await self.requirements.merge_factors(req, sources, target, drop_ids)
         await self.requirements.save_entity(req, merged, target)

@@ -30,7 +30,8 @@ from ..access.tokens.entry import TokenEntry, login_key
 from ..access.tokens.generations import ALL_MOUNTS
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
-from ..mounts.mounts import MountEntry, Router
+from ..mounts.mounts import Router
+from .base import AliasFormatter, find_by_alias
 from .records import Entity
 from .session_revocations import SessionRevocations
 from .store import IdentityStore
@@ -69,10 +70,9 @@ class Sessions:
     async def scopes(self, view: ReadView, entity: Entity, mounts: Collection[str] | None = None) -> list[Scope]:
         """Return the scopes of a user's sessions, the entity's own first. ``mounts`` selects mounts by accessor."""
         logins = {(alias.mount_accessor, alias.name) for alias in entity.aliases}
-        for entity_id in _ids(entity):
-            for accessor, name in await self._identity.former_logins.of(view, entity_id):
-                # An alias that was deleted or renamed stays the entity's login until another one has that name.
-                if await self._identity.entities.by_alias(view, accessor, name, self._entry(accessor)) is None:
+        for id_ in (*_ids(entity), *(alias.id for alias in entity.aliases)):
+            for _, _, accessor, name in await self._identity.former_logins.owned_by(view, id_):
+                if await find_by_alias(self._router, view, self._identity.entities, accessor, name) is None:
                     logins.add((accessor, name))
         selected = sorted(login for login in logins if mounts is None or login[0] in mounts)
         former = [scope for login in selected for scope in await self.former_scopes(view, *login)]
@@ -84,11 +84,10 @@ class Sessions:
         identity, login, points = self._identity, login_key(accessor, alias_name), self._mount_points([accessor])
         if points[accessor] == "auth/token/":  # Its tokens come from no login, and look like all child tokens.
             return []
-        names = await identity.former_logins.names(view, login)
-        canonical = entry.canonical_alias if (entry := self._entry(accessor)) else str.lower
-        profiles = [
-            await identity.profile(view, id_) for id_ in names if canonical(names[id_]) == canonical(alias_name)
-        ]
+        former = await identity.former_logins.named(
+            view, accessor, alias_name, AliasFormatter(self._router).entry(accessor)
+        )
+        profiles = [await identity.profile(view, entity_id) for _, entity_id, _, _ in former]
         entities = {profile.id: profile.entity for profile in profiles if profile}  # some may have been merged
         return [Scope(entity, points, login) for entity in entities.values()]
 
@@ -250,12 +249,10 @@ class Sessions:
         if len(accessors) > 1:
             req.after_commit.append(audit_others)
 
-    def _entry(self, accessor: str) -> MountEntry | None:
-        return next((mount.entry for mount in self._router if mount.entry.accessor == accessor), None)
-
     def _mount_points(self, accessors: Iterable[str]) -> Mapping[str, str]:
         """Return the points of auth mounts by accessor. A disabled one, whose batch tokens remain, matches no path."""
-        return {accessor: entry.point if (entry := self._entry(accessor)) else accessor for accessor in accessors}
+        points = {mount.entry.accessor: mount.entry.point for mount in self._router}
+        return {accessor: points.get(accessor, accessor) for accessor in accessors}
 
 
 def manageable_webhooks(req: CoreRequest, full_paths: Iterable[str]) -> list[str]:

@@ -240,7 +240,7 @@ class IdentityStore:
 
         Call ``Requirements.release_entity`` first.
         """
-        for id_ in (entity.id, *entity.merged):
+        for id_ in (entity.id, *entity.merged, *(alias.id for alias in entity.aliases)):
             await self.webhook_generations.delete(view, id_)
             await self.former_logins.delete(view, id_)
         await self._remove(view, entity)

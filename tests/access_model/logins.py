@@ -53,10 +53,10 @@ def record_token(world, name, auth, account, *, is_login=False, parent=None):
 
 
 def lost_accounts(world, entity):
-    """Return the accounts that have left an entity, and have no other now. They still count as that user's."""
+    """Return the accounts whose alias an entity had last, and that have none now. They still count as its own."""
     directory, lost = world.directory, []
     for account in world.accounts.values():
-        if not directory.entity_of(account) and entity in map(directory.successor_of, account.former_entities):
+        if not directory.entity_of(account) and entity == directory.successor_of(account.last_entity):
             # The directory lacks the entity that a check of the account's password has created since.
             alias = {"alias_name": account.username, "alias_mount_accessor": account.mount.accessor}
             if not world.client.send(world.client.root_token, "update", "identity/lookup/entity", **alias).data:

@@ -62,6 +62,7 @@ class Account:
     deletions: int = 0
     exists: bool = True
     former_entities: set[str] = field(default_factory=set)
+    last_entity: str = ""  # where its alias was last deleted or renamed, unless another one has moved since
     is_offboarded: bool = False  # until a check has confirmed that it no longer exists
 
     @property

@@ -75,8 +75,8 @@ async def with_inferred_login(tenant: Tenant, webhook: Webhook) -> Webhook:
     """Add the login to a webhook of unknown origin, if only one userpass user can have assigned its policies."""
     home = await tenant.token_tenant(webhook.owner())
     profile = await home.identity.profile(home.store, webhook.entity_id)
-    if profile is None or len(profile.entity.aliases) != 1:
-        return webhook
+    if profile is None or len(profile.entity.aliases) != 1 or await is_revoked(tenant, webhook):
+        return webhook  # A login would give it another generation, and so undo a revocation.
     (alias,) = profile.entity.aliases
     accessor, name = alias.mount_accessor, alias.name.lower()
     if not any(mount.entry.accessor == accessor and mount.entry.type == "userpass" for mount in home.router):

@@ -75,7 +75,7 @@ async def _save_entity(
         else:
             copy = replace(entity, id=new_id(), name=f"{entity.name}-{alias.id}", aliases=(alias,), merged=())
             await identity.entities.save(txn, copy)
-            identity.former_logins.put(txn, accessor, alias.name, entity.id)  # its tokens stay there
+            await identity.former_logins.add(txn, alias, mounts.get(accessor), entity.id, alias.id)  # its tokens stay
             await _extend_enforcements(old, txn, entity, copy.id)
             copies.append(copy.id)
             reason = f"it moved to {copy.id}, a copy of entity {entity.id}, which has another on its mount"

@@ -239,6 +239,8 @@ def merge(step):
     if not step.post("identity/entity/merge", force=step.choose("force", [False, True]), **body):
         return
     _note_detached(step, [dropped[mount] for mount in conflicts])
+    for mount in conflicts:
+        dropped[mount].last_entity = target
     world.ledger.release_factors(source, *FACTORS)
     world.ledger.end("user", source)
     world.ledger.merge(source, target)
@@ -271,6 +273,8 @@ def change_alias(step):
         reply = step.post(path, **body, canonical_id=step.choose("user", others))
     if reply:
         _note_detached(step, [account])
+        if alias:
+            account.last_entity = "" if change in ("move", "link") else alias["canonical_id"]
 
 
 def change_members(step):

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from itertools import product
+from types import SimpleNamespace
+
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.logins import logins
@@ -68,6 +71,11 @@ async def move_and_rename(server):
     return entity
 
 
+async def rename_then_move(server):
+    await server.call("update", f"{ALIAS}/id/{server.alias}", {"name": "kim"})
+    return await move(server, "kim")
+
+
 async def drop_in_merge(server):
     target = await move(server, "kim")
     kept = (await server.call("read", ENTITY + target)).data["aliases"][0]["id"]
@@ -102,7 +110,7 @@ async def lease_count(server):
     ("change", "event"),
     [(move, event) for event in EVENTS]
     + [(each, "lost-phone") for each in (move_twice, delete, rename, drop_in_merge)]
-    + [(each, "offboard") for each in (move_then_delete, move_then_rename, move_and_rename)],
+    + [(each, "offboard") for each in (move_then_delete, move_then_rename, move_and_rename, rename_then_move)],
 )
 async def test_a_revocation_reaches_the_sessions_from_before_a_change_of_the_alias(server, change, event):
     tokens = await obtain_all(server, "ann")
@@ -129,6 +137,105 @@ async def test_an_entity_that_a_login_has_only_passed_through_does_not_revoke_it
     await move(server)
     await server.call("update", f"{ENTITY}{entity}/offboard")
     assert await server.alive(token)
+
+
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_an_unused_name_does_not_return_to_an_entity_that_its_alias_has_left(server, is_deleted):
+    await move(server)
+    tokens = await obtain_all(server, "ann")
+    await server.call("delete" if is_deleted else "update", f"{ALIAS}/id/{server.alias}", {"name": "kim"})
+    assert not (await server.call("read", f"{ENTITY}{server.ann}/sessions")).data["sessions"]
+    report = (await server.call("update", f"{ENTITY}{server.ann}/offboard")).data
+    assert (report["revoked_sessions"], report["revoked_leases"], report["not_revoked"]) == (0, 0, [])
+    assert all(await alive(server, *tokens))
+    assert await lease_count(server) == len(tokens)
+
+
+ROLE = "auth/approle/role/app"
+
+
+class History:
+    """Changes the alias of an AppRole, and predicts whose sessions its logins are."""
+
+    CHANGES = ("move", "rename", "delete", "recreate", "merge", "reuse")
+
+    def __init__(self, server, name):
+        self.server, self.first_name, self.name = server, name, name
+        self.sessions, self.entities, self.last_aliases = [], [], {}
+        self.alias = None
+
+    async def log_in(self):
+        await self.server.call("update", f"{ROLE}/role-id", {"role_id": self.name})
+        auth = (await self.server.call("update", "auth/approle/login", {"role_id": self.name}, "")).auth
+        self.sessions.append(SimpleNamespace(**auth, name=self.name))
+        if auth["entity_id"] not in self.entities:  # The login has created an alias.
+            self.entities.append(auth["entity_id"])
+            (alias,) = (await self.server.call("read", ENTITY + auth["entity_id"])).data["aliases"]
+            self.alias = SimpleNamespace(id=alias["id"], entity_id=auth["entity_id"])
+        self.last_aliases[self.name] = self.alias
+
+    def sessions_of(self, entity):
+        """State the rule: a session is its entity's, and that of the last alias that had its name."""
+        owned = (each for each in self.sessions if entity in (each.entity_id, self.last_aliases[each.name].entity_id))
+        return {each.accessor for each in owned}
+
+    async def _new_entity(self):
+        self.entities.append((await self.server.call("update", "identity/entity")).data["id"])
+        return self.entities[-1]
+
+    async def move(self):
+        self.alias.entity_id = await self._new_entity()
+        await self.server.call("update", f"{ALIAS}/id/{self.alias.id}", {"canonical_id": self.alias.entity_id})
+
+    async def rename(self):
+        self.name = f"{self.first_name}-{len(self.sessions)}"
+        await self.server.call("update", f"{ALIAS}/id/{self.alias.id}", {"name": self.name})
+
+    async def recreate(self):
+        """Delete the alias, so that the next login creates it for a new entity."""
+        await self.server.call("delete", f"{ALIAS}/id/{self.alias.id}")
+
+    async def delete(self):
+        """Delete the alias, and give its entity one with another name."""
+        await self.recreate()
+        self.name, entity = f"{self.first_name}-{len(self.sessions)}", self.alias.entity_id
+        accessor = self.server.tenant.router["auth/approle/"].entry.accessor
+        alias = {"name": self.name, "mount_accessor": accessor, "canonical_id": entity}
+        self.alias = SimpleNamespace(id=(await self.server.call("update", ALIAS, alias)).data["id"], entity_id=entity)
+
+    async def merge(self):
+        source, target = self.alias.entity_id, await self._new_entity()
+        await self.server.call("update", "identity/entity/merge", {"from_entity_ids": source, "to_entity_id": target})
+        self.entities.remove(source)
+        for each in (*self.sessions, *self.last_aliases.values()):
+            each.entity_id = target if each.entity_id == source else each.entity_id
+
+    async def reuse(self):
+        """Log in with the first name again. If that is unused, another alias takes it."""
+        self.name, self.alias = self.first_name, self.last_aliases[self.first_name]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("order", [list, reversed])  # A revocation hides what a later one would do to its sessions.
+async def test_a_login_belongs_to_the_last_alias_that_had_its_name(server, order):
+    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    await server.call("update", ROLE, {"bind_secret_id": False, "secret_id_bound_cidrs": "127.0.0.0/8"})
+    # A shorter sequence is one that starts with "reuse", which changes nothing there.
+    for changes in product(History.CHANGES, repeat=3):
+        history = History(server, "-".join(changes))
+        await history.log_in()
+        for change in changes:
+            await getattr(history, change)()
+            await history.log_in()
+        for entity in history.entities:
+            listed = (await server.call("read", f"{ENTITY}{entity}/sessions")).data["sessions"]
+            assert {each["accessor"] for each in listed} == history.sessions_of(entity), changes
+        valid = history.sessions
+        for entity in order(history.entities):
+            await server.call("update", f"{ENTITY}{entity}/sessions/revoke", {"all": True})
+            expected = [each for each in valid if each.accessor not in history.sessions_of(entity)]
+            assert [each for each in valid if await server.alive(each.client_token)] == expected, changes
+            valid = expected
 
 
 async def test_a_userpass_session_of_an_earlier_release_is_attributed_by_its_username(server, monkeypatch):
@@ -201,10 +308,11 @@ async def test_moving_the_alias_of_a_token_role_takes_no_lease_of_the_former_ent
     assert await lease_count(server) == len(tokens)
 
 
-async def test_deleting_an_entity_forgets_its_former_logins(server):
-    await move(server)
+@pytest.mark.parametrize("change", [move, move_then_delete, rename_then_move])
+async def test_deleting_its_entities_forgets_a_former_login(server, change):
+    entity = await change(server)
     assert await server.keys_stored("namespaces/root/identity/former-")
-    await server.call("delete", ENTITY + server.ann)
+    await server.call("update", "identity/entity/batch-delete", {"entity_ids": [server.ann, entity]})
     assert not await server.keys_stored("namespaces/root/identity/former-")
 
 
@@ -241,3 +349,9 @@ async def test_a_tidy_deletes_the_pointer_to_a_lease_that_an_earlier_release_has
         return [key[-24:] for key in await server.keys_stored(folder)] == [kept[-24:]]
 
     await eventually(is_tidy)
+
+
+@pytest.mark.parametrize("path", [ALIAS, "identity/group-alias"])
+async def test_deleting_an_unknown_alias_succeeds_and_records_nothing(server, path):
+    await server.call("delete", f"{path}/id/unknown")
+    assert not await server.keys_stored("namespaces/root/identity/former-")

@@ -182,6 +182,29 @@ async def test_recovering_the_next_user_of_a_name_spares_the_webhook_of_the_last
     assert await received(server, receiver) == "a"
 
 
+@pytest.mark.parametrize("is_owner", [False, True])
+async def test_only_the_entity_of_a_renamed_and_moved_alias_revokes_its_webhook(server, app, is_owner):
+    alias, entities = await alias_path(server, app["entity_id"]), []
+    await server.call("update", alias, {"name": "rotated"})
+    for _ in range(2):
+        entities.append((await server.call("update", "identity/entity")).data["id"])
+        await server.call("update", alias, {"canonical_id": entities[-1]})
+    await server.call("update", f"{ENTITY}{entities[is_owner]}/lost-phone")
+    assert (await server.call("read", HOOK)).data["enabled"] != is_owner
+
+
+async def test_inferring_a_login_does_not_revive_a_revoked_webhook(server, ann):
+    await server.call("update", "sys/auth/two", {"type": "userpass"})
+    other = {"name": "bob", "mount_accessor": server.tenant.router["auth/two/"].entry.accessor}
+    await server.call("update", "identity/entity-alias", other | {"canonical_id": ann})
+    named = (await server.call("update", "identity/entity")).data["id"]
+    await server.call("update", "identity/entity-alias", other | {"canonical_id": named})
+    older = Webhook(policies=("a",), entity_id=ann)
+    assert (await origin.with_inferred_login(server.tenant, older)).login
+    await server.call("update", f"{ENTITY}{named}/lost-phone")
+    assert await origin.is_revoked(server.tenant, await origin.with_inferred_login(server.tenant, older))
+
+
 JWT = {"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann"}
 TEMPLATED = JWT | {"token_policies_template_claims": True, "token_policies": ["team-{{ .team }}", "new"]}
 LDAP = {"url": "ldap://127.0.0.1:1", "token_policies": "all"}
