@@ -265,7 +265,7 @@ class Holders:
         assert isinstance(engine, KvBackend)
         profile = await self._identity.profile(root_view(req), record.id) if isinstance(record, Entity) else None
         if profile is not None:  # without the grants that are being replaced
-            profile = replace(profile, entity=replace(profile.entity, grants=()), compiled={})
+            profile = replace(profile, entity=replace(profile.entity, grants=()))
         acl = await self._policies.acl(self._store, record.policies, profile)
         full_path, api_path = mount.point + path, mount.point + engine.data_path(path)
         if acl.deny_rules().find(api_path):
