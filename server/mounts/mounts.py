@@ -281,7 +281,7 @@ class Mount:
     entry: Final[MountEntry]
     engine: Final[Engine]
     prefix: Final[str]  # of the storage keys, including the namespace
-    point: str = ""
+    point: Final[str] = ""
     version: str = ""  # the version of the running plugin
     sha256: str = ""  # of the plugin binary, for catalog plugins
     timings: dict[str, Timing] = field(default_factory=dict)  # duration of its requests, by operation
@@ -289,7 +289,7 @@ class Mount:
     tokens: dict[tuple[str, str], Counter] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
-        self.point = self.entry.point
+        self.point = self.entry.point  # type: ignore[misc]
 
     async def call_engine(self, view: View, operation: str, path: str, data: Mapping[str, Any] = NOTHING) -> Response:
         """Send an internal request to the engine, without authentication. ``view`` must cover the whole store."""

@@ -108,11 +108,12 @@ class Inspector:
         return await self._identity.profile_by_alias(self._store, mount.entry, name)
 
     async def tokens(self) -> AsyncIterator[tuple[str, TokenEntry | None]]:
-        """Yield each accessor with its token, or with None if that is no longer valid."""
+        """Yield each accessor with its token, or with None if that is invalid. ``internal`` may hold a password."""
         tokens, yielder = self._tenant.tokens, CooperativeYield()
         for accessor in await tokens.accessors(self._store, self.routing.namespace):
             await yielder.maybe_yield()
-            yield accessor, await tokens.by_accessor(self._store, accessor)
+            token = await tokens.by_accessor(self._store, accessor)
+            yield accessor, token and token._replace(internal={})
 
     async def role_names(self, mount: MountInfo, folder: str) -> list[str]:
         """List a folder of an auth method. Raises NotFound if it is empty."""

@@ -107,7 +107,7 @@ class Subrequests(Caller):
         return decision
 
 
-async def _call_without_mount(handler: Handler | None, req: Request, p: Any) -> Any:
+async def _call_without_mount(handler: Handler | None, req: Request, p: Any) -> Response:
     """Call a handler from outside the kernel. It gets none of the mount's data, and cannot return a lease or a login.
 
     The route's own handler never runs, because its parent could have forged the client's address or certificate.
@@ -115,7 +115,7 @@ async def _call_without_mount(handler: Handler | None, req: Request, p: Any) -> 
     if handler is None:
         raise TypeError("a subrequest from outside the kernel needs a handler")
     result = await handler(Request(req.op, req.path, RestrictedView(req.storage, ()), req.data), p)
-    return result.data if isinstance(result, Response) else result
+    return Response(data=result.data if isinstance(result, Response) else result)
 
 
 def is_allowed_in_namespace(req: CoreRequest, namespace: str) -> bool:

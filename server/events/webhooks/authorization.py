@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ....framework.errors import NotFound, PermissionDenied
 from ....framework.formats.globs import matches
-from ...access.requests.request import CoreRequest
+from ...access.requests.request import CoreRequest, LogicalRequest, new_request_id
 from ...access.tokens.tokens import TokenEntry
 from ...identity.records import Profile
 from ...mounts.layout import Namespace
@@ -30,6 +30,13 @@ class OwnerUnavailable(Exception):
     """Nothing may be delivered for a webhook's owner. The message completes "it receives no events, because"."""
 
 
+def _subscription(webhook: Webhook, type_: str) -> LogicalRequest:
+    """Build the request for a live subscription to events of this type, without a token."""
+    options = {"json": "true", "filter": webhook.filter, "namespaces": list(webhook.namespaces)}
+    data = {name: value for name, value in options.items() if value}
+    return LogicalRequest(new_request_id(), "read", f"sys/events/subscribe/{type_}", data=data)
+
+
 class Owner:
     """A webhook's owner with their current permissions. ``types`` are the ``event_types`` they may subscribe to."""
 
@@ -38,7 +45,7 @@ class Owner:
         self.types = [
             event_type
             for event_type in webhook.event_types
-            if all(recipient.may_subscribe(webhook.subscription(event_type)) for recipient in recipients)
+            if all(recipient.may_subscribe(_subscription(webhook, event_type)) for recipient in recipients)
         ]
 
     @property
@@ -100,7 +107,7 @@ class Owners:
             type="batch", display_name="webhook", meta=metadata, creation_time=now, expire_time=now + _TOKEN_TTL_SECONDS
         )
         text = await self._namespaces.root.encode_batch_token(token)
-        request = replace(webhook.subscription(type_), token=text, namespace=namespace.path)
+        request = replace(_subscription(webhook, type_), token=text, namespace=namespace.path)
         await self._namespaces.hooks.handle(request)
 
     async def is_owner(self, webhook: Webhook, token: TokenEntry) -> bool:

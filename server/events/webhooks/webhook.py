@@ -6,7 +6,7 @@ import hmac
 from base64 import b64encode
 from dataclasses import field, replace
 from secrets import token_bytes
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Final, Self
 from urllib.parse import urlsplit
 
 from ....framework import Field
@@ -18,7 +18,6 @@ from ....framework.settings import Settings
 from ....framework.stored_record import later_field
 from ....framework.toolkit.stored_config import check_url
 from ....framework.wire import PASTED
-from ...access.requests.request import LogicalRequest, new_request_id
 from ...access.tokens.entry import CREATOR, UNKNOWN_LOGIN, TokenEntry, login_key
 from ..subscription import EventSelector
 
@@ -126,15 +125,6 @@ class Webhook(Settings):
             entity_id=self.entity_id,
             extensions={CREATOR: self.creator} if self.creator else NOTHING,
         )
-
-    def subscription(self, type_: str) -> LogicalRequest:
-        """Build the request for a live subscription to events of this type, without a token."""
-        data: dict[str, Any] = {"json": "true"}
-        if self.filter:
-            data["filter"] = self.filter
-        if self.namespaces:
-            data["namespaces"] = list(self.namespaces)
-        return LogicalRequest(new_request_id(), "read", f"sys/events/subscribe/{type_}", data=data)
 
     def headers(self, id_: str, time: int, body: bytes) -> dict[str, str]:
         """Return the signed headers for a delivery at ``time`` (seconds since the epoch), per Standard Webhooks

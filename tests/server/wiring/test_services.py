@@ -95,6 +95,19 @@ async def test_the_inspector_reveals_no_engine_and_no_secret(server, run_planted
     await run_planted(WhoCanRoutes, look)
 
 
+async def test_the_inspector_reveals_no_private_data_of_a_login(server, run_planted):
+    """Some auth methods keep the password there, to check it again at a renewal."""
+    await server.call("update", "sys/auth/people", {"type": "userpass"})
+    await server.call("update", "auth/people/users/ann", {"password": "x"})
+    auth = (await server.call("update", "auth/people/login/ann", {"password": "x"}, "")).auth
+    assert (await server.tenant.tokens.by_accessor(server.tenant.store, auth["accessor"])).internal
+
+    async def look(self, req, p):
+        assert {name: token.internal async for name, token in self.inspector.tokens()}[auth["accessor"]] == {}
+
+    await run_planted(WhoCanRoutes, look)
+
+
 async def test_a_subrequest_does_not_hand_over_the_mount(run_planted):
     async def inner(req, p):
         assert not hasattr(req, "mount")
@@ -133,10 +146,14 @@ async def test_a_subrequest_yields_neither_a_token_nor_a_lease(server, run_plant
     async def lease(req, p):
         return Response(lease=Lease("planted"))
 
+    async def nested_lease(req, p):
+        return Response(data=await lease(req, p))
+
     async def planted(self, req, p):
         send, login = Subrequests(req).send, ("update", "auth/people/login/ann", {"password": "x"})
         assert not (await send(*login, log_in_as_admin)).auth
-        assert not (await send("read", "kv-v1/db", handler=lease)).lease_id
+        for handler in (lease, nested_lease):
+            assert not (await send("read", "kv-v1/db", handler=handler)).lease_id
         with pytest.raises(TypeError, match="needs a handler"):
             await send(*login)
 
