@@ -85,12 +85,13 @@ def _find_newer(location: Location, cluster_id: str, index: int, data_time: floa
     """Return a snapshot with writes that the data lacks.
 
     A new server, which has no ID yet, lacks those of every earlier server in its directory, but not of a neighbour.
+    A snapshot that records no directory counts too, because a false alarm is better than a silent loss.
     """
-    data_time = max(data_time, accepted_until(location))
+    data_time, directory = max(data_time, accepted_until(location)), directory_id(location)
     # Neither sign is enough. The time of the data is approximate, and the index starts again on a new machine.
     for file, meta in recent_snapshots(location, data_time):
         with suppress(KeyError, TypeError):  # a damaged snapshot, or one of an earlier release
-            is_own = meta["cluster_id"] == cluster_id if cluster_id else meta["directory"] == directory_id(location)
+            is_own = meta["cluster_id"] == cluster_id if cluster_id else meta.get("directory", directory) == directory
             if is_own and meta["index"] > (index if cluster_id else 0) and is_taken_after(meta, data_time):
                 return file
     return None
