@@ -15,7 +15,7 @@ $listener}
 
 # The address of this node. Links, OIDC and passkeys use the public address, which is stored with the data.
 # To change both, run "caveau setup -new-name=NAME".
-api_addr = "$address"
+api_addr = $address
 ui       = true
 
 # Generating a root token requires a token in addition to the recovery key. If nobody can log in, see docs/home.md,
@@ -109,7 +109,7 @@ initialize "setup" {
     operation = "update"
     path      = "sys/config/address"
     data = {
-      address     = "$address"
+      address     = $address
       other_names = [$names]
       metadata    = { $metadata }
     }

@@ -35,7 +35,7 @@ from .local_server import LocalServer
 from .private_server import PrivateServer, private_server
 from .service import ChildProcessService, Service, select_service
 from .site import Site, is_port_in_use
-from .snapshot import SavedAddress, build_data
+from .snapshot import SavedAddress, build_data, find_storage
 from .snapshot import inspect as inspect_snapshot
 from .undo import undo
 
@@ -161,7 +161,8 @@ def _setup(run: Invocation, site: Site) -> int:
     endpoint, change = _choose_endpoint(run, site, complete=complete)
     site = site._replace(port=endpoint.port)
     runner = select_service(site)
-    if change or run.flags.get_bool("new-password") or (snapshot and not replaces_data):
+    resets_password = run.flags.get_bool("new-password") and not snapshot  # a restore never changes credentials
+    if change or resets_password or (snapshot and not replaces_data):
         plan.check_can_restart(site, runner)
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, endpoint, snapshot), flush=True)
@@ -175,45 +176,65 @@ def _setup(run: Invocation, site: Site) -> int:
               f"-config={site.config_file}", flush=True)  # fmt: skip
     elif snapshot and has_data:
         print("\nThe last setup was interrupted. Its data is moved aside and replaced with the snapshot.", flush=True)
-    if run.flags.get_bool("new-password"):
+    if resets_password:
         print("\nThis resets the password of the admin user, removes their authenticator, and revokes their "
               "sessions.",
               flush=True)  # fmt: skip
     if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
     key = _ask_unseal_key(run, site) if not exists(site.unseal_key) and (snapshot or exists(site.config_file)) else ""
-    allow_incomplete = run.flags.get_bool("allow-incomplete")
-    address = inspect_snapshot(site, snapshot, key, allow_incomplete=allow_incomplete) if snapshot else None
-    if key:  # only now, so that a mistyped key is not kept
-        configuration.write_secret(site, site.unseal_key, key)
-    changed = installation.install() if site.system else False
-    if site.system and not exists(site.config_file):
-        certificate_sync.set_source(site, endpoint.certificate)
-    configuration.write_missing_files(site, endpoint)
     if snapshot:
-        change = _prepare_restore(run, site, address, change, keeps_config=complete)
-        if replaces_data:
-            damaged_data.stop_if_damaged(site, runner)
-        else:
-            damaged_data.stop(runner)
-        if has_data:
-            snapshot, saved = snapshot.resolve(), damaged_data.move_aside(site)
-            print(f"\nThe previous data was moved to {saved}")
-            if snapshot.is_relative_to(data := site.data.resolve()):  # the node's own snapshot
-                snapshot = saved / snapshot.relative_to(data)
-    if snapshot or run.flags.get_bool("new-password"):  # the file also marks a restore as unfinished
+        change, awaits_snapshot = _restore(run, site, snapshot, key, change, complete=complete, has_data=has_data)
+        changed = True
+    else:
+        if key:
+            configuration.write_secret(site, site.unseal_key, key)
+        changed, awaits_snapshot = site.system and installation.install(), False
+        if site.system and not exists(site.config_file):
+            certificate_sync.set_source(site, endpoint.certificate)
+    configuration.write_missing_files(site, endpoint)
+    if resets_password:
         configuration.write_secret(site, site.password_file, configuration.generate_password())
-    is_scheduled = snapshot is not None and build_data(site, snapshot)
     if change:
         _write_endpoint(site, change.new)
-    _start(run, site, snapshot, change, restart=changed or bool(change or snapshot), awaits_snapshot=is_scheduled)
+    _start(run, site, snapshot, change, restart=changed or bool(change), awaits_snapshot=awaits_snapshot)
     return 0
+
+
+def _restore(
+    run: Invocation, site: Site, snapshot: Path, key: str, change: AddressChange | None, *, complete: bool,
+    has_data: bool,
+) -> tuple[AddressChange | None, bool]:  # fmt: skip
+    """Put the snapshot's data in place. Returns the address to store, and whether a snapshot is due at the start.
+
+    The key, the data and the configuration change only after every check has passed and the new data is complete.
+    """
+    saved = inspect_snapshot(site, snapshot, key, allow_incomplete=run.flags.get_bool("allow-incomplete"))
+    storage, runner = find_storage(site), select_service(site)
+    endpoint, change = _plan_restored_address(run, site, saved, change, keeps_config=complete)
+    if exists(site.config_file):
+        configuration.with_endpoint(site, endpoint)  # fails before anything is changed
+    if complete and has_data:
+        damaged_data.stop_if_damaged(site, runner, key)
+    else:
+        damaged_data.stop(runner)
+    with build_data(site, storage, snapshot, key) as data:
+        if site.system:
+            installation.install()
+        previous = damaged_data.move_aside(site) if has_data else None
+        site.password_file.unlink(missing_ok=True)  # of an interrupted setup; the next one would reset the admin
+        if key:
+            configuration.write_secret(site, site.unseal_key, key)
+        data.install(site)
+        if not complete:  # last, because a server with a configuration and no data initializes itself
+            _write_endpoint(site, endpoint)
+    if previous:
+        print(f"\nThe previous data was moved to {previous}")
+    return change, data.is_scheduled
 
 
 def _check_no_data_is_missing(site: Site, *, complete: bool, has_data: bool) -> None:
     """Raise CommandError if the setup would initialize an empty server in place of an earlier one."""
-    if exists(site.restore_marker):
-        raise CommandError("The last restore did not finish: run the setup again with -restore=FILE", 1)
     if not has_data and (complete or list_directory(site.snapshots, "*.snap")):
         advice = "" if complete else f". To set up an empty server instead, move {site.snapshots} away"
         raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
@@ -243,18 +264,19 @@ def _choose_endpoint(run: Invocation, site: Site, *, complete: bool) -> tuple[En
     return endpoint, change
 
 
-def _prepare_restore(
+def _plan_restored_address(
     run: Invocation, site: Site, saved: SavedAddress | None, change: AddressChange | None, *, keeps_config: bool
-) -> AddressChange | None:
-    """Configure a new machine like the old one. Returns what to store after the restore."""
-    current = Endpoint.from_config(site)
+) -> tuple[Endpoint, AddressChange | None]:
+    """Return the restored server's endpoint, which on a new machine is the old one's, and the change to store."""
+    current = Endpoint.from_config(site) if exists(site.config_file) else Endpoint(site.address, site.port)
     if keeps_config:
         # The snapshot may be older than a change of the listener. Only the server's own CA can follow its name.
         old = saved.endpoint if saved and saved.is_stored else current
         is_outdated = current != (old._replace(url=current.url) if current.uses_own_ca else old)
-        return change or (AddressChange(current, current) if is_outdated else None)
+        return current, change or (AddressChange(current, current) if is_outdated else None)
     if saved is None:
-        return AddressChange(current, current.with_flags(run.flags, is_new=True))
+        new = current.with_flags(run.flags, is_new=True)
+        return new, AddressChange(current, new)
     change = address_change.plan_restore(saved, run.flags)
     print(f"\nThe restored server runs at {change.new.describe()}.", flush=True)
     if site.system and (files := change.new.certificate) and not run.flags.get_string("tls-key-file"):
@@ -264,13 +286,12 @@ def _prepare_restore(
             raise CommandError("Nothing was restored. To restore without that key, add -private-ca.", 1)
     if change.new.port != current.port:
         plan.check_ports(site._replace(port=change.new.port))
-    _write_endpoint(site, change.new)
-    return None if saved.is_stored and change.new == change.old else change
+    return change.new, None if saved.is_stored and change.new == change.old else change
 
 
 def _write_endpoint(site: Site, endpoint: Endpoint) -> None:
-    """Edit the configuration, in an order in which an interruption never leaves it without its certificate."""
-    text = configuration.with_endpoint(site, endpoint)
+    """Write the configuration, in an order in which an interruption never leaves it without its certificate."""
+    text = (configuration.with_endpoint if exists(site.config_file) else configuration.render)(site, endpoint)
     uses_copy = site.system and endpoint.certificate is not None and str(site.certificate_copy) in text
     if uses_copy:
         certificate_sync.set_source(site, endpoint.certificate)
@@ -292,7 +313,8 @@ def _start(
     if site.system:
         certificate_sync.install_units(site)
     print("\nStarting the server ...", file=sys.stderr)
-    started, logs_in = time.time(), not snapshot and exists(site.password_file)
+    started, logs_in = time.time(), exists(site.password_file)
+    is_new_machine = not exists(site.ca_file)  # this may also finish an interrupted restore
     with private_server(site) as private:
         service = runner
         if (logs_in or change) and isinstance(runner, ChildProcessService):  # this saves two starts
@@ -321,9 +343,8 @@ def _start(
                 local_server.wait_until_ready(service)
             host = (urlsplit(local_server.address).hostname or "") if local_server.fetch_address() else ""
             tasks += _save_ca_certificate(site, local_server, service, host)
-            if snapshot:
+            if snapshot or is_new_machine:
                 _remove_forbidden_names(site, local_server, service)
-                site.password_file.unlink()
         finally:
             service.finish()
     if site.system:
@@ -351,8 +372,10 @@ def _save_ca_certificate(site: Site, local_server: LocalServer, runner: Service,
     write_private(site.ca_file, certificate or b"", 0o644)
     if not local_server.has_own_certificate:
         return []
+    if not certificate:
+        return ["There is no CA at pki/ to issue the server's certificate. Add one, or use -tls-cert-file or -proxy."]
     problem = host and own_ca.name_problem(site, host)
-    local_server.wait_until_ready(runner, site.ca_file, "" if problem or not certificate else host)
+    local_server.wait_until_ready(runner, site.ca_file, "" if problem else host)
     return [problem] if problem else []
 
 

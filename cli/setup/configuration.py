@@ -51,7 +51,7 @@ def write_missing_files(site: Site, endpoint: Endpoint) -> None:
         if site.system:
             # Root may have restored them from a backup.
             for file in filter(exists, (site.config_file, site.unseal_key, site.certificate_copy)):
-                os.chown(file, -1, _ensure_service_group())
+                os.chown(file, -1, ensure_service_group())
                 file.chmod(file.stat().st_mode | 0o040)
         return
     if not exists(site.unseal_key):
@@ -64,7 +64,7 @@ def write_secret(site: Site, path: Path, content: str) -> None:
     """Write a file that only the server can read. Raises CommandError and OSError."""
     if site.system:
         path.parent.mkdir(mode=0o755, exist_ok=True)
-        write_private(path, content.encode(), 0o640, group=_ensure_service_group())
+        write_private(path, content.encode(), 0o640, group=ensure_service_group())
     else:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_private(path, content.encode())
@@ -75,7 +75,7 @@ def generate_password() -> str:
     return "-".join("".join(secrets.choice(_PASSWORD_ALPHABET) for _ in range(5)) for _ in range(4))
 
 
-def _ensure_service_group() -> int:
+def ensure_service_group() -> int:
     """Return the group ID of the service user, creating the user if necessary."""
     try:
         return pwd.getpwnam(SERVICE_USER).pw_gid
@@ -118,7 +118,7 @@ def render(site: Site, endpoint: Endpoint) -> str:
         names=", ".join(map(quote_hcl, site.names)),
         domains=", ".join(map(quote_hcl, domains)),
         networks=", ".join(map(quote_hcl, networks)),
-        address=endpoint.url,
+        address=quote_hcl(endpoint.url),
         password=quote_hcl(site.password_file),
         snapshots=quote_hcl(site.snapshots),
         restart=f"{site.systemctl} restart caveau",

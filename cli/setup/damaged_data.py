@@ -10,6 +10,7 @@ from ...framework.host.files import sync_path
 from ..errors import CommandError
 from .service import Service
 from .site import Site
+from .snapshot import make_seal
 
 ALREADY_SET_UP = (
     "Caveau is already set up on this machine, and its data is intact. Log in, and restore with: caveau operator raft "
@@ -28,11 +29,14 @@ def stop(runner: Service) -> bool:
     return was_running
 
 
-def stop_if_damaged(site: Site, runner: Service) -> None:
-    """Stop the server. Unless its data turns out to be damaged, start it again and raise CommandError."""
+def stop_if_damaged(site: Site, runner: Service, key: str = "") -> None:
+    """Stop the server. Unless its data turns out to be damaged, start it again and raise CommandError.
+
+    ``key`` stands in for a missing key file.
+    """
     was_running = stop(runner)
     try:
-        if not _is_damaged(site):
+        if not _is_damaged(site, key):
             raise CommandError(ALREADY_SET_UP, 1)
     except CommandError:
         if was_running:
@@ -40,7 +44,7 @@ def stop_if_damaged(site: Site, runner: Service) -> None:
         raise
 
 
-def _is_damaged(site: Site) -> bool:
+def _is_damaged(site: Site, key: str) -> bool:
     """Return whether the data needs a repair, or has lost writes in an earlier one.
 
     Raises CommandError if the check fails for a reason that says nothing about the data, such as a full disk.
@@ -49,7 +53,7 @@ def _is_damaged(site: Site) -> bool:
     from ...server.offline.repair.run import HasPeers
 
     try:
-        return _dry_run_finds_damage(site)
+        return _dry_run_finds_damage(site, key)
     except (StoreInUse, HasPeers) as error:
         raise CommandError(f"Cannot restore the snapshot: {error}", 1) from None
     except (CaveauError, ConfigError, OSError) as error:
@@ -60,19 +64,17 @@ def _is_damaged(site: Site) -> bool:
         ) from None
 
 
-def _dry_run_finds_damage(site: Site) -> bool:
+def _dry_run_finds_damage(site: Site, key: str) -> bool:
     """Run a repair that changes nothing, and return whether it finds damage. Raises CaveauError, ConfigError and
     OSError."""
-    from ...server.config import load
     from ...server.offline.repair.keys import Credentials, KeysDoNotFit
     from ...server.offline.repair.run import NoData, Request, repair
-    from ...server.process.parts import make_seal
     from ...storage.repair.alarm import Alarm
     from ...storage.repair.check import check_files
     from ...storage.repair.location import Location
 
     location = Location(site.data, is_raft=True)
-    credentials = Credentials([make_seal(load([str(site.config_file)]))], lambda threshold: ())
+    credentials = Credentials([make_seal(site, key)], lambda threshold: ())
     request = Request(location=location, credentials=credentials, should_revoke_tokens=lambda _: False, dry_run=True)
     try:
         return repair(request).has_damage or Alarm.load(location) is not None

@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ...framework.host.paths import is_file
+from ...framework.host.paths import exists, is_file
 from ..client import APIError, Client, ClientError
 from ..client_settings import Settings
 from ..errors import CommandError
@@ -51,6 +51,8 @@ class LocalServer:
         listener = config.listeners[0]
         self.local = f"{listener.scheme}://127.0.0.1:{listener.address.rpartition(':')[2]}"
         self.has_own_certificate = bool(listener.tls_acme_domains) and "://" not in listener.tls_acme_ca_directory
+        # A restored server may have no CA, whereas a new one can respond before it has created its own.
+        self._may_lack_ca = self.has_own_certificate and (exists(site.ca_file) or not exists(site.password_file))
         self.address = config.api_addr
         """The public address, once ``fetch_address`` has been called."""
         self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
@@ -77,7 +79,7 @@ class LocalServer:
         return bool(stored)
 
     def wait_until_ready(self, service: Service, ca_file: Path | None = None, name: str = "") -> None:
-        """Wait until the server is unsealed, self-initialized and has its final certificate.
+        """Wait until the server is unsealed, self-initialized and has its final certificate, if a CA can issue one.
 
         With ``ca_file``, also wait until that CA verifies the certificate, and with ``name``, until the certificate
         has that name. Raises CommandError if the service stops or the timeout expires.
@@ -93,10 +95,11 @@ class LocalServer:
             problem = "it has no certificate yet"
             if pair and name and not pair.renewal_time([name], self._directory):
                 problem = f"it has no certificate for {name} yet"
-            elif not (pair and pair.is_temporary):
+            elif not (pair and pair.is_temporary) or self._may_lack_ca:
                 try:
                     client.request("GET", "sys/health")
-                    return
+                    if not (pair and pair.is_temporary and self.fetch_ca_certificate()):
+                        return
                 except ClientError as error:
                     problem = str(error)
             if not service.is_running() or time.monotonic() > deadline:

@@ -88,11 +88,6 @@ class Site(NamedTuple):
         return self.state / "data"
 
     @property
-    def restore_marker(self) -> Path:
-        """A file that exists while ``-restore`` is filling the data directory."""
-        return self.data / "restore-unfinished"
-
-    @property
     def snapshots(self) -> Path:
         return self.state / "snapshots"
 

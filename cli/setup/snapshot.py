@@ -5,24 +5,27 @@ from __future__ import annotations
 import asyncio
 import os
 import pwd
-import tempfile
+import shutil
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from ...framework.errors import CaveauError
-from ...framework.host.files import sync_path, write_private
+from ...framework.host.files import sync_path
 from ...framework.host.paths import exists, list_directory
 from ..errors import CommandError
-from . import daily_snapshot
+from . import configuration, daily_snapshot
 from .endpoint import Endpoint
 from .external_certificate import certified_names
 from .site import LOCAL_NAMES, SERVICE_USER, Site, authority, load_config
 
 if TYPE_CHECKING:
     from ...framework.storage import ReadView
+    from ...server.config.model import StorageConfig
     from ...storage.seals.group import ServerSeal
 
 
@@ -47,10 +50,10 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
     async def read() -> tuple[str, SavedAddress | None]:
         async with open_snapshot(snapshot) as reader:
             try:
-                await reader.unseal(await asyncio.to_thread(_make_seal, site, key), ())
+                await reader.unseal(await asyncio.to_thread(make_seal, site, key), ())
             except CaveauError as error:
                 name = "this unseal key" if key else str(site.unseal_key)
-                advice = "" if key else "\nIf the snapshot has another key, move that file away, and keep it."
+                advice = "" if key else f"\nFor another key, stop the server, and move aside that file and {site.data}."
                 raise CommandError(f"{snapshot} cannot be decrypted with {name}: {error}{advice}", 1) from None
             view = IntactView(Store(reader.state, reader.barrier))
             return incomplete_reason(reader.meta), await _read_address(view, site.port)
@@ -64,8 +67,9 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
     return address
 
 
-def _make_seal(site: Site, key: str) -> ServerSeal:
+def make_seal(site: Site, key: str) -> ServerSeal:
     """Create the seal that the server has, or is going to have, with ``key`` in place of its key file."""
+    from ...server.config import load
     from ...server.config.model import SealConfig
     from ...server.process.parts import make_seals
     from ...storage.seals.shamir import ShamirSeal
@@ -74,66 +78,106 @@ def _make_seal(site: Site, key: str) -> ServerSeal:
     default = SealConfig(type="static", options={"current_key_id": "1", "current_key": file})  # as in caveau.hcl
     seals = (
         replace(seal, options={name: key if key and value == file else value for name, value in seal.options.items()})
-        for seal in (load_config(site).active_seals if exists(site.config_file) else [default])
+        for seal in (load([str(site.config_file)]).active_seals if exists(site.config_file) else [default])
     )
     return make_seals(seals) or ShamirSeal()
 
 
-def build_data(site: Site, snapshot: Path) -> bool:
-    """Fill the empty data directory of a stopped server from a snapshot. Raises CommandError and OSError.
+class NewData(NamedTuple):
+    """A complete data directory that is not in place yet.
 
-    Returns whether the server is going to save a snapshot in ``site.snapshots`` as soon as it starts.
+    ``is_scheduled`` is true if the server is going to save a snapshot in ``site.snapshots`` as soon as it starts.
     """
-    storage = load_config(site).storage
+
+    path: Path
+    destination: Path
+    is_scheduled: bool
+
+    def install(self, site: Site) -> None:
+        """Rename the directory to its destination, which must be empty or missing. Raises OSError."""
+        if self.destination.is_mount():  # it cannot be replaced
+            shutil.copytree(self.path, self.destination, dirs_exist_ok=True)
+            _give_to_service(site, self.destination)
+            os.sync()
+        else:
+            self.path.replace(self.destination)
+            sync_path(self.destination.parent)
+
+
+def find_storage(site: Site) -> StorageConfig:
+    """Return the storage that the server has, or is going to have. Raises CommandError if it cannot be replaced."""
+    from ...server.config.model import StorageConfig
+
+    default = StorageConfig(type="raft", options={"path": str(site.data)})  # as in caveau.hcl
+    storage = load_config(site).storage if exists(site.config_file) else default
     data = Path(storage.options.get("path", "")) if storage and storage.type == "raft" else None
-    if data is None or list_directory(data, "*"):
+    if storage is None or data is None or (data != site.data and list_directory(data, "*")):
         raise CommandError(
             f"The storage in {site.config_file} was changed by hand. Start the server, and restore with: caveau "
             "operator raft snapshot restore -force FILE",
             1,
         )
+    return storage
+
+
+@contextmanager
+def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> Iterator[NewData]:
+    """Build the data next to its destination, and delete it unless the block installs it.
+
+    Raises CommandError and OSError.
+    """
+    destination = Path(storage.options["path"])
+    if not list_directory(destination, "*"):  # an empty directory may be a link to another disk
+        destination = destination.resolve()
+    work = destination.with_name(f"{destination.name}.restoring")
     site.state.mkdir(mode=0o700, parents=True, exist_ok=True)
-    data.mkdir(mode=0o700, parents=True, exist_ok=True)
-    write_private(marker := data / site.restore_marker.name, b"")
+    shutil.rmtree(work, ignore_errors=True)  # left by a killed restore
+    work.mkdir(mode=0o700, parents=True)
     try:
-        with tempfile.TemporaryDirectory(dir=data, prefix="restoring-") as work:
-            is_scheduled = asyncio.run(_write_store(site, snapshot, Path(work)))
-        marker.unlink()
-        sync_path(data)
-        return is_scheduled
-    except CaveauError as error:
-        raise CommandError(f"{snapshot} could not be restored: {error}") from None
+        (data := work / "data").mkdir(mode=0o700)
+        staged = replace(storage, options={**storage.options, "path": str(data)})
+        try:
+            is_scheduled = asyncio.run(_write_store(site, staged, snapshot, make_seal(site, key), work))
+        except CaveauError as error:
+            raise CommandError(f"{snapshot} could not be restored: {error}") from None
+        _give_to_service(site, data)
+        yield NewData(data, destination, is_scheduled)
     finally:
-        if site.system:  # systemd gives a new state directory to the service, but not what root adds to it later
-            user = pwd.getpwnam(SERVICE_USER)
-            for _, _, files, directory in os.fwalk(data):
-                for name in (*files, "."):
-                    os.chown(name, user.pw_uid, user.pw_gid, dir_fd=directory, follow_symlinks=False)
+        shutil.rmtree(work, ignore_errors=True)
 
 
-async def _write_store(site: Site, snapshot: Path, work: Path) -> bool:
-    """Create a single Raft node with the snapshot's entries. For the result, see ``build_data``."""
+def _give_to_service(site: Site, data: Path) -> None:
+    """systemd gives a new state directory to the service, but not what root adds to it later."""
+    if site.system:
+        group, user = configuration.ensure_service_group(), pwd.getpwnam(SERVICE_USER).pw_uid
+        for _, _, files, directory in os.fwalk(data):
+            for name in (*files, "."):
+                os.chown(name, user, group, dir_fd=directory, follow_symlinks=False)
+
+
+async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal: ServerSeal, work: Path) -> bool:
+    """Create a single Raft node with the snapshot's entries, and return ``NewData.is_scheduled``."""
     from ...framework.toolkit.intact_reads import IntactView
     from ...server.cluster.store import ClusterStore
     from ...server.maintenance.snapshots.local_directories import accept_snapshots
     from ...server.maintenance.snapshots.reader import SnapshotReader
     from ...server.mounts.layout import NO_NAMESPACES
-    from ...server.process.parts import make_seal, make_store
+    from ...server.process.parts import make_store
     from ...storage.snapshots import State
     from ...storage.snapshots.verification import verify_snapshot
     from ...storage.store import Store
 
-    config, archive = load_config(site), await verify_snapshot(snapshot, work)
+    archive = await verify_snapshot(snapshot, work)
     reader = SnapshotReader(archive.meta, State(archive.state))
     try:
-        await reader.unseal(make_seal(config), ())
+        await reader.unseal(seal, ())
         view = IntactView(Store(reader.state, reader.barrier))
         changes, is_scheduled = await daily_snapshot.adapt_schedules(site, view)
         changes[NO_NAMESPACES] = None  # as in ``ServerSnapshots``
         encrypted = {key: value and reader.barrier.encrypt(key, value) for key, value in changes.items()}
     finally:
         await reader.state.close()
-    store = make_store(config.storage)
+    store = make_store(storage)
     assert isinstance(store, ClusterStore)
     await store.open()
     try:

@@ -273,39 +273,57 @@ def test_a_restored_machine_has_no_problems_and_can_be_restored_from_its_own_sna
         assert third.admin().request_data("GET", "sys/rotate/recovery/init")["required"] == 1
 
 
-_INTERRUPTED_RESTORE = """
-import os, runpy
-from caveau.server.cluster.store import ClusterStore
-ClusterStore.restoring = lambda *_: os._exit(9)
+@pytest.mark.slow
+def test_a_snapshot_without_a_ca_is_restored(tmp_path):
+    first, second = HomeServer(tmp_path / "first"), HomeServer(tmp_path / "second")
+    first.set_up(f"-name={HOST_NAME}", f"-port={free_port()}")
+    with first.running():
+        first.admin().delete("sys/mounts/pki")
+        snapshot = first.snapshot()
+    assert "There is no CA at pki/" in second.restore(first, snapshot)
+
+
+_KILLED_SETUP = """
+import os, pkgutil, runpy, sys
+owner, _, name = sys.argv.pop(1).rpartition(".")
+setattr(pkgutil.resolve_name(owner), name, lambda *_, **__: os._exit(9))
 runpy.run_module("caveau", run_name="__main__")
 """
 
 
 @pytest.mark.slow
-def test_a_failed_restore_keeps_the_right_key_and_never_leads_to_an_empty_server(manual_setup, home):
-    key_file, state = home / ".config/caveau/unseal.key", home / ".local/share/caveau"
+def test_a_failed_restore_leaves_the_earlier_state_or_a_restored_server(manual_setup, home):
+    def kill_restore_at(function):
+        command = [sys.executable, "-c", _KILLED_SETUP, function, "setup", *restore, f"-port={manual_setup.port}"]
+        assert subprocess.run(command, env=manual_setup.environment, input=key.encode(), cwd=home).returncode == 9
+
+    config, state = home / ".config/caveau", home / ".local/share/caveau"
     assert manual_setup("-yes").returncode == 0
-    key, snapshot = key_file.read_text(), max(state.glob("snapshots/*.snap"))
-    (state / "data").rename(home / "aside")
+    key_file, snapshot = config / "unseal.key", max(state.glob("snapshots/*.snap"))
+    key, ca, restore = key_file.read_text(), (config / "ca.pem").read_text(), ("-yes", f"-restore={snapshot}")
     (home / "cut.snap").write_bytes(snapshot.read_bytes()[:2000])
     assert "cut.snap cannot be read" in manual_setup("-yes", f"-restore={home / 'cut.snap'}").stderr
     assert key_file.read_text() == key
 
-    restore = "-yes", f"-restore={snapshot}"
     key_file.write_text("0" * 64)
     assert f"cannot be decrypted with {key_file}" in manual_setup(*restore).stderr
     key_file.unlink()
     assert "cannot be decrypted with this unseal key" in manual_setup(*restore, text="0" * 64).stderr
+    assert "its data is intact" in manual_setup(*restore, text=key).stderr
     assert not key_file.exists()
 
-    command = [sys.executable, "-c", _INTERRUPTED_RESTORE, "setup", *restore]
-    assert subprocess.run(command, env=manual_setup.environment, input=key.encode(), cwd=home).returncode == 9
-    assert "restore did not finish" in manual_setup("-yes").stderr
-    (state / "data").rename(home / "unfinished")
+    (state / "data").rename(home / "old-data")
+    config.rename(home / "old-config")
+    kill_restore_at("caveau.server.cluster.store.ClusterStore.restoring")
+    assert not config.exists()
+    assert not (state / "data").exists()
     assert "data is missing" in manual_setup("-yes").stderr
-    (home / "unfinished").rename(state / "data")
-    assert "The snapshot was restored" in manual_setup(*restore).stdout
-    assert not (state / "data/restore-unfinished").exists()
+
+    kill_restore_at("caveau.cli.setup.service.ChildProcessService.start")
+    finished = manual_setup("-yes")
+    assert (finished.returncode, parse_credentials(finished.stdout)) == (0, {}), finished.stderr
+    assert (config / "ca.pem").read_text() == ca
+    assert sorted(path.name for path in state.iterdir()) == ["data", "snapshots"]
 
 
 def test_nothing_is_written_without_confirmation(manual_setup, home):
