@@ -30,6 +30,7 @@ class Fate(StrEnum):
 
     REPAIRED = "Repaired without loss"
     OLDER = "Restored to an earlier version, and possibly out of date"
+    REBUILT = "Rebuilt from related entries"
     DETACHED = 'Mounts whose data is kept until you run "caveau write sys/deletions/UUID/restore path=PATH type=TYPE"'
     REVOKED = "Lost, and revoked with all batch tokens, child tokens or sessions that depend on them"
     DISCARDED = "Lost, and deleted"
@@ -37,7 +38,6 @@ class Fate(StrEnum):
     FROM_RECOVERY_SHARES = "Lost, and recreated from the recovery keys that you provided, which could not be verified"
     NEEDS_RECOVERY_SHARES = "Lost until you run this command with -config, and with your recovery keys in -keys-file"
     # Other names, which plugins may use
-    REBUILT = "Rebuilt from related entries"
     OBSOLETE = REPAIRED
     AMBIGUOUS = FROM_SNAPSHOT = REQUESTED = OLDER
     NEW_GENERATION = REVOCATION_RESTARTED = REVOKED

@@ -14,6 +14,7 @@ from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
+from .operator_verify import REBUILT_NOTE
 
 if TYPE_CHECKING:
     from ...server.offline.repair.outcome import Outcome
@@ -159,6 +160,8 @@ def _conclusion(outcome: Outcome) -> list[str]:
             'If nobody can log in, run "caveau operator generate-root", or "caveau setup -new-password" if that '
             'command installed the server. "caveau setup -restore" goes back to a snapshot completely.'
         )
+    if Fate.REBUILT in outcome.fates.values():
+        paragraphs.append(REBUILT_NOTE)
     if Fate.LOST in outcome.fates.values():
         paragraphs.append(
             'Some entries are still damaged. When the server is running, "caveau operator verify" lists them, and '

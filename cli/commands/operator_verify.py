@@ -39,14 +39,19 @@ _ACTIONS = {
     "restored": "Restored to its value in the snapshot",
     "discarded": "Deleted",
     "withheld": "Not restored",
-    "rebuilt": "Rebuilt",  # by a server of an earlier release
+    "rebuilt": "Rebuilt",
     "detached": "Kept in sys/deletions",
 }
 _WITHHELD_NOTE = (
     "Some entries were not restored, because their older versions could give back access that you have revoked. Write "
     "them again, or restore them anyway by adding -allow-older=NAME for each entry."
 )
+REBUILT_NOTE = (
+    "If the metadata of a KV secret was rebuilt, all its versions are marked as deleted, and reading it returns 404. "
+    "List them with `caveau kv metadata get PATH`, and run `caveau kv undelete -versions=N PATH` as needed."
+)
 _NOTES = {
+    "rebuilt": REBUILT_NOTE,
     "withheld": _WITHHELD_NOTE,
     "detached": "The settings of some mounts are lost. To use their data again, run `caveau write "
     "sys/deletions/UUID/restore path=PATH type=TYPE`, and then run this command again.",

@@ -136,8 +136,7 @@ class RepairEngine:
         is_usable = older is not None and (not is_mount or await can_return(storage, key, older))
         if is_usable and (risk is Risk.DATA or self._target.allows_older(key, risk)):
             self._target.restore(storage, key, copy)
-            await self._risks.reconcile(storage, key, older, self._now)
-            fate = Fate.OLDER
+            fate = Fate.REBUILT if await self._risks.reconcile(storage, key, older, self._now) else Fate.OLDER
         elif is_usable and key not in self._discard:
             self.withheld.add(key)
             return Fate.LOST
@@ -147,10 +146,9 @@ class RepairEngine:
             fate = await detach_mount(storage, key, older, self._now)
         else:
             storage.delete(key)
-            await self._risks.reconcile(storage, key, None, self._now)
+            fate = Fate.REBUILT if await self._risks.reconcile(storage, key, None, self._now) else Fate.DISCARDED
             if key.startswith(NAMESPACES):
                 await detach_namespace(storage, key)
-            fate = Fate.DISCARDED
         # Even a restriction that stays damaged may be lost, because no copy confirms that its key is intact.
         if fate is not Fate.LOST or risk is not Risk.DATA:
             await self._target.raise_alarm()

@@ -40,6 +40,7 @@ _ACTIONS: Final = {
     Fate.REPAIRED: "repaired",
     Fate.REVOKED: "revoked",
     Fate.OLDER: "restored",
+    Fate.REBUILT: "rebuilt",
     Fate.DISCARDED: "discarded",
     Fate.LOST: "withheld",
     Fate.DETACHED: "detached",
@@ -169,7 +170,8 @@ async def repair_entries(
         fates[STORED_ROOT] = Fate.REPAIRED
     actions = {key: _ACTIONS[fate] for key, fate in fates.items()}
     # Clients expect this action for every value that they have passed, even if it is an exact copy.
-    actions |= {key: "restored" for key, _ in target.restored & older_entries.items() if key in actions}
+    passed = (key for key, _ in target.restored & older_entries.items())
+    actions |= {key: "restored" for key in passed if fates.get(key) is Fate.REPAIRED}
     for key, fate in fates.items():
         if fate is not Fate.LOST:
             _log.warning("the damaged entry at %r was %s", key, actions[key])

@@ -35,12 +35,14 @@ class Risks:
             return Risk.ESSENTIAL if _ESSENTIAL_KEY.match(key) else Risk.RESTRICTS
         return (await self._rules(view, data)).risk(key.removeprefix(data[0]))
 
-    async def reconcile(self, storage: View, key: str, older: bytes | None, now: float) -> None:
-        """Let the engine correct an entry that has just been restored to ``older``, or been discarded."""
+    async def reconcile(self, storage: View, key: str, older: bytes | None, now: float) -> bool:
+        """Let the engine rebuild an entry that was just restored to ``older`` or discarded. Returns whether it did."""
         if data := MOUNT_DATA_KEY.match(key):
             rules, mount = await self._rules(storage, data), PrefixView(storage, data[0])
             if (value := await rules.reconcile(mount, key.removeprefix(data[0]), older, now)) is not None:
                 storage.put(key, value)
+                return True
+        return False
 
     async def _rules(self, view: ReadView, data: re.Match[str]) -> RepairRules:
         if data[0] not in self._mounts:

@@ -108,7 +108,7 @@ class EntryRecovery:
         outcome.names = asyncio.run(EntryNames.load(self.view))
         if has_newer_writes or engine.withheld:  # a restore would bring back the versions that the owner has rejected
             return
-        unfilled = (key for key, fate in engine.fates.items() if fate not in (Fate.REPAIRED, Fate.OLDER))
+        unfilled = (key for key, fate in engine.fates.items() if fate not in (Fate.REPAIRED, Fate.OLDER, Fate.REBUILT))
         if any(self.view.is_intact(key, self.older_copy(key)) for key in unfilled):
             outcome.worse_because = "it would keep nothing newer, and would lose tokens or other entries"
 

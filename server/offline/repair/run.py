@@ -231,7 +231,7 @@ def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> N
 def _save_alarm(location: Location, work: Path, outcome: Outcome) -> None:
     """Add the alarm to the new files, if it is needed. The server may not have run since an earlier repair."""
     if outcome.needs_alarm or outcome.revokes_tokens:
-        is_older = outcome.snapshot_time and Fate.OLDER in outcome.fates.values()
+        is_older = outcome.snapshot_time and {Fate.OLDER, Fate.REBUILT} & {*outcome.fates.values()}
         data_time = f"Some entries are from {outcome.snapshot_time}." if is_older else ""
         alarm = Alarm.after(Alarm.load(location), revoke=outcome.revokes_tokens, data_time=data_time)
         alarm.save(work / location.side_file(ALARM_FILE_NAME).name)

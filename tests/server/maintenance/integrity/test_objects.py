@@ -102,7 +102,8 @@ async def test_repaired_metadata_neither_hides_nor_overwrites_newer_versions(ser
         await server.call("update", "kv-v2/data/wifi", {"data": {"value": value}})
     await damage(server, "metadata/wifi")
     await verify(server)
-    await repair(server, **({"entries": older} if has_snapshot else {"discard": True}))
+    actions = await repair(server, **({"entries": older} if has_snapshot else {"discard": True}))
+    assert actions == {"kv-v2/wifi, metadata": "rebuilt"}
     assert await read(0) is None
     assert bool((await server.call("read", "kv-v2/metadata/wifi")).data["custom_metadata"]) == has_snapshot
 
