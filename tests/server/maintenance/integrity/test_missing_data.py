@@ -1,5 +1,7 @@
 """An empty Raft node warns of the snapshots that may be from its lost directory."""
 
+import asyncio
+
 import pytest
 from caveau.server.maintenance.integrity.rollback import warn_of_missing_data
 from caveau.storage.repair.location import Location
@@ -7,9 +9,10 @@ from caveau.storage.snapshots.archive import archive_chunks
 
 
 @pytest.mark.parametrize(("origin", "warns"), [({}, True), ({"directory": "a neighbour's"}, False)])
-async def test_only_a_snapshot_of_another_directory_is_ignored(tmp_path, caplog, origin, warns):
-    meta = {"time": "2026-01-01T00:00:00Z", "index": 7, "storage": "raft", "cluster_id": "earlier", **origin}
+def test_only_a_snapshot_of_another_directory_is_ignored(tmp_path, caplog, origin, warns):
+    meta = {"time": "2026-01-01T00:00:00Z", "index": 7, "storage": "raft", "cluster_id": "earlier"}
+    meta |= {"caveau": "0.4.0", **origin}
     (tmp_path / "snapshots").mkdir()
     (tmp_path / "snapshots/daily.snap").write_bytes(b"".join(archive_chunks([], 0, meta, lambda sums: b"sealed")))
-    await warn_of_missing_data(Location(tmp_path / "data", is_raft=True))
+    asyncio.run(warn_of_missing_data(Location(tmp_path / "data", is_raft=True)))
     assert ("do not initialize this node" in caplog.text) == warns
