@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ctypes
 import gc
+import logging
 import os
 import signal
 import sys
@@ -128,6 +129,12 @@ def _loop_never_blocks(_blocking_calls: BlockBuster) -> Iterator[None]:
     _blocking_calls.activate()
     yield
     _blocking_calls.deactivate()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _default_log_level() -> None:
+    """A server in this process sets the level, which would hide messages from the tests of a later file."""
+    logging.getLogger("caveau").setLevel(logging.NOTSET)
 
 
 @pytest.fixture(scope="session")

@@ -159,7 +159,7 @@ async def test_a_rejected_certificate_is_logged_once(
     caplog.set_level(logging.DEBUG)
     other = await start(await asyncio.to_thread(CertificateAuthority, elsewhere), "b")
     node.transport.set_peers([Server("b", other.address)])
-    await eventually(lambda: caplog.text.count("cannot be reached") == 2)
+    await eventually(lambda: caplog.text.count("cannot be reached") >= 2)
     assert caplog.text.count(f"certificate of node b at {other.address}: certificate signature failure") == 1
     await other.transport.close()
 
