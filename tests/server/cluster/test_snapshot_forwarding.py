@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.server.cluster.fake import cluster
@@ -17,7 +15,7 @@ async def test_a_restore_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
     content = bytes(range(256)) * 20_000
     restored: list[tuple[bytes, bool]] = []
 
-    async def restore(sent: AsyncIterator[bytes], *, force: bool, new: bool, allow_incomplete: bool) -> None:
+    async def restore(sent, authorize, *, force, allow_incomplete):
         restored.append((b"".join([chunk async for chunk in sent]), force))
 
     async with cluster() as two:
@@ -33,7 +31,7 @@ async def test_a_restore_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 async def test_a_rejection_does_not_wait_for_the_upload(monkeypatch: pytest.MonkeyPatch) -> None:
-    async def restore(sent: AsyncIterator[bytes], *, force: bool, new: bool, allow_incomplete: bool) -> None:
+    async def restore(sent, authorize, *, force, allow_incomplete):
         raise InvalidRequest("it is no snapshot")
 
     async with cluster() as two:
