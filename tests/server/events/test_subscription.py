@@ -53,6 +53,17 @@ async def test_a_subscription_is_closed_if_the_policies_no_longer_allow_it(serve
     assert [line async for line in stream] == []
 
 
+async def test_an_event_closes_the_subscription_of_a_disabled_user(server, subscribe):
+    await server.call("update", "sys/auth/people", {"type": "userpass"})
+    await server.call("update", "auth/people/users/ann", {"password": "x", "token_policies": ["own"]})
+    auth = (await server.call("update", "auth/people/login/ann", {"password": "x"}, "")).auth
+    stream = (await server.call("read", "sys/events/subscribe/*", {"json": "true"}, auth["client_token"])).stream
+    assert await anext(stream) == b""
+    await server.call("update", f"identity/entity/id/{auth['entity_id']}", {"disabled": True})
+    await offer(server, "mine/a")
+    assert [line async for line in stream] == []
+
+
 async def test_hidden_events_neither_wake_nor_overflow_a_subscription(server, subscribe):
     stream, _ = await subscribe(filter='data_path matches "bonus"', namespaces="*")
     await offer(server, *["hr/bonus"] * 1001)
