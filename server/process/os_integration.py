@@ -107,19 +107,17 @@ def extending_start_timeout() -> Iterator[None]:
     """Keep systemd from killing the server during the block. Healing on a worn disk can take longer than any fixed
     timeout, and would begin again after each restart.
     """
-    loop = asyncio.get_running_loop()
-    timer: asyncio.TimerHandle
-
-    def extend() -> None:
-        nonlocal timer
-        notify_systemd(f"EXTEND_TIMEOUT_USEC={_EXTENSION_SECONDS * 1_000_000}")
-        timer = loop.call_later(_EXTENSION_INTERVAL_SECONDS, extend)
-
-    timer = loop.call_later(_EXTENSION_INTERVAL_SECONDS, extend)
+    timers: list[asyncio.TimerHandle] = []
+    timers.append(asyncio.get_running_loop().call_later(_EXTENSION_INTERVAL_SECONDS, _extend_start_timeout, timers))
     try:
         yield
     finally:
-        timer.cancel()
+        timers[0].cancel()
+
+
+def _extend_start_timeout(timers: list[asyncio.TimerHandle]) -> None:
+    notify_systemd(f"EXTEND_TIMEOUT_USEC={_EXTENSION_SECONDS * 1_000_000}")
+    timers[0] = asyncio.get_running_loop().call_later(_EXTENSION_INTERVAL_SECONDS, _extend_start_timeout, timers)
 
 
 def notify_systemd(state: str) -> None:
