@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any
 from ..access.requests.area import Area, Schedule
 from ..access.requests.privileged import root_view
 from ..access.tokens import anchors
-from ..identity.store import IdentityStore
 from ..installation import VERSIONS_KEY
 from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX
 from .kernel_services import KERNEL_SERVICES, inspector, proofs
@@ -19,6 +18,7 @@ if TYPE_CHECKING:
     from ..access.requests.routing import RoutingTable
     from ..config.settings import Setting
     from ..identity.records import Entity
+    from ..identity.store import IdentityStore
     from ..mounts.layout import Namespace
     from ..mounts.route_groups import GroupEntry
 
@@ -45,6 +45,8 @@ def services_of(scope: Scope, group: GroupEntry, names: list[str]) -> _ByField:
 def _identity(s: Scope, *folders: str) -> IdentityStore:
     """Return a store that can write only ``folders`` below ``identity/``. Apart from these, it can read entities and
     groups by ID, generations and passkeys. It shares no object with the kernel's store, not even cached profiles."""
+    from ..identity.store import IdentityStore
+
     identity = IdentityStore(s.tenant.namespace.prefix, s.tenant.store, s.tenant.clock, lambda mount: None)
     prefix = f"{s.tenant.namespace.prefix}identity/"
     read_only = tuple(prefix + folder for folder in _FOLDERS_WITHOUT_SECRETS)
