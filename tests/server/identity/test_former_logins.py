@@ -355,3 +355,12 @@ async def test_a_tidy_deletes_the_pointer_to_a_lease_that_an_earlier_release_has
 async def test_deleting_an_unknown_alias_succeeds_and_records_nothing(server, path):
     await server.call("delete", f"{path}/id/unknown")
     assert not await server.keys_stored("namespaces/root/identity/former-")
+
+
+async def test_a_revocation_ends_the_access_tokens_of_a_former_entity(server):
+    """An OIDC access token is valid only while its entity has the generation that it was issued with."""
+    await log_in(server, "ann")
+    entities, generations = (server.ann, await move(server)), server.tenant.identity.access_token_generations
+    before = {await generations.current(server.tenant.store, entity) for entity in entities}
+    await server.call("update", f"{ENTITY}{entities[1]}/lost-phone")
+    assert before.isdisjoint([await generations.current(server.tenant.store, entity) for entity in entities])
