@@ -35,6 +35,7 @@ def test_a_failing_schedule_is_corrected_and_never_replaced(page, accessible, cl
     client.write(path, storage_type="local", path_prefix=str(tmp_path / "file/below"), interval="90m", retain=0)
     saved = client.read(path)["data"]
     try:
+        until(lambda: client.read(path.replace("/config/", "/status/"))["data"]["last_snapshot_error"])
         page.click("Snapshots")
         page.click("Edit disk")
         page.click("Save")
