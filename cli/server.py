@@ -161,7 +161,7 @@ def server(run: Invocation) -> int:
 
 def _serve(run: Invocation, signals: Signals) -> int:
     """Validate the flags, load the configuration, and run a regular or a dev server. Returns the exit code."""
-    from ..server.config import ConfigError, check, env_variable, load
+    from ..server.config import ConfigError, env_variable, load
     from ..server.http.listening_sockets import bind_early
 
     flags = run.flags
@@ -190,13 +190,29 @@ def _serve(run: Invocation, signals: Signals) -> int:
             address = flags.get_string("dev-listen-address") or _DEV_ADDRESS
             with bind_early([address, *addresses]) as early_sockets:
                 return _serve_dev(config, flags, signals, address, early_sockets)
+        return _serve_configured(config, signals, addresses)
+    except ConfigError as error:
+        raise CommandError(str(error), 1) from None
+
+
+def _serve_configured(config: ServerConfig, signals: Signals, addresses: list[str]) -> int:
+    """Run a server that is not a dev server, and return its exit code. Its owner is notified of a failure."""
+    from ..server.config import check
+    from ..server.http.listening_sockets import bind_early
+
+    code = 1
+    try:
         config = check(config)
         with bind_early(addresses) as early_sockets:
             from ..server.process.process import run as serve
 
-            return serve(config, signals, early_sockets)
-    except ConfigError as error:
-        raise CommandError(str(error), 1) from None
+            code = serve(config, signals, early_sockets)
+    finally:
+        if code and config.notify.urls:
+            from ..server.process.notifications.notifier import notify_of_exit
+
+            notify_of_exit(config)
+    return code
 
 
 def _with_log_flags(config: ServerConfig, flags: Flags) -> ServerConfig:

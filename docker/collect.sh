@@ -24,7 +24,10 @@ find "$standard" "$installed" -name '*.so*' -type f -exec strip --strip-unneeded
 "$python" -m compileall -q -b "$standard" "$installed"
 find "$standard" "$installed" -name __pycache__ -prune -exec rm -rf {} +
 find "$standard" "$installed" -regex '.*\.\(c\|cpp\|h\|hash\|pxd\|py\|pyi\|pyx\)' -type f \
-    ! -path '*/kmip/version.py' -delete # kmip reads this file at run time
+    ! -path '*/kmip/version.py' ! -path "$installed/apprise/*" -delete # kmip reads this file at run time
+# Apprise finds its services by the names of their sources. Python then looks for their bytecode only in __pycache__.
+find "$installed/apprise" -name '*.pyc' -delete
+"$python" -m compileall -q --invalidation-mode unchecked-hash "$installed/apprise"
 
 # Preserve symlinks such as /lib -> /usr/lib.
 mkdir -p "$target"

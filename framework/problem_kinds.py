@@ -34,7 +34,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "storage_backup": ProblemKind(
         "Backups are failing",
-        "Fix the target, and save the snapshot schedule again to retry immediately.",
+        "Check that the snapshots' destination is reachable and has free space. The server retries automatically.",
         "backup_failing",
         "storage.backups_failing",
         ends_with_role=True,
@@ -48,7 +48,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "storage_replaced": ProblemKind(
         "The disk is failing",
-        "Replace the disk. Then delete that directory, and run `caveau operator verify`.",
+        "Replace the disk. Then delete the directory with the damaged files, and run `caveau operator verify`.",
     ),
     "storage_no_copy": ProblemKind(
         "This node has no copy from which to heal itself",
@@ -95,6 +95,10 @@ KINDS: Final[dict[str, ProblemKind]] = {
     "worker": ProblemKind(
         "A worker process is not running", "Restart the server if the worker does not come back.", ends_with_role=True
     ),
+    "notification": ProblemKind(
+        "A notification could not be delivered", "Check the URLs of the server's `notify` block, and their services."
+    ),
+    "heartbeat": ProblemKind("The heartbeat cannot be sent", "Check `heartbeat_url`, its service and the network."),
     "maintenance": ProblemKind("Routine maintenance is failing", _RETRIED),
     # The work of the node's current role
     "standby": ProblemKind("This standby cannot follow the active node", _RETRIED, ends_with_role=True),

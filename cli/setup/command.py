@@ -24,6 +24,7 @@ from . import (
     daily_snapshot,
     damaged_data,
     installation,
+    notifications,
     own_ca,
     plan,
     recovery,
@@ -63,6 +64,12 @@ _FLAGS = (
         "bool",
         "Reset the admin user's password. This flag also removes the admin user's MFA enrollment and "
         "revokes that user's tokens. Use this flag if nobody can log in.",
+    ),
+    Flag(
+        "notify",
+        "bool",
+        "Prompt for an Apprise URL, such as one for ntfy or e-mail, send a test message, and report the server's "
+        "problems there from now on. If CAVEAU_NOTIFY_URLS is set, as in a container, only send a test to its URLs.",
     ),
     Flag("port", "int", "Port on which the server listens. The default is 8200.", default=8200),
     Flag("private-ca", "bool", "Return to a certificate from the server's own CA, after -proxy or -tls-cert-file."),
@@ -126,6 +133,8 @@ def setup(run: Invocation) -> int:
             if not run.flags.get_bool("dry-run"):
                 certificate_sync.sync(site)
             return 0
+        if run.flags.get_bool("notify") and notifications.URLS_VARIABLE in os.environ:
+            return notifications.try_environment(run)
         return _setup(run, site)
     except OSError as error:
         raise CommandError(f"{error.filename or 'setup'}: {error.strerror}") from None
@@ -162,7 +171,9 @@ def _setup(run: Invocation, site: Site) -> int:
     site = site._replace(port=endpoint.port)
     runner = select_service(site)
     resets_password = run.flags.get_bool("new-password") and not snapshot  # a restore never changes credentials
-    if change or resets_password or (snapshot and not replaces_data):
+    if notifies := run.flags.get_bool("notify"):
+        notifications.check_config(site)
+    if change or resets_password or notifies or (snapshot and not replaces_data):
         plan.check_can_restart(site, runner)
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, endpoint, snapshot), flush=True)
@@ -180,9 +191,12 @@ def _setup(run: Invocation, site: Site) -> int:
         print("\nThis resets the password of the admin user, removes their authenticator, and revokes their "
               "sessions.",
               flush=True)  # fmt: skip
+    if notifies:
+        print(f"\nThis stores a URL for notifications in {site.notify_urls}, and restarts the server.", flush=True)
     if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
     key = _ask_unseal_key(run, site) if not exists(site.unseal_key) and (snapshot or exists(site.config_file)) else ""
+    notify_url = notifications.ask_url(run) if notifies else ""
     if snapshot:
         change, awaits_snapshot = _restore(run, site, snapshot, key, change, complete=complete, has_data=has_data)
         changed = True
@@ -197,7 +211,9 @@ def _setup(run: Invocation, site: Site) -> int:
         configuration.write_secret(site, site.password_file, configuration.generate_password())
     if change:
         _write_endpoint(site, change.new)
-    _start(run, site, snapshot, change, restart=changed or bool(change), awaits_snapshot=awaits_snapshot)
+    if notify_url:
+        notifications.store(site, notify_url)
+    _start(run, site, snapshot, change, restart=changed or bool(change) or notifies, awaits_snapshot=awaits_snapshot)
     return 0
 
 

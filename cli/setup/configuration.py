@@ -50,7 +50,7 @@ def write_missing_files(site: Site, endpoint: Endpoint) -> None:
     if exists(site.config_file):
         if site.system:
             # Root may have restored them from a backup.
-            for file in filter(exists, (site.config_file, site.unseal_key, site.certificate_copy)):
+            for file in filter(exists, (site.config_file, site.unseal_key, site.certificate_copy, site.notify_urls)):
                 os.chown(file, -1, ensure_service_group())
                 file.chmod(file.stat().st_mode | 0o040)
         return

@@ -69,6 +69,10 @@ class Site(NamedTuple):
         return self.config / "admin.password"
 
     @property
+    def notify_urls(self) -> Path:
+        return self.config / "notify.urls"
+
+    @property
     def ca_file(self) -> Path:
         """The file with the certificate of the CA that issues the server's certificates."""
         return self.config / "ca.pem"

@@ -74,6 +74,11 @@ postgresql:
   # Key in that Secret that holds the URL.
   secretKey: uri
 
+# Notifications about problems: see docs/telemetry.md.
+notify:
+  # A Secret with Apprise URLs in the key `urls`, a URL for the heartbeat in `heartbeat_url`, or both.
+  secretName: ""
+
 # Persistent storage for each node.
 storage:
   size: 10Gi

@@ -40,8 +40,10 @@ _CONNECT_TIMEOUT_SECONDS = 5.0
 _HELLO_TIMEOUT_SECONDS = 1.0
 _MAX_RESPONSE_BYTES = 4096
 _TIME_FIELD = "time?"  # sent with the node info; older nodes ignore a name that ends in a question mark
+_PROBLEMS_FIELD = "problems?"
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
+T = TypeVar("T")
 
 
 class ClusterNode(Listener):
@@ -61,6 +63,8 @@ class ClusterNode(Listener):
         """``host:port`` at which other nodes reach this one."""
         self.active_since = 0.0
         """The Unix time at which this node became the leader, or 0 if it is not the leader."""
+        self.notified_problems: Callable[[], list[str]] = list
+        """Returns the kinds of problems that this node reports to its owner, so that standbys need not repeat them."""
         # by node: the term of its last response, and that response
         self._node_info_cache: dict[str, tuple[int, NodeInfo]] = {}
         self._tasks = tasks.Group()
@@ -183,7 +187,8 @@ class ClusterNode(Listener):
         )
 
     def _send_node_info(self, transport: asyncio.Transport) -> None:
-        transport.write(to_stored(stored_fields(self.node_info()) | {_TIME_FIELD: self.clock.time()}))
+        state = {_TIME_FIELD: self.clock.time(), _PROBLEMS_FIELD: self.notified_problems()}
+        transport.write(to_stored(stored_fields(self.node_info()) | state))
         transport.close()
 
     async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
@@ -205,10 +210,17 @@ class ClusterNode(Listener):
 
     async def fetch_leader_time(self) -> float | None:
         """Return the leader's system time, at most a second old, or None if it is unreachable or does not report it."""
+        return await self._fetch_from_leader(_TIME_FIELD, float)
+
+    async def fetch_notified_problems(self) -> list[str]:
+        """Return the leader's ``notified_problems``, or none if it is unreachable."""
+        return await self._fetch_from_leader(_PROBLEMS_FIELD, list) or []
+
+    async def _fetch_from_leader(self, field: str, convert: Callable[[Any], T]) -> T | None:
         if (leader := self.engine.leader) is None or not leader.address:
             return None
         try:
-            return float((await self.fetch_json(leader, HELLO, _HELLO_TIMEOUT_SECONDS))[_TIME_FIELD])
+            return convert((await self.fetch_json(leader, HELLO, _HELLO_TIMEOUT_SECONDS))[field])
         except (OSError, ValueError, TypeError, KeyError):
             return None
 

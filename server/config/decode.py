@@ -19,6 +19,7 @@ from .model import (
     AnomalyDetectionConfig,
     ApplyConfig,
     AuditConfig,
+    NotifyConfig,
     RegistrationConfig,
     SealConfig,
     ServerConfig,
@@ -57,8 +58,9 @@ _BLOCKS = (
     "anomaly_detection",
     "kms_library",
     "apply",
+    "notify",
 )
-_SECURITY_DIRECTIVES = frozenset({*_BLOCKS, "default_lease_ttl", "max_lease_ttl", "unsafe_allow_api_audit_creation"})
+_SECURITY_DIRECTIVES = {*_BLOCKS, "default_lease_ttl", "max_lease_ttl", "unsafe_allow_api_audit_creation"} - {"notify"}
 """If one of these is misspelled, the server may store or permit something other than the file intends."""
 _LOCKOUT_METHODS = ("all", *LOCKOUT_TYPES)
 _RESERVED_HEADER_PREFIX = "x-vault-"
@@ -87,6 +89,7 @@ class _Decoder(BlockReader):
                 filter(None, reversed(self.read_blocks("service_registration", self.read_registration))), None
             ),
             "anomaly_detection": self.read_single_block("anomaly_detection", AnomalyDetectionConfig, {}),
+            "notify": self.read_single_block("notify", NotifyConfig, {}),
         }
         if self.problems:
             raise ConfigError(*self.problems)

@@ -18,7 +18,7 @@ from .blocks import ConfigError
 from .decode import decode
 from .directives import directives
 from .listener import ListenerConfig
-from .model import PEER, SealConfig, ServerConfig, UserLockoutConfig
+from .model import PEER, NotifyConfig, SealConfig, ServerConfig, UserLockoutConfig
 from .values import join_address, split_address
 
 _T = TypeVar("_T")
@@ -171,6 +171,7 @@ _VARIABLES = {
     "LOG_REQUESTS_LEVEL": "log_requests_level",
     "UI": "ui",
 }
+_NOTIFY_VARIABLES = {"CAVEAU_NOTIFY_URLS": "urls", "CAVEAU_HEARTBEAT_URL": "heartbeat_url"}
 _STORE_VARIABLES = {
     "postgresql": {"PG_CONNECTION_URL": "connection_url"},
     "raft": {
@@ -207,6 +208,13 @@ def _with_environment(config: ServerConfig, environ: Mapping[str, str]) -> Serve
     if config.registration is not None:
         named = {"namespace": env_variable("K8S_NAMESPACE", environ), "pod_name": env_variable("K8S_POD_NAME", environ)}
         values["registration"] = replace(config.registration, **{name: text for name, text in named.items() if text})
+    for name, target in _NOTIFY_VARIABLES.items():
+        if text := environ.get(name):
+            try:
+                value = directives(NotifyConfig)[target][1].parse(text)
+            except ValueError as error:
+                raise ConfigError(f"environment variable {name}: {error}") from None
+            values["notify"] = replace(values.get("notify", config.notify), **{target: value})
     for name, store in (("storage", config.storage), ("ha_storage", config.ha_storage)):
         if store and (options := _STORE_VARIABLES.get(store.type)):
             extra = {option: text for key, option in options.items() if (text := env_variable(key, environ))}

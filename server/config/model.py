@@ -25,8 +25,10 @@ from .values import (
     PERIOD,
     POSITIVE_BYTES,
     SECONDS,
+    SECRET_URL,
     STRINGS,
     TEXT,
+    TEXTS,
     choice,
 )
 
@@ -170,6 +172,21 @@ class AnomalyDetectionConfig:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class NotifyConfig:
+    """Where the server reports its problems."""
+
+    urls: tuple[str, ...] = directive(TEXTS, (), secret=True, example='["file:///etc/caveau/notify.urls"]')
+    """Apprise URLs, or `file://` and the path of a file with one URL on each line. Overridden by
+    `CAVEAU_NOTIFY_URLS`."""
+    heartbeat_url: str = directive(SECRET_URL, "", secret=True, example='"https://hc-ping.com/UUID"')
+    """URL that is requested every minute while there is no problem. Overridden by `CAVEAU_HEARTBEAT_URL`."""
+    delay: float = directive(SECONDS, 300.0, example='"15m"')
+    """How long a problem must last before it is reported, and be absent before its end is reported."""
+    server_name: str = directive(TEXT, "", example='"the Raspberry Pi"')
+    """What the messages call this server. Defaults to the hostname."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ApplyConfig:
     """A directory of declarative configuration that the server applies. ``path`` is the label of the block."""
 
@@ -216,6 +233,7 @@ class ServerConfig:
     telemetry: TelemetryConfig = TelemetryConfig()
     registration: RegistrationConfig | None = None
     anomaly_detection: AnomalyDetectionConfig = AnomalyDetectionConfig()
+    notify: NotifyConfig = NotifyConfig()
 
     api_addr: str = directive(ADDRESS, "", example='"https://vault.example.org:8200"')
     """URL that the server advertises to clients. Defaults to the URL of the first listener."""

@@ -88,6 +88,19 @@ def _collector(raw: Value) -> str:
     return text
 
 
+def _secret_url(raw: Value) -> str:
+    """Parse an HTTP URL, which an error must not quote."""
+    text = _text(raw).strip()
+    if text and not re.fullmatch(r"https?://[!-.0-?A-~]+(/[!-~]*)?", text):
+        raise ValueError("expected an http:// or https:// URL without spaces or a user name")
+    return text
+
+
+def _texts(raw: Value) -> tuple[str, ...]:
+    """Parse a list of strings, or a single string that may contain commas."""
+    return tuple(text for item in (raw if isinstance(raw, list) else [raw]) if (text := _text(item).strip()))
+
+
 def _integer(raw: Value) -> int:
     """Parse a number or numeric string as an integer. Raises ValueError for a boolean or a block."""
     if isinstance(raw, bool | Block):
@@ -267,6 +280,8 @@ BYTES = Kind(_bytes)
 POSITIVE_BYTES = Kind(lambda raw: _natural(_bytes(raw)))
 NATURAL = Kind(_natural)
 STRINGS = Kind(_strings)
+TEXTS = Kind(_texts)
+SECRET_URL = Kind(_secret_url)
 NETWORKS = Kind(_networks)
 TLS_VERSION = Kind(_tls_version)
 CERT_DECODERS = Kind(_cert_decoders)

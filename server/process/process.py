@@ -197,6 +197,8 @@ class _Process:
         if self.shutdown_requested.is_set():
             return
         core = self.new_core() if self.serves_while_waiting else None
+        if core is not None:
+            self.start_notifier(core)
         with extending_start_timeout():
             is_open = await self.wait_for_storage(self.physical.open(), core)
         if not is_open:
@@ -207,6 +209,7 @@ class _Process:
         try:
             if core is None:
                 core = self.new_core()
+                self.start_notifier(core)
                 await self.attach_storage(core)
             elif not await self.wait_for_storage(self.attach_storage(core), core):
                 await self.stop(core)
@@ -274,6 +277,14 @@ class _Process:
             )
             core.watched_directories.append(watcher.status)
             self.tasks.spawn(watcher.run())
+
+    def start_notifier(self, core: Core) -> None:
+        """Start it before the other tasks, because a server that keeps waiting for its database is a problem too."""
+        if not self.dev and (self.config.notify.urls or self.config.notify.heartbeat_url):
+            from .notifications.notifier import Notifier
+
+            notifier = Notifier(core)
+            self.tasks.spawn(notifier.run())
 
     def new_core(self) -> Core:
         """Create the core. Call this before the listeners serve, so that worker processes can take their

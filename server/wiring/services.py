@@ -173,6 +173,7 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
     "OpenApiRoutes": lambda s: {"inspector": inspector(s)},
     "ProblemRoutes": lambda s: {
         "reports": s.core.problem_reports,
+        "config": lambda: s.core.config,
         "trust_system_time": lambda req: s.core.timekeeper.confirm(root_view(req)),
         "clear_lost_writes": s.core.storage_monitor.acknowledge_lost_writes,
     },

@@ -19,6 +19,7 @@ BLOCKS = {
     "audit": model.AuditConfig,
     "user_lockout": model.UserLockoutConfig,
     "anomaly_detection": model.AnomalyDetectionConfig,
+    "notify": model.NotifyConfig,
     "apply": model.ApplyConfig,
     "service_registration": model.RegistrationConfig,
     "telemetry": model.TelemetryConfig,

@@ -431,3 +431,10 @@ def test_only_new_installations_require_a_token_for_key_share_operations(values,
     text = render(values, upgrade=upgrade)["ConfigMap/caveau"]["data"]["caveau.hcl"]
     assert text.count("enable_unauthenticated_access") <= 1
     assert config(text, tmp_path).enable_unauthenticated_access == expected
+
+
+def test_notification_urls_come_from_a_secret():
+    _, container = pod(render({"notify": {"secretName": "alerts"}}))
+    variables = {item["name"]: item.get("valueFrom", {}).get("secretKeyRef") for item in container["env"]}
+    assert variables["CAVEAU_NOTIFY_URLS"] == {"name": "alerts", "key": "urls", "optional": True}
+    assert variables["CAVEAU_HEARTBEAT_URL"] == {"name": "alerts", "key": "heartbeat_url", "optional": True}

@@ -39,6 +39,10 @@ class _Process(process._Process):
     def install_signal_handlers(self, signals):
         pass
 
+    def new_core(self):
+        self.core = super().new_core()
+        return self.core
+
 
 class _LogByNode(logging.Handler):
     def emit(self, record):
@@ -55,6 +59,10 @@ class Node:
         self.machine.context.run(_running_node.set, self)
         self._port, self._session = port, session
         self._process: _Process | None = None
+
+    @property
+    def problems(self):
+        return self._process.core.problems
 
     def _prepare(self) -> _Process:
         (self.home / "data").mkdir(parents=True, exist_ok=True)

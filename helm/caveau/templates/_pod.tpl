@@ -33,6 +33,17 @@
 {{- end }}
 - name: HOME
   value: /tmp
+{{- with (.Values.notify).secretName }}
+{{- $secret := . }}
+{{- range $name, $key := dict "CAVEAU_NOTIFY_URLS" "urls" "CAVEAU_HEARTBEAT_URL" "heartbeat_url" }}
+- name: {{ $name }}
+  valueFrom:
+    secretKeyRef:
+      name: {{ quote $secret }}
+      key: {{ $key }}
+      optional: true
+{{- end }}
+{{- end }}
 {{- with include "caveau.databaseSecret" . }}
 - name: VAULT_PG_CONNECTION_URL
   valueFrom:

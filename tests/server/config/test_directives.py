@@ -19,6 +19,7 @@ FRAMES = {
     "audit": 'audit "a" "b" {{\n{}\n}}',
     "user_lockout": 'user_lockout "all" {{\n{}\n}}',
     "anomaly_detection": "anomaly_detection {{\n{}\n}}",
+    "notify": "notify {{\n{}\n}}",
     "apply": 'apply "a" {{\n{}\n}}',
     "service_registration": 'service_registration "kubernetes" {{\n{}\n}}',
     "telemetry": "telemetry {{\n{}\n}}",

@@ -1,0 +1,46 @@
+"""Sends a message through a short-lived process, because Apprise blocks, and takes more memory than the server."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import sys
+from collections.abc import Sequence
+from typing import NamedTuple
+
+import orjson
+
+from .message import Message
+
+_TIMEOUT_SECONDS = 120.0  # a Raspberry Pi Zero takes long to import Apprise
+
+
+class Outcome(NamedTuple):
+    """Whether at least one service has accepted a message, and why the others have not. ``error`` contains no URL."""
+
+    is_delivered: bool
+    error: str
+
+
+async def deliver(urls: Sequence[str], message: Message) -> Outcome:
+    """Send a message to each Apprise URL, or to each one in a ``file://``."""
+    try:
+        sender = await asyncio.create_subprocess_exec(
+            sys.executable, "-P", "-m", f"{__package__}.sender",
+            stdin=asyncio.subprocess.PIPE, stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,  # Apprise's log and tracebacks quote the URLs
+        )  # fmt: skip
+    except OSError as error:
+        return Outcome(False, f"the process that sends it could not be started: {error.strerror}")
+    try:
+        async with asyncio.timeout(_TIMEOUT_SECONDS):
+            output, _ = await sender.communicate(orjson.dumps({"urls": urls, **message._asdict()}))
+        return Outcome(*orjson.loads(output.splitlines()[-1]))
+    except TimeoutError:
+        return Outcome(False, f"sending it took more than {_TIMEOUT_SECONDS:g} seconds")
+    except (OSError, ValueError, TypeError, IndexError):
+        return Outcome(False, f"the process that sends it exited with status {await sender.wait()}")
+    finally:
+        with contextlib.suppress(ProcessLookupError):
+            sender.kill()
+        await sender.wait()

@@ -1,0 +1,129 @@
+"""Watches a server, and sends the notifications and heartbeats of its ``notify`` block."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import logging
+from typing import TYPE_CHECKING
+
+from ....framework.clock import system_time
+from ...cluster.ha_lock import HaLock
+from ...config import ServerConfig
+from .delivery import deliver
+from .history import EXITED, SEALED, UNDELIVERED, History
+from .history_file import HistoryFile, history_path
+from .message import compose
+
+if TYPE_CHECKING:
+    from ...core import Core
+
+_log = logging.getLogger("caveau.server.notifications")
+
+_CHECK_SECONDS = 0.25, 15.0  # the shortest and longest interval, for a very short and for an ordinary delay
+_HEARTBEAT_INTERVAL_SECONDS = 60.0
+_HEARTBEAT_TIMEOUT_SECONDS = 10.0
+_SAVE_TIMEOUT_SECONDS = 2.0
+
+
+class Notifier:
+    def __init__(self, core: Core) -> None:
+        self._core, self._config = core, core.config.notify
+        self._history = History()
+        self._file: HistoryFile | None = None
+        self._saving: asyncio.Task[None] | None = None
+        self._next_heartbeat = 0.0
+        if core.ha is not None:
+            core.ha.notified_problems = lambda: list(self._history.episodes)
+
+    async def run(self) -> None:
+        """Check the server regularly, until cancelled."""
+        shortest, longest = _CHECK_SECONDS
+        try:
+            while True:
+                await asyncio.sleep(min(max(self._config.delay / 4, shortest), longest))
+                with self._core.problems.job("maintenance", "notifications").attempt("failed to check for problems"):
+                    await self.check()
+        finally:
+            self._file = None  # releases it for ``notify_of_exit``
+
+    async def check(self) -> None:
+        core = self._core
+        kinds = set(core.problems.counts())
+        if core.sealed and not (isinstance(core.role, HaLock) and core.role.is_standby):  # that standby must be sealed
+            kinds.add(SEALED)
+        if self._config.urls:
+            await self._notify(kinds)
+        # The heartbeat of a standby would hide the problems of the active node, which also reports a dead standby.
+        if core.role.is_standby:
+            core.problems.clear("heartbeat")
+        elif self._config.heartbeat_url and kinds <= {"heartbeat"} and core.clock.monotonic() >= self._next_heartbeat:
+            self._next_heartbeat = core.clock.monotonic() + _HEARTBEAT_INTERVAL_SECONDS
+            await self._send_heartbeat()
+
+    async def _notify(self, kinds: set[str]) -> None:
+        core = self._core
+        await self._sync_file()
+        history, now = self._history, core.clock.time()
+        history.observe(kinds, now)
+        reported_elsewhere: list[str] = []
+        if history.episodes and core.ha is not None and core.role.is_standby:
+            reported_elsewhere = await core.ha.fetch_notified_problems()
+        if notice := history.take_due(now, self._config.delay, reported_elsewhere):
+            outcome = await deliver(self._config.urls, compose(notice, core.config, core.public_address.value.url))
+            core.problems.replace(UNDELIVERED, {"": f"failed to notify: {outcome.error}"} if outcome.error else {})
+            if outcome.is_delivered:
+                history.mark_delivered(notice, now)
+        await self._sync_file()
+
+    async def _sync_file(self) -> None:
+        """Load or save the history. The disk may be what is failing, so the messages depend on neither."""
+        if self._saving is None or self._saving.done():
+            self._saving = asyncio.create_task(self._load_or_save())
+            await asyncio.wait({self._saving}, timeout=_SAVE_TIMEOUT_SECONDS)
+
+    async def _load_or_save(self) -> None:
+        with contextlib.suppress(OSError):
+            if self._file is None:
+                self._file = await asyncio.to_thread(HistoryFile, history_path(self._core.config))
+                if self._history == History():  # otherwise, the file has become available only now
+                    self._history = self._file.load()
+            await asyncio.to_thread(self._file.save, self._history)
+
+    async def _send_heartbeat(self) -> None:
+        from ....framework.clients.http_client import TransportError
+        from ....framework.clients.stdlib_http_client import StdlibHttpClient
+
+        job = self._core.problems.job("heartbeat")
+        try:
+            response = await StdlibHttpClient().request(
+                "GET", self._config.heartbeat_url, timeout=_HEARTBEAT_TIMEOUT_SECONDS, max_redirects=3, retries=None
+            )
+        except TransportError as error:
+            return job.fail(f"the heartbeat could not be sent: {error}")
+        return job.clear() if response.status < 300 else job.fail(f"the heartbeat URL returned {response.status}")
+
+
+def notify_of_exit(config: ServerConfig) -> None:
+    """Report that the server is exiting with an error.
+
+    Only the history file keeps a restart loop from sending a message each time, so none is sent without it. That also
+    silences a second server that was started by mistake, because the first one has locked the file.
+    """
+    path, now = history_path(config), system_time()
+    with contextlib.suppress(OSError):
+        if not any(path.parent.iterdir()):  # the file would make a missing server's directory look like data
+            return
+        file = HistoryFile(path)
+        history = file.load()
+        history.observe({EXITED}, now)
+        notice = history.take_due(now, config.notify.delay)
+        file.save(history)
+        if notice is None:
+            return
+        outcome = asyncio.run(deliver(config.notify.urls, compose(notice, config)))
+        if outcome.error:
+            _log.error("failed to notify: %s", outcome.error)
+        if outcome.is_delivered:
+            history.mark_delivered(notice, now)
+            file.save(history)

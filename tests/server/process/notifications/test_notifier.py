@@ -1,0 +1,181 @@
+"""What the owner receives from a server in this process, through Apprise and SMTP."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from dataclasses import replace
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import TestServer
+from caveau.server.config import ConfigError, StorageConfig, load
+from caveau.server.config.model import NotifyConfig
+from caveau.server.process.notifications import notifier
+from caveau.server.process.notifications.delivery import Outcome, deliver
+from caveau.server.process.notifications.message import Message
+from caveau.server.process.notifications.notifier import Notifier, notify_of_exit
+from caveau.storage.sqlite import SqliteStore
+from caveau.tests.server.harness import Server
+from caveau.tests.simulation.servers import three_servers
+from caveau.tests.support.peers import free_port
+
+from .conftest import SECRET
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+async def start(tmp_path):
+    store = SqliteStore(tmp_path / "caveau.db")
+    await store.open()
+    servers = []
+
+    async def start(**settings):
+        storage = StorageConfig(type="sqlite", options={"path": str(tmp_path / "caveau.db")})
+        notify = NotifyConfig(server_name="pi", **settings)
+        server = await Server(store, storage=storage, notify=notify, ui=True, api_addr="https://pi:8200").start()
+        server.notifier = Notifier(server.core)
+        servers.append(server)
+        return server
+
+    yield start
+    for server in servers:
+        await server.core.stop()
+    await store.close()
+
+
+async def wait(server, minutes):
+    for _ in range(minutes):
+        server.clock.advance(60)
+        await server.notifier.check()
+
+
+async def test_a_message_names_the_server_the_problem_and_the_remedy_but_no_secret(start, mailbox):
+    server = await start(urls=(mailbox.url,))
+    await server.call("update", "sys/config/address", {"address": "https://vault.home.arpa"})
+    for name in range(1000):
+        server.core.problems.report("revocation", f"db/creds/payroll/{name}", "payroll is down", log=False)
+    await wait(server, 10)
+    server.core.problems.replace("revocation", {})
+    await wait(server, 10)
+    link = "Dashboard: https://vault.home.arpa/ui/"
+    assert mailbox.messages == [
+        "Caveau on pi has a problem: an expired credential is still valid. Fix the mount's connection, and run "
+        f"`caveau lease revoke -sync` with the lease ID. {link}",
+        f"Caveau on pi no longer has this problem: an expired credential is still valid. {link}",
+    ]
+
+
+async def test_a_failed_delivery_is_a_problem_until_a_retry_succeeds(start, mailbox, caplog):
+    server = await start(urls=(mailbox.url,))
+    mailbox.is_full = True
+    server.core.problems.report("reload", "", "a typo")
+    await wait(server, 6)
+    listing = (await server.call("read", "sys/problems")).data
+    assert [problem["kind"] for problem in listing["problems"]] == ["reload", "notification"]
+    assert (listing["notifications"], listing["heartbeat"]) == (True, False)
+    sanitized = (await server.call("read", "sys/config/state/sanitized")).data
+    assert SECRET not in f"{listing} {sanitized} {server.core.config}" + "".join(
+        record.getMessage() for record in caplog.records if record.name.startswith("caveau")
+    )
+    mailbox.is_full = False
+    await wait(server, 20)
+    (message,) = mailbox.messages
+    assert "has a problem: the configuration was not reloaded." in message
+    assert list(server.core.problems.counts()) == ["reload"]
+
+
+def test_bad_urls_are_described_without_quoting_them_and_stop_no_other(mailbox, tmp_path):
+    (tmp_path / "urls").write_text(f"# mine\r\n{SECRET}\r\n\r\n {mailbox.url} \r\n", encoding="utf-16")
+    unreachable = f"json://127.0.0.1:{free_port()}/{SECRET}"
+    urls = [unreachable, f"file://{tmp_path}/{SECRET}", f"file://{tmp_path}/urls"]
+    outcome = asyncio.run(deliver(urls, Message("title", "body", "info")))
+    assert (outcome.is_delivered, mailbox.messages) == (True, ["body"])
+    assert outcome.error.split("; ") == [
+        "a file of URLs cannot be read: No such file or directory",
+        "URL 1: JSON could not be reached, or rejected the message",
+        "URL 2: it is not a valid Apprise URL, such as ntfys://ntfy.sh/TOPIC",
+    ]
+
+
+async def test_a_healthy_month_sends_only_heartbeats(start, mailbox, tmp_path):
+    beats, status = [], 200
+
+    async def receive(request):
+        beats.append(request.path)
+        return web.Response(status=status)
+
+    application = web.Application()
+    application.router.add_get("/{name}", receive)
+    async with TestServer(application) as monitor:
+        server = await start(urls=(mailbox.url,), heartbeat_url=str(monitor.make_url(f"/{SECRET}")))
+        schedule = {"storage_type": "local", "path_prefix": str(tmp_path / "snapshots"), "interval": "24h", "retain": 3}
+        await server.call("update", "sys/storage/raft/snapshot-auto/config/daily", schedule)
+        for _ in range(30):
+            server.clock.advance(86400)
+            await server.core.schedules.take_due_snapshots()
+            await server.reap()
+            await wait(server, 7)
+        assert (mailbox.messages, beats) == ([], [f"/{SECRET}"] * 210)
+        status = 404
+        await wait(server, 2)
+        assert server.core.problems.job("heartbeat").problem.cause == "the heartbeat URL returned 404"
+        status = 200
+        await wait(server, 1)
+        assert (server.core.problems.counts(), len(beats)) == ({}, 213)
+        await server.seal()
+        await wait(server, 2)
+        assert len(beats) == 213
+
+
+async def test_an_exit_is_reported_once_and_only_by_the_owner_of_the_data(start, mailbox, tmp_path):
+    server = await start(urls=(mailbox.url,))
+    config = server.core.config
+    await wait(server, 1)
+    await asyncio.to_thread(notify_of_exit, config)
+    missing = replace(config, storage=StorageConfig(type="raft", options={"path": str(tmp_path / "missing")}))
+    await asyncio.to_thread(notify_of_exit, missing)
+    assert mailbox.messages == []
+    del server.notifier
+    for _ in range(3):
+        await asyncio.to_thread(notify_of_exit, config)
+    (message,) = mailbox.messages
+    assert message.startswith("Caveau on pi has a problem: the server has exited with an error.")
+
+
+@pytest.mark.simulated
+async def test_a_problem_of_the_whole_cluster_is_reported_once(tmp_path, monkeypatch):
+    messages = []
+
+    async def record(urls, message):  # a simulation has no subprocesses
+        messages.append(message.body.partition(".")[0].replace(socket.gethostname(), "pi"))
+        return Outcome(True, "")
+
+    monkeypatch.setattr(notifier, "deliver", record)
+    monkeypatch.setenv("CAVEAU_NOTIFY_URLS", "json://unused")
+    monkeypatch.setattr("caveau.tests.simulation.servers.load", lambda paths: _with_short_delay(load(paths)))
+    async with three_servers(tmp_path) as servers:
+        for node in servers.nodes.values():
+            node.problems.report("reload", "", "a typo")
+        await asyncio.sleep(40)
+        servers.nodes["c"].problems.report("seal", "", "a lost key")
+        await asyncio.sleep(40)
+    assert messages == [
+        "Caveau on pi has a problem: the configuration was not reloaded",
+        "Caveau on pi has a problem: a seal is failing",
+    ]
+
+
+def _with_short_delay(config):
+    return replace(config, notify=replace(config.notify, delay=20))
+
+
+def test_the_environment_overrides_the_block_and_errors_quote_no_url(tmp_path):
+    file = tmp_path / "server.hcl"
+    file.write_text('notify {\n urls = ["a://b"]\n delay = "1m"\n}')
+    variables = {"CAVEAU_NOTIFY_URLS": "mailto://a?to=b,c", "CAVEAU_HEARTBEAT_URL": ""}
+    assert load([str(file)], variables).notify == NotifyConfig(urls=("mailto://a?to=b,c",), delay=60)
+    with pytest.raises(ConfigError, match="CAVEAU_HEARTBEAT_URL: expected an http") as error:
+        load([str(file)], {"CAVEAU_HEARTBEAT_URL": f"hc-ping.com/{SECRET}"})
+    assert SECRET not in str(error.value)
