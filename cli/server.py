@@ -43,7 +43,6 @@ _UNSUPPORTED_FLAGS = {
     "dev-four-cluster": ("bool", "use -dev-three-node for a dev cluster"),
     "dev-consul": ("bool", "Consul is not supported as a storage backend"),
     "dev-auto-seal": ("bool", "add a seal block with -config instead"),
-    "dev-leased-kv": ("bool", "the KV engine does not create leases"),
     "dev-latency": ("string", "artificial latency is not available"),
     "dev-latency-jitter": ("string", "artificial latency is not available"),
 }  # fmt: skip
@@ -119,6 +118,7 @@ _FLAGS = (
     ),
     Flag("dev-skip-init", "bool", "Leave the dev server uninitialized."),
     Flag("dev-kv-v1", "bool", "Mount KV version 1 at secret/."),
+    Flag("dev-leased-kv", "bool", "Make every KV mount one of version 1 that creates a lease for each read."),
     Flag(
         "dev-control",
         "bool",
@@ -281,7 +281,8 @@ def _serve_dev(
             ca_pem=(tls / CA_FILE).read_text() if tls else "",
             cluster_json=Path(flags.get_string("dev-cluster-json")) if flags.get_string("dev-cluster-json") else None,
             initialize=not flags.get_bool("dev-skip-init"),
-            kv_version="1" if flags.get_bool("dev-kv-v1") else "2",
+            kv_version="1" if flags.get_bool("dev-kv-v1") or flags.get_bool("dev-leased-kv") else "2",
+            leased_kv=flags.get_bool("dev-leased-kv"),
             control=flags.get_bool("dev-control"),
             seed=seed,
             plugins=bool(plugin_directory),

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 _START_TIMEOUT_SECONDS = 60.0
 _REPORTED_REQUESTS = 5
+_SEEDED_TYPE = "dev-seeded"
 _STOP_TIMEOUT_SECONDS = 20.0  # longer than the server waits for in-flight requests
 
 
@@ -197,14 +198,25 @@ class Server:
         return json.loads(raw or b"null")
 
     def seed(self, secrets_: Mapping[str, Mapping[str, Any]]) -> None:
-        """Store secrets by their paths: ``{"secret/shop/db": {"password": "x"}}``."""
+        """Store secrets by their paths: ``{"secret/shop/db": {"password": "x"}}``.
+
+        A path without a mount returns ``data`` with a new lease for each read:
+        ``{"database/creds/app": {"ttl": "1h", "max_ttl": "24h", "data": {"password": "x"}}}``. If ``data`` is a list,
+        each read returns its next item, and the last one is repeated.
+        """
         mounts = self._send("GET", "sys/mounts")["data"]
         for path, data in secrets_.items():
             name = path.strip("/")
             mount = next((prefix for prefix in mounts if name.startswith(prefix)), "")  # mounts are never nested
+            if not mount and {"ttl", "data"} <= data.keys():
+                mount = f"{name.partition('/')[0]}/"
+                mounts[mount] = {"type": _SEEDED_TYPE}
+                self.write(f"sys/mounts/{quote(mount[:-1])}", mounts[mount])
             if not mount:
-                raise RuntimeError(f"no mount found for {path}: enable it first")
-            if (mounts[mount]["options"] or {}).get("version") == "2":
+                raise RuntimeError(f"no mount found for {path}: enable it first, or give ttl and data for a lease")
+            if mounts[mount]["type"] == _SEEDED_TYPE:
+                name, data = f"{mount}seed", {**data, "path": name.removeprefix(mount)}
+            elif (mounts[mount]["options"] or {}).get("version") == "2":
                 if name.startswith(f"{mount}data/"):
                     corrected = mount + name.removeprefix(f"{mount}data/")
                     warnings.warn(

@@ -10,11 +10,13 @@ import os
 from base64 import b64encode
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import asdict, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import orjson
 
+from ...framework import Context, Engine
 from ...framework.errors import CaveauError
 from ...framework.host.files import write_private
 from ...framework.host.paths import exists, is_file, list_directory
@@ -32,6 +34,7 @@ _log = logging.getLogger("caveau.server.process")
 
 CA_FILE, CERT_FILE, KEY_FILE = "vault-ca.pem", "vault-cert.pem", "vault-key.pem"
 _KEYS_FILE, _STORE_FILE = "dev-keys.json", "caveau.db"
+_SEEDED_TYPE = "dev-seeded"
 _INIT_MARKER_FILE = "dev-init-begun"
 """This file exists while a new store is initialized. If it remains and there are no keys, the store can never be
 unsealed."""
@@ -43,8 +46,8 @@ class DevOptions:
 
     ``persist`` is the directory for data and keys. ``store_token`` is called with the root token. ``control`` enables
     ``DevControl``. ``seed`` maps paths to the initial secrets, or is a directory of declarative configuration.
-    ``kv_version`` applies to the ``secret/`` mount. ``plugins`` registers every binary in the plugin directory.
-    ``peers`` are the configurations of the other nodes of ``-dev-three-node``.
+    ``kv_version`` applies to the ``secret/`` mount, and ``leased_kv`` replaces the KV engine. ``plugins`` registers
+    every binary in the plugin directory. ``peers`` are the configurations of the other nodes of ``-dev-three-node``.
     """
 
     root_token_id: str = ""
@@ -59,6 +62,13 @@ class DevOptions:
     seed: Mapping[str, Mapping[str, Any]] | Path = field(default_factory=dict)
     plugins: bool = False
     peers: Sequence[ServerConfig] = ()
+    leased_kv: bool = False
+
+    @property
+    def supports_workers(self) -> bool:
+        """Tests control only the main process, and only it has the engines of ``add_engines``."""
+        seed = {} if isinstance(self.seed, Path) else self.seed
+        return not (self.control or self.leased_kv or any(_is_leased(*item) for item in seed.items()))
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,6 +112,18 @@ def dev_config(config: ServerConfig, address: str, *, persist: Path | None, tls:
         introspection_endpoint=True,
         ui=True,
     )
+
+
+def add_engines(core: Core, options: DevOptions) -> None:
+    """Add the engines that exist only on a dev server. They are imported on first use."""
+
+    def create(name: str, context: Context) -> Engine:
+        from ..maintenance import dev_leases
+
+        return (dev_leases.LeasedKv if name == "kv" else dev_leases.SeededCredentials)(context)
+
+    for name in (_SEEDED_TYPE, "kv") if options.leased_kv else (_SEEDED_TYPE,):
+        core.core_engines[name] = partial(create, name)
 
 
 async def open_dev(core: Core, options: DevOptions) -> DevKeys | None:
@@ -192,16 +214,31 @@ async def _seed(core: Core, token: str, options: DevOptions) -> None:
         except CaveauError as error:
             raise ConfigError(f"-dev-seed: {error}") from None
         return
+    mounts = {"secret"}
     for path, data in options.seed.items():
         mount, _, name = path.strip("/").partition("/")
+        body: dict[str, Any]
         api_path, body = f"{mount}/data/{name}", {"data": data}
         if options.kv_version == "1":
             api_path, body = f"{mount}/{name}", dict(data)
         try:
+            if _is_leased(path, data):
+                api_path, body = f"{mount}/seed", {**data, "path": name}
+                if mount not in mounts:
+                    await api.write(f"sys/mounts/{mount}", {"type": _SEEDED_TYPE})
+                    mounts.add(mount)
             await api.write(api_path, body)
         except ApiError as error:
-            hint = "" if mount == "secret" else " (a new server has only the mount secret/)"
+            hint = (
+                ""
+                if mount == "secret"
+                else " (a new server has only the mount secret/; a leased secret needs ttl and data)"
+            )
             raise ConfigError(f"-dev-seed: failed to write {path}: {error}{hint}") from None
+
+
+def _is_leased(path: str, data: Mapping[str, Any]) -> bool:
+    return path.strip("/").partition("/")[0] not in ("secret", "cubbyhole") and {"ttl", "data"} <= data.keys()
 
 
 def _save_keys(keys: DevKeys, directory: Path) -> None:

@@ -8,7 +8,16 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import TYPE_CHECKING
 
-from .dev import DevKeys, DevOptions, clear_unfinished, dev_banner, open_dev, remove_cluster_json, write_cluster_json
+from .dev import (
+    DevKeys,
+    DevOptions,
+    add_engines,
+    clear_unfinished,
+    dev_banner,
+    open_dev,
+    remove_cluster_json,
+    write_cluster_json,
+)
 from .os_integration import print_line
 
 if TYPE_CHECKING:
@@ -38,6 +47,9 @@ class DevServer:
             clear_unfinished(self.options.persist)
         if self.options.cluster_json:
             remove_cluster_json(self.options.cluster_json)
+
+    def add_engines(self, core: Core) -> None:
+        add_engines(core, self.options)
 
     async def open(self, core: Core) -> None:
         """Initialize or unseal the server, and store its root token before clients can use an old one."""

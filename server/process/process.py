@@ -122,9 +122,8 @@ def _repair_advice(config: ServerConfig) -> str:
 
 def _create_worker_pool(config: ServerConfig, dev: DevOptions | None) -> WorkerPool | None:
     """Create the worker pool, or return None if worker processes are disabled or unsupported in this configuration."""
-    controlled = dev is not None and dev.control  # tests only control this process
     possible = not config.telemetry.otlp_endpoint and sys.platform != "darwin"  # see without_effect
-    if not config.worker_processes or not possible or controlled:
+    if not config.worker_processes or not possible or (dev is not None and not dev.supports_workers):
         return None
     from .workers.pool import WorkerPool
 
@@ -310,6 +309,8 @@ class _Process:
         # A server that waits for its storage serves requests before it has initialized itself. When the wait ends, any
         # client could otherwise initialize the server first, and receive a root token.
         core.seal.initializes_itself = bool(self.config.first_requests) and self.serves_while_waiting
+        if self.dev:
+            self.dev.add_engines(core)
         if self.workers is not None:
             self.workers.attach(core)
         return core
@@ -385,10 +386,12 @@ class _Process:
         peer.frontend.middleware = self.frontend.middleware
         peer.prepare({})
         assert peer.ha is not None
+        assert self.dev is not None
         cleanup.push_async_callback(peer.ha.close)
         await peer.physical.open()
         cleanup.push_async_callback(peer.physical.close)
         core = peer.new_core()
+        self.dev.add_engines(core)
         await peer.attach_storage(core)
         peer.start_background_tasks(core)
         cleanup.push_async_callback(peer.stop, core)

@@ -18,7 +18,10 @@ export class Server {
   /** What the server has logged. */
   readonly log: string;
 
-  /** Store secrets by their paths: `{"secret/shop/db": {password: "hunter2"}}`. */
+  /**
+   * Store secrets by their paths: `{"secret/shop/db": {password: "hunter2"}}`. A path without a mount returns `data`,
+   * or its next item, with a new lease for each read: `{"database/creds/app": {ttl: "1h", data: {password: "x"}}}`.
+   */
   seed(secrets: Secrets): Promise<void>;
   /** Send a request with the root token. Returns the JSON response; throws for an error status. */
   request(method: string, path: string, body?: unknown): Promise<any>;

@@ -67,8 +67,17 @@ export class Server {
     const mounts = (await this.request("GET", "sys/mounts")).data;
     for (const [key, data] of Object.entries(secrets)) {
       const path = key.replace(/^\/+|\/+$/g, "");
-      const mount = Object.keys(mounts).find((item) => path.startsWith(item));
-      if (!mount) throw new Error(`there is no mount for ${path}: enable it first`);
+      let mount = Object.keys(mounts).find((item) => path.startsWith(item));
+      if (!mount && "ttl" in data && "data" in data) {
+        mount = `${path.split("/")[0]}/`;
+        mounts[mount] = { type: "dev-seeded" };
+        await this.request("POST", encodeURI(`sys/mounts/${mount.slice(0, -1)}`), mounts[mount]);
+      }
+      if (!mount) throw new Error(`there is no mount for ${path}: enable it first, or give ttl and data for a lease`);
+      if (mounts[mount].type === "dev-seeded") {
+        await this.request("POST", encodeURI(`${mount}seed`), { ...data, path: path.slice(mount.length) });
+        continue;
+      }
       const versioned = mounts[mount].options?.version === "2";
       if (versioned && path.startsWith(`${mount}data/`)) {
         process.emitWarning(`seed adds data/ automatically. For the API path ${path}, use ${path.replace(`${mount}data/`, mount)}`);

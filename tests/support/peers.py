@@ -294,7 +294,8 @@ def vault_server(*extra_args: str) -> Iterator[Server]:
         path = home / "open.hcl"
         path.write_text(_UNAUTHENTICATED_ACCESS_CONFIG)
         with _run_dev_server([find("vault")], f"-config={path}", *extra_args) as server:
-            wait_for_kv_v2(server, "secret")
+            if "-dev-leased-kv" not in extra_args:
+                wait_for_kv_v2(server, "secret")
             yield server
 
 

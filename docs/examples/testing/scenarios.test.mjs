@@ -11,6 +11,14 @@ test("secrets survive a seal", async () => {
   await caveau.request("GET", "secret/data/shop/db");
 });
 
+test("a lease ends", async () => {
+  await caveau.seed({ "database/creds/shop": { ttl: "1h", data: { username: "shop", password: "hunter2" } } });
+  const { lease_id } = await caveau.request("GET", "database/creds/shop");
+  await caveau.request("PUT", "sys/leases/renew", { lease_id });
+  await caveau.advance(3601);
+  await assert.rejects(caveau.request("PUT", "sys/leases/renew", { lease_id }), /400/);
+});
+
 test("a write whose response is lost", async () => {
   await caveau.dropping({ path: "secret/*", processed: true }, async () => {
     await assert.rejects(caveau.request("POST", "secret/data/order", { data: { id: "7" } }), /fetch failed/);
