@@ -53,6 +53,11 @@ def unseal_hint(run: Invocation, failure: BaseException) -> str:
 def hint_for_seal_status(status: Mapping[str, Any]) -> str:
     """Return advice on initializing or unsealing a sealed server, given its ``sys/seal-status``."""
     if not status.get("initialized"):
+        if status.get("storage_type") == "raft":  # even with retry_join, only the operator knows if a cluster exists
+            return (
+                "The server is not initialized. If it is joining a cluster, wait and try again, or see its log: "
+                "initializing it would create a second cluster. Only for the first node, run: caveau operator init"
+            )
         return "The server is not initialized. To initialize it, run: caveau operator init"
     if status.get("recovery_seal"):
         return (

@@ -36,6 +36,7 @@ def test_a_mistyped_command_gets_a_suggestion(caveau: Runner) -> None:
     ("status", "step"),
     [
         ({"initialized": False, "sealed": True}, "run: caveau operator init"),
+        ({"initialized": False, "sealed": True, "storage_type": "raft"}, "If it is joining a cluster, wait"),
         ({"initialized": True, "sealed": True}, "run: caveau operator unseal"),
         ({"initialized": True, "sealed": True, "recovery_seal": True}, "uses auto-unseal"),
     ],
