@@ -62,7 +62,9 @@ class MapName(Params):
 
 
 class MapParams(MapName):
-    value: Annotated[list[str], Field("Policies.", response_type="string")] = field(default_factory=list)
+    value: Annotated[list[str], Field("Policies.", response_type="string", names_policy="acl")] = field(
+        default_factory=list
+    )
 
 
 class LoginParams(Params):

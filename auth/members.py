@@ -57,7 +57,7 @@ class Name(Params):
 
 
 class PolicyParams(Name):
-    policies: Annotated[list[str], Field("Policies of the tokens.")] = field(default_factory=list)
+    policies: Annotated[list[str], Field("Policies of the tokens.", names_policy="acl")] = field(default_factory=list)
 
 
 class UserParams(PolicyParams):

@@ -77,6 +77,7 @@ class Field:
     form_required: bool = False  # whether a new object needs the field
     form_choices: tuple[str, ...] = ()  # the values to offer
     warning: Callable[[Any], str] | None = None  # returns why a valid value is probably a mistake, or ""
+    names_policy: str = ""  # "acl" or "password", if the value names such policies, for advice about missing ones
 
 
 @old_members(better="is_overridden")

@@ -55,7 +55,7 @@ class TokenSettings:
         ),
     ] = 0
     token_period: Annotated[int, Field("Make tokens periodic: each renewal extends them by this time.", SECONDS)] = 0
-    token_policies: Annotated[tuple[str, ...], Field("Policies of the tokens.")] = ()
+    token_policies: Annotated[tuple[str, ...], Field("Policies of the tokens.", names_policy="acl")] = ()
     token_strictly_bind_ip: Annotated[bool, Field("Allow a token to be used only from the address of its login.")] = (
         False
     )

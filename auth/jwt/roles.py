@@ -8,6 +8,7 @@ from typing import Annotated, Any, ClassVar
 
 from ...framework import Field, Request, update
 from ...framework.errors import InvalidRequest
+from ...framework.formats.redirect_uris import redirects_warning
 from ...framework.records import dataclass
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, OBJECT, PAIRS, SECONDS, SIGNED_SECONDS
@@ -32,7 +33,9 @@ class Role(StoredRole):
             form_choices=_ROLE_TYPES,
         ),
     ] = "oidc"
-    allowed_redirect_uris: Annotated[tuple[str, ...], Field("Allowed values of redirect_uri for OIDC logins.")] = ()
+    allowed_redirect_uris: Annotated[
+        tuple[str, ...], Field("Allowed values of redirect_uri for OIDC logins.", warning=redirects_warning)
+    ] = ()
     callback_mode: Annotated[
         str,
         Field(

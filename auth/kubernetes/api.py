@@ -10,7 +10,7 @@ from ...framework.clients.json_api import ApiError
 from ...framework.clients.kubernetes_api import ApiServer, path_of
 from ...framework.clock import Clock
 from ...framework.errors import LoginRefused, ServiceUnreachable
-from .config import Config
+from .config import REVIEW, REVIEWS_PATH, Config
 from .tokens import ServiceAccount
 
 _SERVICE = "the Kubernetes API server"
@@ -38,8 +38,7 @@ class TokenReviewer(ApiServer):
         spec: dict[str, Any] = {"token": token}
         if audiences := [audience] if audience else list(account.audiences):
             spec["audiences"] = audiences
-        body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec}
-        response = await self._call_api("POST", "/apis/authentication.k8s.io/v1/tokenreviews", token, body)
+        response = await self._call_api("POST", REVIEWS_PATH, token, REVIEW | {"spec": spec})
         status = response.get("status")
         if not isinstance(status, dict) or status.get("authenticated") is not True:
             reason = status.get("error") if isinstance(status, dict) else ""

@@ -7,7 +7,7 @@ from functools import partial
 from typing import Annotated, Any
 
 from ...framework import Field, Params, Request, Response, update
-from ...framework.clients.kubernetes_api import Cluster
+from ...framework.clients.kubernetes_api import ApiServer, Cluster
 from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest
 from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
@@ -17,6 +17,8 @@ from ...framework.settings import Settings
 from ...framework.tls.trust import certificates_in, public_keys
 from ...framework.toolkit.stored_config import KEY, ReadableConfig
 
+REVIEWS_PATH = "/apis/authentication.k8s.io/v1/tokenreviews"
+REVIEW: dict[str, Any] = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview"}
 _ISSUER_WARNING = "the issuer of tokens is not checked: issuer needs disable_iss_validation=false"
 
 
@@ -81,7 +83,19 @@ class ConfigRoutes(ReadableConfig[Config]):
         warnings = [_ISSUER_WARNING] if config.issuer and config.disable_iss_validation else []
         if config.kubernetes_ca_cert and not certificates_in(config.kubernetes_ca_cert):
             warnings.append("kubernetes_ca_cert contains no valid certificates, so HTTPS connections will fail")
-        elif config.kubernetes_ca_cert:
+        elif config.token_reviewer_jwt:
+            attempt = partial(self._review_own_token, config)
+            req.try_setting(Trial("a TokenReview at kubernetes_host", attempt, (config.url,)))
+        elif config.kubernetes_ca_cert or config.disable_local_ca_jwt:
             attempt = partial(probe, config.url, trusted=config.kubernetes_ca_cert)
             req.try_setting(Trial("connecting to kubernetes_host", attempt, (config.url,)))
         return Response(warnings=warnings) if warnings else None
+
+    async def _review_own_token(self, config: Config) -> None:
+        """Raise ApiError unless the reviewer may create a TokenReview, which the API server does not store."""
+        token = config.token_reviewer_jwt.strip()
+        server = ApiServer(config, token, self.clock, server_credentials=self.context.server_credentials)
+        try:
+            await server.request("POST", REVIEWS_PATH, REVIEW | {"spec": {"token": token}})
+        finally:
+            await server.close()

@@ -11,7 +11,7 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Request, Response, read, update
 from ...framework.clients.ldap import settings as shared
 from ...framework.clients.ldap.settings import DirectorySettings, split_urls
-from ...framework.clients.ldap.trial import CONNECTION_FIELDS, directory_trial
+from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
 from ...framework.errors import InvalidRequest
 from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
@@ -101,7 +101,9 @@ class Config(StoredRole, DirectorySettings):
     schema: Annotated[
         str, Field("Directory schema for rotating bindpass: openldap, or ad for Active Directory.", choices=_SCHEMAS)
     ] = "openldap"
-    password_policy: Annotated[str, Field("Password policy to use when rotating bindpass.")] = later_field("")
+    password_policy: Annotated[
+        str, Field("Password policy to use when rotating bindpass.", names_policy="password")
+    ] = later_field("")
     rotation_url: Annotated[str, Field("URL of the server on which to rotate bindpass, if url is read-only.")] = ""
     rotation_period: Period = 0
     rotation_schedule: Expression = ""
@@ -146,6 +148,13 @@ class Config(StoredRole, DirectorySettings):
     @property
     def search_filter(self) -> str:
         return self.userfilter or USER_FILTER
+
+    @property
+    def searches(self) -> list[Search]:
+        """The searches of a login, for any user."""
+        attribute = "userPrincipalName" if self.upndomain else self.userattr
+        any_user = render_filter(self.search_filter, {"UserAttr": attribute, "Username": "*"})
+        return [Search("userdn", self.userdn, any_user), *([Search("groupdn", self.groupdn)] if self.groupdn else [])]
 
     def wire(self) -> dict[str, Any]:
         """Return the configuration as API response data, without the client TLS certificate and with ``userattr`` in
@@ -242,7 +251,9 @@ class ConfigRoutes(StoredConfig[Config]):
         if "bindpass" in p.given:
             config = replace(config, next_bindpass="", previous_bindpass="")
         self.store_config(req.storage, old, config.scheduled(old, self.clock.time()))
-        if p.given & CONNECTION_FIELDS:
-            is_new = "bindpass" in p.given and (config.binddn, config.bindpass) != (old.binddn, old.bindpass)
-            req.try_setting(directory_trial(config, config.binddn, config.bindpass if is_new else ""))
+        is_new = (config.binddn, config.bindpass, config.searches) != (old.binddn, old.bindpass, old.searches)
+        if is_new or p.given & CONNECTION_FIELDS:
+            may_bind = is_new and ("bindpass" in p.given or config.has_only_recipients_of(old))
+            password = config.bindpass if may_bind and not config.next_bindpass else ""
+            req.try_setting(directory_trial(config, config.binddn, password, config.searches))
         return Response(warnings=warnings) if warnings else None

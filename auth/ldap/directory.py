@@ -21,6 +21,7 @@ from ...framework.clients.ldap.connection import (
     Busy,
     DirectoryConnection,
     DirectoryError,
+    Rejected,
 )
 from ...framework.records import dataclass
 from .config import USER_FILTER, Config, render_filter
@@ -92,7 +93,7 @@ class Directory(DirectoryConnection):
             if not self.bind(name, password):
                 raise CredentialsRejected(known=True)
             if self._uses_user_search and not alias and not self._config.username_as_alias:
-                raise DirectoryError(
+                raise Rejected(
                     f"cannot choose an entity alias for {dn!r}: the entry has several values of {self._config.userattr}"
                 )
             if not self._uses_user_search:
@@ -150,7 +151,7 @@ class Directory(DirectoryConnection):
         """Rebind the connection without credentials. Raises DirectoryError if the directory rejects anonymous binds."""
         self.connection.user = self.connection.password = None
         if not self.connection.rebind(authentication=ldap3.ANONYMOUS, read_server_info=False):
-            raise DirectoryError(f"the directory does not allow anonymous searches: {self.result}")
+            raise Rejected(f"the directory does not allow anonymous searches: {self.result}")
 
     def _bind_for_groups(self) -> None:
         """Switch to the identity that searches for groups: anonymous or the service account, as configured. Otherwise,
@@ -218,7 +219,7 @@ class Directory(DirectoryConnection):
             return "", config.stored_name(name)
         entries = self.search(config.userdn, self._user_filter(USER_FILTER, username), ["userPrincipalName"])
         if len(entries) != 1:
-            raise DirectoryError(f"{len(entries)} entries under userdn have the userPrincipalName {name!r}")
+            raise Rejected(f"{len(entries)} entries under userdn have the userPrincipalName {name!r}")
         dn, attributes = entries[0]
         names = attributes.get("userprincipalname") or [dn.encode()]
         return dn, names[0].decode("utf-8", "replace")

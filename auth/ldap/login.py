@@ -103,15 +103,16 @@ class LoginRoutes(Members):
     async def run_ldap(self, config: Config, work: Callable[[Directory], T]) -> T:
         """Run ``work`` with a directory connection in a thread, within the configured timeouts.
 
-        Raises ServiceFailed if the directory is unreachable. The cause is logged but not returned to the client.
+        Raises ServiceFailed if the directory fails. The cause is logged but not returned to the client.
         """
         with extra("ldap", "the auth method ldap"):
-            from ...framework.clients.ldap.connection import DirectoryError
+            from ...framework.clients.ldap.connection import DirectoryError, Rejected
             from .directory import Directory
         try:
             return await self._threads.run(Directory(config.effective_at(self.clock.time())), work)
         except (DirectoryError, TimeoutError) as error:
             _log.warning("%s: %s", self.context.mount_point, str(error) or "the directory did not respond in time")
+            cause = "does not work with the configuration" if isinstance(error, Rejected) else "cannot be reached"
             raise ServiceFailed(
-                "ldap operation failed: the directory cannot be reached; see the server log for details", temporary=True
+                f"ldap operation failed: the directory {cause}; see the server log for details", temporary=True
             ) from None

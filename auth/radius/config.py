@@ -29,7 +29,9 @@ class Config(StoredRole):
     secret: Annotated[str, Field("RADIUS shared secret.", LINE, sensitive=True, form_required=True)] = field(
         default="", repr=False
     )
-    unregistered_user_policies: Annotated[tuple[str, ...], Field("Policies of users that have none of their own.")] = ()
+    unregistered_user_policies: Annotated[
+        tuple[str, ...], Field("Policies of users that have none of their own.", names_policy="acl")
+    ] = ()
     dial_timeout: Annotated[int, Field("Timeout for resolving the host. 0 means 10 seconds.", SECONDS)] = 10
     read_timeout: Annotated[int, Field("Timeout for a response. 0 means 10 seconds.", SECONDS)] = 10
     nas_port: Annotated[int, Field("Attribute NAS-Port of the requests.")] = 10

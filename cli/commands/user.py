@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, unquote
+from urllib.parse import quote, unquote, urlsplit
 
+from ...framework.trials import is_loopback
 from .. import mfa_prompt, terminal
 from ..client import ClientError
 from ..command import ONE, Arity, Command, Group
@@ -247,12 +248,17 @@ def _read_new_password(run: Invocation, label: str) -> str:
 
 
 def _link_base(run: Invocation) -> str:
-    """Return the server's public address, or else the address that this command uses."""
+    """Return the first that other devices can use of the public address, this command's address and ``api_addr``."""
+    server: dict[str, Any] = {}
     with suppress(ClientError):  # older servers lack the path, and the invitation is shown only once
-        if public := run.client.request_data("GET", "sys/internal/ui/address").get("address"):
-            return str(public)
-    address = run.client.settings.address
-    return f"{address.text}{address.prefix}"
+        server = run.client.request_data("GET", "sys/internal/ui/address")
+    own = run.client.settings.address
+    urls = [str(url) for url in (server.get("address"), f"{own.text}{own.prefix}", server.get("api_addr")) if url]
+    return min(urls, key=_is_local).rstrip("/")
+
+
+def _is_local(url: str) -> bool:
+    return is_loopback(url) or not url.startswith("http") or urlsplit(url).hostname in ("0.0.0.0", "::")  # noqa: S104
 
 
 def _print_user_result(run: Invocation, user: dict[str, Any], success_message: str) -> int:
@@ -260,6 +266,8 @@ def _print_user_result(run: Invocation, user: dict[str, Any], success_message: s
     if invitation := user["invitation"]:
         fragment = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
         invitation["link"] = f"{_link_base(run)}{_INVITATION_PAGE}{fragment}"
+        if run.is_table and _is_local(invitation["link"]):
+            terminal.warn("The link works only on this machine. For other devices, set sys/config/address.")
     if not run.is_table:
         return run.print_data(user)
     run.print_success(success_message)

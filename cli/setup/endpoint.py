@@ -8,6 +8,7 @@ from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from ...framework.errors import InvalidRequest
+from .. import terminal
 from ..errors import CommandError
 from ..flags import Flags
 from . import external_certificate
@@ -83,6 +84,8 @@ class Endpoint(NamedTuple):
             # Symbolic links stay unresolved, because certbot points them to new files at each renewal.
             paths = (Path(flags.get_string(flag)).expanduser().absolute() for flag in ("tls-cert-file", "tls-key-file"))
             files = CertificateFiles(*map(str, paths))
+            if warning := files.chain_warning():
+                terminal.warn(f"WARNING! {warning}")
         host = files.choose_host(name, self.host) if files else name or self.host
         is_same = (host, port) == (self.host, self.port) and not self.behind_proxy
         return Endpoint(self.url if is_same else f"https://{authority(host, port)}", port, files)
@@ -115,7 +118,7 @@ def requested_name(flags: Flags, *, is_new: bool) -> str:
 
 
 def _parse_proxy_url(text: str) -> str:
-    from ...server.config.public_address import parse_url
+    from ...server.config.public_address import parse_url, path_warning
 
     try:
         url = parse_url(text)
@@ -123,4 +126,6 @@ def _parse_proxy_url(text: str) -> str:
         url = ""
     if not url.startswith("https://"):
         raise CommandError("-proxy must be the HTTPS URL that users open, such as https://caveau.example.com", 1)
+    if warning := path_warning(url):
+        terminal.warn(f"WARNING! -proxy {warning}")
     return url

@@ -55,6 +55,14 @@ class CertificateFiles(NamedTuple):
         key_pem = key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
         return b"".join(certificate.public_bytes(pem) for certificate in chain) + key_pem
 
+    def chain_warning(self) -> str:
+        """Return why clients may reject the chain, or "". Raises CommandError if the files are unusable."""
+        from cryptography import x509
+
+        from ...framework.tls.chains import chain_warning
+
+        return chain_warning(self.tls_cert_file, x509.load_pem_x509_certificates(self.read()))
+
     def choose_host(self, requested: str, current: str) -> str:
         """Return the requested host. Without one, prefer the current host to the certificate's first name.
 

@@ -55,6 +55,7 @@ class LocalServer:
         self._may_lack_ca = self.has_own_certificate and (exists(site.ca_file) or not exists(site.password_file))
         self.address = config.api_addr
         """The public address, once ``fetch_address`` has been called."""
+        self.has_public_address = False
         self._certificate = listener.tls_cert_file if listener.tls_acme_domains else ""
         self._directory = listener.tls_acme_ca_directory
         name = ""
@@ -75,8 +76,8 @@ class LocalServer:
             stored = self._request("GET", "sys/internal/ui/address")["address"]
         except ClientError:  # stopped, or an older version
             return False
-        self.address = stored or self.address
-        return bool(stored)
+        self.address, self.has_public_address = stored or self.address, bool(stored)
+        return self.has_public_address
 
     def wait_until_ready(self, service: Service, ca_file: Path | None = None, name: str = "") -> None:
         """Wait until the server is unsealed, self-initialized and has its final certificate, if a CA can issue one.

@@ -97,6 +97,16 @@ def _dns_advice(local_server: LocalServer) -> str:
     return f"Make sure that this machine has the IP address {host}, or choose another address with -new-name.\n\n"
 
 
+def _public_address_advice(local_server: LocalServer) -> str:
+    """Return a paragraph for a server from before the setup stored a public address, or else ""."""
+    if local_server.has_public_address:
+        return ""
+    return (
+        "The server has no public address, which links, passkeys and a restore use. To store one, run this command "
+        f"again with -new-name={urlsplit(local_server.address).hostname or 'HOST'}\n\n"
+    )
+
+
 def address_steps(site: Site, local_server: LocalServer, runner: Service, tasks: list[str]) -> str:
     """Return the closing message after a restore or a change of the address."""
     remaining = "".join(f"\n  - {task}" for task in tasks)
@@ -111,7 +121,7 @@ def next_steps(site: Site, local_server: LocalServer, runner: Service) -> str:
     """Return the closing message: how to log in, trust the CA, and back up the snapshots."""
     caveau = "caveau" if site.system or shutil.which("caveau") else shlex.quote(str(installation.executable_path()))
     return (
-        f"{runner.status_message()}\n\n{_dns_advice(local_server)}"
+        f"{runner.status_message()}\n\n{_public_address_advice(local_server)}{_dns_advice(local_server)}"
         f"Log in and save a secret, with the CLI or at {local_server.address}/ui/:\n\n"
         f"  {shell_exports(site, local_server)}\n"
         f"  {caveau} login -method=userpass username=admin\n"

@@ -7,6 +7,7 @@ from abc import abstractmethod
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from dataclasses import field, replace
+from functools import partial
 from typing import Annotated, ClassVar, TypeVar, cast
 from uuid import uuid4
 
@@ -14,6 +15,7 @@ import orjson
 
 from ...framework import Context, Field, Intent, Params, Request, Response, recover
 from ...framework.errors import InvalidRequest
+from ...framework.messages import Trial
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.stored_record import from_stored, tuples
@@ -123,8 +125,15 @@ class AccessRoutes(StoredConfig[A]):
         except InvalidRequest as error:  # Only a warning, as in Vault: valid certificates may be written later.
             warnings.append(str(error))
         req.storage.put(KEY, access.dump())
+        if "token" in p.given:  # a stored token is not sent to an address that may be mistyped
+            req.try_setting(Trial("the test of address and token", partial(self._try_token, access), (access.url,)))
         req.notify(f"{self.service.lower()}/config-write")
         return Response(warnings=warnings) if warnings else None
+
+    async def _try_token(self, access: Access) -> None:
+        async with self._temporary_client(access) as server:
+            if not await server.is_token_valid():
+                raise InvalidRequest(f"{self.service} does not accept the token")
 
     async def _create_client(self, access: Access) -> AclApi:
         """Create an API client. Raises InvalidRequest if the TLS certificates are invalid."""

@@ -47,7 +47,7 @@ class Connection(AutomatedRotation):
     root_rotation_statements: Annotated[
         tuple[str, ...], Field("Statements that rotate the password of the root user.", STRINGS)
     ] = ()
-    password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
+    password_policy: Annotated[str, Field("Password policy for new passwords.", names_policy="password")] = ""
     skip_static_role_import_rotation: Annotated[
         bool, Field("If true, do not rotate a user's password when its static role is created.")
     ] = False

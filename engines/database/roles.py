@@ -4,14 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field, replace
+from functools import partial
 from typing import Annotated, Any
 
 from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
+from ...framework.formats.globs import matches
+from ...framework.messages import Trial
 from ...framework.records import dataclass
 from ...framework.settings import Settings
 from ...framework.wire import PAIRS, SECONDS, STRINGS
 from ..stored_roles import RoleName, RoleRoutes
+from .connection import Connection
 from .credential_types import CREDENTIAL_TYPES, SECRET_SETTINGS, check_config, config_warnings
 
 DbName = Annotated[str, Field("Name of the connection.", form_required=True)]
@@ -100,5 +104,14 @@ class DatabaseRoles(RoleRoutes[Role]):
         if not role.db_name:
             raise InvalidRequest("database name is required")
         self.store_role(req, p.name, role)
+        req.try_setting(Trial("the test of db_name", partial(self._try_connection, req, p.name, role.db_name), ()))
         warnings = config_warnings(role.credential_type, p.credential_config)
         return Response(warnings=warnings) if warnings else None
+
+    async def _try_connection(self, req: Request, role: str, name: str) -> None:
+        """Raise InvalidRequest if the caller could see that the connection is missing, or does not allow the role."""
+        if req.subrequests().may("read", f"config/{name}"):
+            if (raw := await self.system.transact(lambda view: view.get(f"config/{name}"))) is None:
+                raise InvalidRequest(f"the connection {name[:64]!r} does not exist")
+            if not matches(role, Connection.load(raw).allowed_roles):
+                raise InvalidRequest(f"this role is not in allowed_roles of the connection {name!r}")

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import field, replace
+from functools import partial
 from typing import Annotated, Any
 
 from ...clouds.server_credentials import check_recipients
 from ...framework import Context, Field, NoParams, Params, Request, Response, System, delete, read, update
 from ...framework.clients.kubernetes_api import ApiServer, Cluster
+from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest, NotSet
 from ...framework.host.pod import api_address
+from ...framework.messages import Trial
 from ...framework.records import dataclass
 from ...framework.tls.trust import certificates_in
 from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings, check_url
@@ -137,6 +140,9 @@ class ConfigRoutes(ReadableConfig[Config]):
             config.with_resolved_host()
         req.storage.put(KEY, config.dump())
         req.notify("kubernetes/config-write")
+        if config.kubernetes_host and (config.kubernetes_ca_cert or config.disable_local_ca_jwt):
+            attempt = partial(probe, config.url, trusted=config.kubernetes_ca_cert)
+            req.try_setting(Trial("connecting to kubernetes_host", attempt, (config.url,)))
         warnings = config.warnings()
         if old is not None and old.service_account_jwt and old.kubernetes_host != config.kubernetes_host:
             warnings += changed_address_warnings(p, "kubernetes_host", "service_account_jwt")

@@ -47,7 +47,7 @@ class Config(AutomatedRotation, DirectorySettings):
         str, Field("For racf, whether to rotate passwords or password phrases.", choices=_CREDENTIAL_TYPES)
     ] = "password"
     password_policy: Annotated[
-        str, Field("Password policy for new passwords. By default, they have 64 characters.")
+        str, Field("Password policy for new passwords. By default, they have 64 characters.", names_policy="password")
     ] = ""
     length: Annotated[int, Field("Length of new passwords without a policy.", deprecated=True)] = 0
     starttls: shared.StartTls = False

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from ...framework import Context, Intent, NoParams, Params, Request, Response, delete, read, recover, update
 from ...framework.clients.ldap.threads import DirectoryThreads
-from ...framework.clients.ldap.trial import CONNECTION_FIELDS, directory_trial
+from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
 from ...framework.errors import InvalidRequest, existing
 from ...framework.host.optional_packages import extra
 from ...framework.records import dataclass
@@ -196,9 +196,11 @@ class ConfigRoutes(AccountEngine):
                 self.root.pending.clear(req.storage, KEY)
             self.root.store_and_schedule(req.storage, KEY, stored, config.with_next_rotation(old, self.clock.time()))
         req.notify("ldap/config-write")
-        if p.given & CONNECTION_FIELDS:
-            is_new = "bindpass" in p.given and (config.bind_name, config.bindpass) != (old.bind_name, old.bindpass)
-            req.try_setting(directory_trial(config, config.bind_name, config.bindpass if is_new else ""))
+        is_new = (config.bind_name, config.bindpass, config.userdn) != (old.bind_name, old.bindpass, old.userdn)
+        if is_new or p.given & CONNECTION_FIELDS:
+            may_bind = is_new and ("bindpass" in p.given or config.has_only_recipients_of(old))
+            searches = [Search("userdn", config.userdn)] if config.userdn else []
+            req.try_setting(directory_trial(config, config.bind_name, config.bindpass if may_bind else "", searches))
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")

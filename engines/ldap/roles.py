@@ -47,7 +47,9 @@ class Role(Settings):
         str, Field("LDIF that removes an account whose creation failed. Defaults to deletion_ldif.", _LDIF)
     ] = ""
     username_template: Annotated[str, Field("Template for names of accounts.")] = ""
-    password_policy: Annotated[str, Field("Password policy for the accounts. Default: that of config.")] = ""
+    password_policy: Annotated[
+        str, Field("Password policy for the accounts. Default: that of config.", names_policy="password")
+    ] = ""
     default_ttl: Annotated[int, Field("Default TTL of accounts. 0 uses the mount's setting.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum TTL of accounts. 0 uses the mount's setting.", SECONDS)] = 0
 

@@ -26,7 +26,9 @@ class StaticRole(AutomatedRotation):
 
     username: Annotated[str, Field("Name of an existing account, as in the attribute userattr.")] = ""
     dn: Annotated[str, Field("DN of the account. By default, the username is searched for under userdn.")] = ""
-    password_policy: Annotated[str, Field("Password policy for new passwords. Default: that of config.")] = ""
+    password_policy: Annotated[
+        str, Field("Password policy for new passwords. Default: that of config.", names_policy="password")
+    ] = ""
     skip_import_rotation: Annotated[
         bool, Field("If true, keep the password until the first scheduled rotation. Defaults to the setting in config.")
     ] = False

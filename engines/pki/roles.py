@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Any
 
 from ...framework.errors import InvalidRequest, existing
 from ...framework.listing import list_response
-from ...framework.messages import Request, Response
+from ...framework.messages import Request, Response, Trial
 from ...framework.params import Field, PageParams, Params
 from ...framework.routes import delete, list_, patch, read, update
-from ...framework.storage import View
 from ...framework.stored_record import to_stored
-from .authorities import DEFAULT
+from .authorities import DEFAULT, Authorities
+from .constraints import violations_by_issuer
+from .names import Names
 from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
 from .store import ROLES, Store
+
+_MAX_TRIED_DOMAINS = 100
 
 
 class RoleName(Params):
@@ -39,7 +43,7 @@ class RoleRoutes(Store):
     @update("roles/{name}")
     async def write_role(self, req: Request, p: Role) -> Response:
         """Create or replace a role. Omitted fields are set to their defaults."""
-        return await self._validate_and_save_role(req.storage, p.name, {name: getattr(p, name) for name in FIELDS})
+        return await self._validate_and_save_role(req, p.name, {name: getattr(p, name) for name in FIELDS})
 
     @patch("roles/{name}")
     async def patch_role(self, req: Request, p: Role) -> Response:
@@ -50,19 +54,22 @@ class RoleRoutes(Store):
         changed = {name: getattr(p if name in p.given else role, name) for name in FIELDS}
         if "key_type" in p.given and "key_bits" not in p.given:
             changed["key_bits"] = 0
-        return await self._validate_and_save_role(req.storage, p.name, changed)
+        return await self._validate_and_save_role(req, p.name, changed)
 
     @delete("roles/{name}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:
         """Delete a role. Certificates issued with it stay valid."""
         req.storage.delete(ROLES + p.name)
 
-    async def _validate_and_save_role(self, storage: View, name: str, fields: dict[str, Any]) -> Response:
+    async def _validate_and_save_role(self, req: Request, name: str, fields: dict[str, Any]) -> Response:
         """Validate ``fields``, fill in defaults and store them as the role ``name``. Returns the role in a response,
         with warnings such as for an issuer that does not exist.
         """
         warnings = validate_and_fill_defaults(fields)
-        if not (await self.authorities(storage)).issuer(fields["issuer_ref"]):
+        role, authorities = RoleFields(**fields), await self.authorities(req.storage)
+        if role.allowed_domains and not role.allow_any_name:
+            req.try_setting(Trial("the test of allowed_domains", partial(_try_domains, role, authorities), ()))
+        if not authorities.issuer(fields["issuer_ref"]):
             warnings.append(
                 "Issuing Certificate was set to default, but no default issuing certificate (configurable at"
                 " /config/issuers) is currently set"
@@ -70,9 +77,23 @@ class RoleRoutes(Store):
                 else f"Issuing Certificate was set to {fields['issuer_ref']} but no issuing certificate currently has"
                 " that name"
             )
-        role = RoleFields(**fields)
-        storage.put(ROLES + name, to_stored(role))
+        req.storage.put(ROLES + name, to_stored(role))
         return Response(data=_describe_role(role), warnings=warnings)
+
+
+async def _try_domains(role: RoleFields, authorities: Authorities) -> None:
+    """Raise InvalidRequest if a certificate could not be issued for one of the role's domains."""
+    if not (role.allow_bare_domains or role.allow_subdomains or role.allow_glob_domains):
+        raise InvalidRequest("it allows no name without allow_bare_domains, allow_subdomains or allow_glob_domains")
+    if (issuer := authorities.issuer(role.issuer_ref)) is None:
+        return
+    hosts = tuple(
+        f"host.{domain}" if role.allow_subdomains else domain
+        for domain in role.allowed_domains[:_MAX_TRIED_DOMAINS]
+        if "{{" not in domain and "@" not in domain
+    )
+    for problem in violations_by_issuer(Names(hosts=hosts), (issuer, *authorities.parents(issuer))).values():
+        raise InvalidRequest(problem)
 
 
 def _describe_role(role: RoleFields) -> dict[str, Any]:

@@ -22,7 +22,7 @@ class Connection(AutomatedRotation):
     password: Annotated[str, Field("Password of the root user.", sensitive=True, form_required=True)] = field(
         default="", repr=False
     )
-    password_policy: Annotated[str, Field("Password policy for new passwords.")] = ""
+    password_policy: Annotated[str, Field("Password policy for new passwords.", names_policy="password")] = ""
     username_template: Annotated[
         str, Field("Template for the names of new users. It can use .RoleName and .DisplayName.")
     ] = ""

@@ -10,10 +10,10 @@ from ..tls.trust import client_context
 from .http_client import describe_error
 
 
-async def probe(url: str, trusted: str = "") -> None:
+async def probe(url: str, trusted: str = "", *, insecure: bool = False) -> None:
     """Connect to the host of ``url``, and verify its certificate if it uses TLS. Raises Unavailable.
 
-    A host that is reached through a proxy is not tested. ``trusted`` is as for ``HttpClient``.
+    A host that is reached through a proxy is not tested. The other arguments are as for ``client_context``.
     """
     from urllib.request import getproxies, proxy_bypass  # slow to import
 
@@ -21,7 +21,7 @@ async def probe(url: str, trusted: str = "") -> None:
     if parts.scheme in getproxies() and not proxy_bypass(parts.hostname or ""):
         return
     try:
-        tls = await asyncio.to_thread(client_context, trusted) if parts.scheme == "https" else None
+        tls = await asyncio.to_thread(client_context, trusted, insecure=insecure) if parts.scheme == "https" else None
         _, writer = await asyncio.open_connection(parts.hostname, parts.port or (443 if tls else 80), ssl=tls)
     except (OSError, ValueError) as error:
         raise Unavailable(describe_error(error)) from None

@@ -45,6 +45,11 @@ def redirect_mistake(uri: str) -> str:
     return next((reason for pattern, reason in _MISTAKES if re.search(pattern, uri)), "")
 
 
+def redirects_warning(uris: Collection[str]) -> str:
+    """Return the end of a sentence about the first URI with a mistake, or ""."""
+    return next((f"has {uri[:200]!r}, which {mistake}." for uri in uris if (mistake := redirect_mistake(uri))), "")
+
+
 def is_allowed_origin(origin: str, allowed: Collection[str]) -> bool:
     """Return whether a browser's ``Origin`` header names the origin of one of the ``allowed`` redirect URIs."""
     matches = filter(None, (_ORIGIN.match(uri.lower()) for uri in allowed))

@@ -14,6 +14,7 @@ from ...framework.records import dataclass
 from ...framework.stored_record import StoredRecord
 
 ADDRESS_KEY: Final = "core/address"
+UI_PATH: Final = "/ui/"
 _MAX_URL_LENGTH: Final = 512
 # The URL is copied into certificates, links and shell commands, so it has no character that would need escaping.
 _URL: Final = r"https?://(?:\[(?P<ip>[^\]:]*:[^\]]*)\]|(?P<name>[^/:]+))(?::(?P<port>\d+))?(?:/[\w~-][\w.~-]*)*"
@@ -46,6 +47,15 @@ def parse_url(text: str) -> str:
             "the address must be an ASCII URL without credentials or a query, such as https://vault.example.com:8200"
         )
     return url
+
+
+def path_warning(url: str) -> str:
+    """Return the end of a sentence if ``url`` is that of a page of the UI or of the API, and otherwise ""."""
+    path = f"{url.partition('://')[2].strip()}/"
+    for start in (UI_PATH, "/v1/"):
+        if start in path:
+            return f"contains {start}, which the server appends itself, so its links will not work. Remove that part."
+    return ""
 
 
 def is_host(name: str) -> bool:

@@ -128,9 +128,12 @@ def _restrict_key_exchange(context: ServerContext, listener: ListenerConfig) -> 
 
 
 def check_dates(listener: ListenerConfig) -> tuple[float, float] | None:
-    """Return the validity period of the listener's certificate, and log a warning if it is not valid now."""
+    """Return the validity period of the listener's certificate, and log a warning if clients will reject it."""
     from cryptography import x509
 
+    from ...framework.tls.chains import log_missing_intermediate
+
+    log_missing_intermediate(listener.tls_cert_file)
     try:
         certificate = x509.load_pem_x509_certificate(Path(listener.tls_cert_file).read_bytes())
     except (OSError, ValueError):  # OpenSSL has accepted it

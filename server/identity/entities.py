@@ -38,7 +38,8 @@ class EntityParams(Params):
     name: Annotated[str, Field("Name of the entity. Defaults to a random name for a new entity.", ANY_CASE)] = ""
     metadata: Annotated[dict[str, str], METADATA] = field(default_factory=dict)
     policies: Annotated[
-        tuple[str, ...], Field("Policies that apply to the entity's tokens, in addition to the token policies.")
+        tuple[str, ...],
+        Field("Policies that apply to the entity's tokens, in addition to the token policies.", names_policy="acl"),
     ] = ()
     disabled: Annotated[bool, Field("If true, the entity's tokens and logins are denied.")] = False
 

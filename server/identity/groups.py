@@ -39,7 +39,8 @@ class GroupParams(Params):
     ] = ""
     metadata: Annotated[dict[str, str], METADATA] = field(default_factory=dict)
     policies: Annotated[
-        tuple[str, ...], Field("Policies that apply to the members' tokens, in addition to the token policies.")
+        tuple[str, ...],
+        Field("Policies that apply to the members' tokens, in addition to the token policies.", names_policy="acl"),
     ] = ()
     member_entity_ids: Annotated[tuple[str, ...], Field("IDs of the member entities.")] = ()
     member_group_ids: Annotated[

@@ -49,7 +49,7 @@ class NewUserParams(LoginParams):
     email: Annotated[str, Field(
         "Email address, which OIDC applications receive as verified. Stored as email in the entity's metadata."
     )] = ""  # fmt: skip
-    policies: Annotated[tuple[str, ...], Field("Policies of the entity.")] = ()
+    policies: Annotated[tuple[str, ...], Field("Policies of the entity.", names_policy="acl")] = ()
     group_ids: Annotated[tuple[str, ...], Field("IDs of the groups that the entity joins.")] = ()
     grants: Annotated[dict[str, Any], Field("KV grants of the entity, as in sys/grants.")] = field(default_factory=dict)
 

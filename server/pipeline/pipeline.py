@@ -72,6 +72,7 @@ from .call import WRITES, Call, Restart, new_call
 from .damage import LISTINGS, authenticate_if_intact, may_replace, replace_damaged, skip_damaged
 from .denial_hints import key_shares_hint
 from .help import is_public, serve_help
+from .references import missing_policies
 from .resolution import resolve_request, validate_path
 from .token_uses import TokenUses
 from .transactions import hold_for_approval, run_in_transaction
@@ -258,6 +259,8 @@ class Pipeline:
         result = await self._call_engine(req, call, params, started_at)
         if call.route.op == "delete" and isinstance(view, Transaction):
             await view.check_deletions()
+        elif after_commit is not None and decision and not call.request.parent and wants_advice(call.request.headers):
+            warnings = [*warnings, *await missing_policies(call.tenant, req, params)]
 
         # 10. Token, lease and wrapping
         return await self._complete_response(req, call, decision, result, warnings)

@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import field
+from functools import partial
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
+from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest, NotFound
+from ...framework.messages import Trial
 from ...framework.toolkit.intact_reads import IntactView
+from ...framework.trials import is_loopback
 from ...framework.wire import PAIRS
 from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest
-from ..config.public_address import ADDRESS_KEY, PublicAddress, is_host, parse_url
+from ..config.public_address import ADDRESS_KEY, PublicAddress, is_host, parse_url, path_warning
 from ..config.settings import Setting
 from ..mounts.route_groups import RouteGroup
 
@@ -21,7 +25,9 @@ _MAX_RECORD_BYTES: Final = 64 << 10
 
 
 class AddressParams(Params):
-    address: Annotated[str, Field("URL at which users reach the server, such as https://vault.example.com:8200.")] = ""
+    address: Annotated[str, Field(
+        "URL at which users reach the server, such as https://vault.example.com:8200.", warning=path_warning
+    )] = ""  # fmt: skip
     other_names: Annotated[tuple[str, ...], Field(
         "Additional host names and IP addresses for a listener certificate that a PKI mount issues. "
         "Defaults to the current ones, and the host of the previous address."
@@ -40,8 +46,12 @@ class AddressRoutes(RouteGroup):
 
     @read("internal/ui/address", auth=False, in_namespaces=True, node="any")
     async def ui_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """Read the public address for use in links. It is empty if none is set."""
-        return {"address": self.setting.value.url}
+        """Read the public address for use in links. It is empty if none is set.
+
+        If other devices cannot use it, the response also has this node's api_addr.
+        """
+        url = self.setting.value.url
+        return {"address": url} | ({} if url and not is_loopback(url) else {"api_addr": self.api_addr()})
 
     @read("config/address", sudo=True, node="any")
     async def read_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -71,6 +81,8 @@ class AddressRoutes(RouteGroup):
             raise InvalidRequest(f"metadata is too large: these settings are limited to {_MAX_RECORD_BYTES} bytes")
         self.area.of(req).put(ADDRESS_KEY, address.dump())
         req.on_commit(lambda: self._use_address(address))
+        if url != old.url:  # the listener may get its certificate for this name only later
+            req.try_setting(Trial("connecting to address", partial(probe, url, insecure=True), (url,)))
         if (previous := old.url or self.api_addr().rstrip("/")) in ("", url):
             return None
         return Response(warnings=[

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import asdict
 from functools import partial
 from typing import Annotated
@@ -14,10 +15,22 @@ from ..config.settings import Setting
 from ..http.cors import CORS_KEY, HEADERS, Cors
 from ..mounts.route_groups import RouteGroup
 
+_ORIGIN = r"\*|null|(?!http://.*:80$|https://.*:443$)[a-z][a-z0-9+.-]*://[^/?#*@\sA-Z]+"
+
+
+def _origins_warning(origins: tuple[str, ...]) -> str:
+    for origin in origins:
+        if not re.fullmatch(_ORIGIN, origin):
+            return (
+                f"has {origin[:256]!r}, which no browser sends. An origin is compared exactly, and is in lower case "
+                "without a final slash or a default port, such as https://app.example.com."
+            )
+    return ""
+
 
 class CorsParams(Params):
     enable: Annotated[bool, Field("Whether to allow other origins.")] = True
-    allowed_origins: Annotated[tuple[str, ...], Field("Allowed origins, or * for all.")] = ()
+    allowed_origins: Annotated[tuple[str, ...], Field("Allowed origins, or * for all.", warning=_origins_warning)] = ()
     allowed_headers: Annotated[tuple[str, ...], Field("Allowed request headers, in addition to the usual ones.")] = ()
     allow_credentials: Annotated[bool, Field("Whether browsers may send credentials.")] = False
 

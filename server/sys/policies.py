@@ -9,7 +9,9 @@ from ...framework import Field, NoParams, Params, Response, delete, list_, patch
 from ...framework.clock import rfc3339
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
+from ...framework.event_types import event_types_warning
 from ...framework.formats.base64text import decode_text
+from ...framework.messages import Advice
 from ...framework.metrics import Metrics
 from ...framework.toolkit.kv_backend import KvBackend
 from ...framework.wire import INT, MOMENT, SECONDS, name_wire
@@ -154,7 +156,7 @@ class PolicyRoutes(RouteGroup):
         policy = await self.policies.put(
             root_view(req), p.name, text, cas=p.cas, **_policy_settings(self.clock.time(), p, stored)
         )
-        warnings = [*policy.warnings, *await rules_without_effect(self.router, policy)]
+        warnings = [*policy.warnings, *await rules_without_effect(self.router, policy), *_event_advice(policy)]
         return Response(status=200, warnings=warnings)
 
     async def _store_policy(self, req: CoreRequest, p: PolicyParams, text: str, warnings: list[str]) -> Response | None:
@@ -168,7 +170,12 @@ class PolicyRoutes(RouteGroup):
         policy = await self.policies.put(
             root_view(req), p.name, text, cas=p.cas, **_policy_settings(self.clock.time(), p)
         )
-        warnings = [*warnings, *policy.warnings, *await rules_without_effect(self.router, policy)]
+        warnings = [
+            *warnings,
+            *policy.warnings,
+            *await rules_without_effect(self.router, policy),
+            *_event_advice(policy),
+        ]
         return Response(warnings=warnings) if warnings else None
 
     @delete("policies/acl/{name:some}", in_namespaces=True, loses="nothing", restricts=True)
@@ -252,6 +259,11 @@ def _policy_settings(now: float, p: PolicyParams, old: StoredPolicy | None = Non
             raise InvalidRequest("cannot supply both 'expiration' and 'ttl' for policies")
         settings["expiration"] = now + p.ttl
     return settings
+
+
+def _event_advice(policy: Policy) -> list[str]:
+    warning = event_types_warning([pattern for rule in policy.rules for pattern in rule.event_types])
+    return [Advice(f"subscribe_event_types {warning}")] if warning else []
 
 
 async def rules_without_effect(router: Router, policy: Policy) -> list[str]:

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 from ...framework import Field, Params, Response, delete, list_, read, update
 from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest, PermissionDenied, existing
-from ...framework.messages import Advice, Trial
+from ...framework.messages import Trial
 from ...framework.params import PageParams
 from ..access.requests.area import Area
 from ..access.requests.handler_checks import uses_sudo
@@ -23,10 +23,6 @@ from ..mounts.route_groups import RouteGroup
 
 _MAX_WEBHOOKS: Final = 100  # per namespace
 _ID_LENGTH: Final = 12
-_EVENT_PREFIXES: Final = (
-    "kv-v1/", "kv-v2/", "database/", "ldap/", "aws/", "azure/", "gcp/", "kubernetes/", "rabbitmq/", "consul/", "nomad/",
-    "lease/", "applied/", "storage/", "anomaly/",
-)  # fmt: skip
 
 
 class WebhookName(Params):
@@ -111,11 +107,6 @@ class WebhookRoutes(RouteGroup):
             warnings.append(problem)
         if webhook.enabled and "url" in p.given:
             req.try_setting(Trial("connecting to url", partial(probe, webhook.url), (webhook.url,)))
-        warnings += [
-            Advice(f"event_types: {pattern[:64]!r} matches no built-in event type, such as kv-v2/data-write or lease/*")
-            for pattern in webhook.event_types
-            if "event_types" in p.given and not _has_builtin_prefix(pattern)
-        ]
         data = {"owner": await self.owners.describe(req.namespace, webhook)} | (
             {"secret": webhook.secret} if new else {}
         )
@@ -128,12 +119,6 @@ class WebhookRoutes(RouteGroup):
         if await stored_webhooks(namespace).get(self.area.of(req), p.name) is not None:
             stored_webhooks(namespace).delete(self.area.of(req), p.name)
             req.on_commit(partial(self.webhooks().deactivate, namespace, p.name))
-
-
-def _has_builtin_prefix(pattern: str) -> bool:
-    """Return whether an event type pattern can match built-in events. A mount's path, as in secret/*, does not."""
-    start, wildcard, _ = pattern.partition("*")
-    return any(start.startswith(prefix) or (wildcard and prefix.startswith(start)) for prefix in _EVENT_PREFIXES)
 
 
 def _require_sudo(req: CoreRequest) -> None:

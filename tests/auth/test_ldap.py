@@ -21,6 +21,7 @@ from .directory import BASE, GROUPS, PEOPLE, READER, READER_PASSWORD
 MOUNT = "auth/ldap/"
 BIND_FAILED = r"^ldap operation failed: failed to bind as user$"
 UNREACHABLE = "the directory cannot be reached"
+MISCONFIGURED = "the directory does not work with the configuration"
 MOVED = "url or rotation_url has changed: requests there now use the stored bindpass"
 SEARCHING = {"binddn": READER, "bindpass": READER_PASSWORD}
 
@@ -66,6 +67,28 @@ async def test_a_wrong_bind_password_is_tried_only_once(server, ldap, monkeypatc
     assert "does not accept binddn and bindpass" in warning
     assert not await save("wrong")
     assert not await save(f"{READER_PASSWORD}\n" if path.startswith(MOUNT) else READER_PASSWORD)
+
+
+@pytest.mark.parametrize(("path", "fields", "warning"), [
+    (MOUNT, {"userdn": f"ou=typo,{BASE}"}, "userdn 'ou=typo"),
+    (MOUNT, {"groupdn": f"ou=typo,{BASE}"}, "groupdn 'ou=typo"),
+    (MOUNT, {"userdn": GROUPS}, "matches (uid=*)"),
+    (MOUNT, {"userattr": "employeeNumber"}, "matches (employeeNumber=*)"),
+    (MOUNT, {"userdn": BASE}, ""),
+    ("ldap/", {"userdn": f"ou=typo,{BASE}"}, "userdn 'ou=typo"),
+    ("ldap/", {"userdn": PEOPLE}, ""),
+])  # fmt: skip
+async def test_changed_searches_are_tried(server, ldap, monkeypatch, path, fields, warning):
+    monkeypatch.setattr("caveau.framework.trials._TIMEOUT_SECONDS", 60)  # The machine may be busy.
+    await server.call("update", "sys/mounts/ldap", {"type": "ldap"})
+    await server.call("update", "ldap/config", {"url": ldap.url} | SEARCHING)
+    response = await server.call("update", path + "config", fields, headers={"X-Caveau-Advice": "true"})
+    assert [warning in text for text in response.warnings] == [True] * bool(warning)
+
+
+async def test_a_login_with_a_wrong_base_does_not_blame_the_network(server):
+    await configure(server, userdn=f"ou=typo,{BASE}")
+    await assert_rejected(server, "ann", "correct-horse", MISCONFIGURED)
 
 
 async def test_a_user_logs_in_with_the_policies_of_groups(server):
@@ -149,7 +172,7 @@ async def test_a_user_enables_mfa_without_a_policy_for_it(server):
 
 async def test_a_multi_valued_userattr_fails_the_login(server, caplog):
     await configure(server, userfilter="(uid={{.Username}})", userattr="objectClass")
-    await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
+    await assert_rejected(server, "ann", "correct-horse", MISCONFIGURED)
     assert "several values of objectClass" in caplog.text
     await assert_rejected(server, "ann", "wrong")
     await configure(server, username_as_alias=True)
@@ -297,7 +320,7 @@ async def test_a_hanging_directory_delays_only_its_own_logins(server):
 async def test_a_wrong_bind_password_locks_out_nobody(server, caplog):
     await configure(server, bindpass="wrong")
     for _ in range(6):
-        await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
+        await assert_rejected(server, "ann", "correct-horse", MISCONFIGURED)
     assert "does not accept binddn and bindpass" in caplog.text
     await configure(server, **SEARCHING)
     await login(server)
@@ -328,7 +351,7 @@ async def test_rotation_of_the_bind_password(server, ldap):
         assert data["binddn"] == READER
         assert "bindpass" not in data
         await configure(server, **SEARCHING)
-        await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
+        await assert_rejected(server, "ann", "correct-horse", MISCONFIGURED)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
 
@@ -398,7 +421,7 @@ async def test_a_replica_that_does_not_know_the_new_password_yet(server, ldap):
     await asyncio.to_thread(ldap.restore_reader)
     await login(server)
     server.clock.advance(86400)
-    await assert_rejected(server, "ann", "correct-horse", UNREACHABLE)
+    await assert_rejected(server, "ann", "correct-horse", MISCONFIGURED)
 
 
 async def test_the_password_stays_when_the_address_changes(server, ldap):

@@ -137,6 +137,12 @@ CLI_INTENDED = (
         ours="",
         theirs="Success! Data written to: .*",
     ),
+    Intended(
+        "caveau asks for advice, and so hears of a missing policy",
+        aspect="stderr",
+        ours=r".*: the policy '.*' does not exist\..*",
+        theirs="",
+    ),
     Intended("the comments in the default policy are our own words", aspect="stdout", request="policy read default"),
     Intended(
         "options that are null are none, as when they are left out",

@@ -1,9 +1,7 @@
 """A client that asks for advice learns why a setting is unlikely to work. Other clients get Vault's response."""
 
 import asyncio
-import re
 import ssl
-from pathlib import Path
 
 import pytest
 import requests
@@ -22,13 +20,15 @@ HOOK, CLIENT = "sys/events/webhooks/chat", "identity/oidc/client/app"
 NOWHERE = f"http://{REFUSING_ADDRESS}"
 ADVICE = {"X-Caveau-Advice": "true"}
 UNREACHABLE_DIRECTORY = {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "b"}
-EVENTS_PAGE = (Path(__file__).parents[2] / "docs" / "events.md").read_text()
+SUBSCRIBER = 'path "a/*" { capabilities = ["subscribe"]\nsubscribe_event_types = ["kv-v2/write"] }'
 
 
 @pytest.fixture
 async def server(monkeypatch):
     monkeypatch.setattr(trials, "_TIMEOUT_SECONDS", 60)  # The machine may be busy.
-    server = await Server(unsafe_allow_api_audit_creation=True).start(("pki", "aws", "ldap"))
+    server = await Server(unsafe_allow_api_audit_creation=True).start(
+        ("pki", "aws", "ldap", "database", "consul", "kubernetes")
+    )
     yield server
     await server.seal()
 
@@ -40,6 +40,17 @@ async def save(server, path_, **fields) -> str:
 @pytest.mark.parametrize(("path", "fields", "warning"), [
     (HOOK, {"url": NOWHERE, "event_types": "*"}, "connecting to url failed"),
     (HOOK, {"url": NOWHERE, "event_types": "secret/*"}, "matches no built-in event"),
+    (HOOK, {"url": NOWHERE, "event_types": "kv-v2/data-writes"}, "such as kv-v2/data-write."),
+    ("sys/policies/acl/a", {"policy": SUBSCRIBER}, "matches no built-in event"),
+    ("sys/config/address", {"address": f"{NOWHERE}/ui/"}, "contains /ui/"),
+    ("sys/config/address", {"address": NOWHERE}, "connecting to address failed"),
+    ("sys/config/cors", {"allowed_origins": "https://a.example/"}, "no browser sends"),
+    ("sys/config/cors", {"allowed_origins": "https://a.example:443"}, "no browser sends"),
+    ("auth/token/roles/a", {"disallowed_policies": "amdin"}, "'amdin' does not exist"),
+    ("ldap/config", UNREACHABLE_DIRECTORY | {"password_policy": "typo"}, "'typo' does not exist"),
+    ("database/roles/a", {"db_name": "typo"}, "'typo' does not exist"),
+    ("consul/config/access", {"address": NOWHERE, "token": "a"}, "the test of address and token"),
+    ("kubernetes/config", {"kubernetes_host": REFUSING_ADDRESS, "disable_local_ca_jwt": True}, "connecting to"),
     (CLIENT, {"redirect_uris": "app.example/cb"}, "has no scheme"),
     (CLIENT, {"redirect_uris": "nas:3000/cb"}, "has no scheme"),
     (CLIENT, {"redirect_uris": "https:/app.example"}, "has no host"),
@@ -135,10 +146,47 @@ async def test_a_trial_does_not_bypass_a_proxy(server, monkeypatch, no_proxy, is
     assert ("were saved, but" in await save(server, HOOK, url=NOWHERE, event_types="kv*")) is is_tried
 
 
-async def test_documented_event_types_cause_no_warning(server):
-    table = EVENTS_PAGE.partition("| Prefix | Names |")[2].partition("\n\n")[0]
-    types = [f"{name}/*" for row in table.split("\n|") for name in re.findall("`(.*?)`", row.partition("|")[0])]
-    assert "event_types" not in await save(server, HOOK, url=NOWHERE, event_types=types, enabled=False)
+async def test_a_reviewer_that_may_not_review_tokens(server):
+    async def deny(request):
+        assert (await request.json())["kind"] == "TokenReview"
+        return web.json_response({"message": "cannot create tokenreviews"}, status=403)
+
+    await save(server, "sys/auth/kubernetes", type="kubernetes")
+    async with test_utils.RawTestServer(deny) as api:
+        fields = {"kubernetes_host": str(api.make_url("")), "token_reviewer_jwt": "a.b.c", "disable_local_ca_jwt": True}
+        assert "cannot create tokenreviews" in await save(server, "auth/kubernetes/config", **fields)
+
+
+@pytest.mark.parametrize("path", ["auth/userpass/users/a", "identity/entity/name/a", "identity/group/name/a"])
+async def test_a_missing_policy_is_named_only_if_the_caller_may_read_it(server, path):
+    await save(server, "sys/auth/userpass", type="userpass")
+    rules = {path: '"create", "update"', "sys/policies/acl/team-*": '"read"'}
+    await server.policy("team-a", "\n".join(f'path "{key}" {{ capabilities = [{rules[key]}] }}' for key in rules))
+    fields = {"policies": "Team-A,team-b,hidden"} | ({"password": "a"} if "userpass" in path else {})
+    response = await server.call("update", path, fields, await server.token(["team-a"]), headers=ADVICE)
+    assert [warning.partition(": ")[2] for warning in response.warnings] == ["the policy 'team-b' does not exist."]
+
+
+async def test_an_existing_password_policy_causes_no_warning(server):
+    await save(server, "sys/policies/password/Long", policy='length = 20\nrule "charset" { charset = "abc" }')
+    assert "password_policy" not in await save(server, "ldap/config", password_policy="Long", **UNREACHABLE_DIRECTORY)
+
+
+async def test_a_connection_is_described_only_if_the_caller_may_read_it(server):
+    await server.policy("roles", 'path "database/roles/*" { capabilities = ["create"] }')
+    token = await server.token(["roles"])
+    assert not (await server.call("update", "database/roles/a", {"db_name": "x"}, token, headers=ADVICE)).warnings
+
+
+async def test_a_role_is_compared_with_the_name_constraints_of_its_issuer(server):
+    await save(server, "pki/root/generate/internal", common_name="CA", key_type="ec", permitted_dns_domains=".lan")
+    assert not await save(server, "pki/roles/a", allowed_domains="lan", allow_subdomains=True)
+    assert "do not allow host.com" in await save(server, "pki/roles/a", allowed_domains="com", allow_subdomains=True)
+    assert "allows no name" in await save(server, "pki/roles/a", allowed_domains="a.lan")
+
+
+async def test_origins_that_browsers_send_cause_no_warning(server):
+    assert not await save(server, "sys/config/cors", allowed_origins="https://a.example,http://[::1]:443,app://b")
 
 
 async def test_acme_without_an_issuer_or_tls(server):

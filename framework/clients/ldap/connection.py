@@ -28,6 +28,10 @@ class DirectoryError(Exception):
     """The directory cannot be reached, or a request to it has failed. The message is for operators."""
 
 
+class Rejected(DirectoryError):
+    """The directory responds, but not as the settings expect. For example, it rejects the bind account or a search."""
+
+
 class Busy(DirectoryError):
     """The directory is reachable, but is busy or unavailable."""
 
@@ -124,7 +128,7 @@ class DirectoryConnection:
         for password in passwords:
             if self.bind(name, password):
                 return password
-        raise DirectoryError(f"the directory does not accept binddn and bindpass: {self.result}")
+        raise Rejected(f"the directory does not accept binddn and bindpass: {self.result}")
 
     def search(
         self, base: str, search: str, attributes: list[str], scope: str = ldap3.SUBTREE
@@ -146,7 +150,7 @@ class DirectoryConnection:
                 base, search, paged_size=size, generator=False, **options
             )
         if self.connection.result["result"]:
-            raise DirectoryError(f"a search under {base!r} failed: {self.result}")
+            raise Rejected(f"a search under {base!r} failed: {self.result}")
         return [
             (entry["dn"], {name.lower(): values for name, values in entry["raw_attributes"].items()})
             for entry in entries if entry["type"] == "searchResEntry"

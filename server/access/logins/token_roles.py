@@ -33,12 +33,14 @@ class Role(Settings):
     names."""
 
     name: str
-    allowed_policies: Annotated[tuple[str, ...], Field("Policies that tokens created with this role may have.")] = ()
+    allowed_policies: Annotated[
+        tuple[str, ...], Field("Policies that tokens created with this role may have.", names_policy="acl")
+    ] = ()
     allowed_policies_glob: Annotated[
         tuple[str, ...], Field("Glob patterns of policies that tokens created with this role may have.")
     ] = ()
     disallowed_policies: Annotated[
-        tuple[str, ...], Field("Policies that tokens created with this role must not have.")
+        tuple[str, ...], Field("Policies that tokens created with this role must not have.", names_policy="acl")
     ] = ()
     disallowed_policies_glob: Annotated[
         tuple[str, ...], Field("Glob patterns of policies that tokens created with this role must not have.")

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 
 from ....framework import Field
 from ....framework.errors import InvalidRequest
+from ....framework.event_types import event_types_warning
 from ....framework.formats.base64text import decode_unpadded
 from ....framework.messages import NOTHING
 from ....framework.records import dataclass
@@ -42,7 +43,8 @@ class Webhook(Settings):
 
     url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", PASTED)] = ""
     event_types: Annotated[
-        tuple[str, ...], Field("Event types to deliver, such as kv-v2/*. Supports the * wildcard.")
+        tuple[str, ...],
+        Field("Event types to deliver, such as kv-v2/*. Supports the * wildcard.", warning=event_types_warning),
     ] = ()
     filter: Annotated[str, Field('Filter expression that events must match, such as operation != "delete".')] = ""
     namespaces: Annotated[

@@ -29,6 +29,7 @@ from ....framework.messages import AS_SENT, NOTHING
 from ....framework.metrics import Counter
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...config import ListenerConfig
+from ...config.public_address import UI_PATH
 from ...core import Core
 from ...http.forwarded import client_address, client_certificates
 from ...http.http_request import HttpRequest, Target
@@ -155,7 +156,7 @@ class Edge:
             if error.status >= 500 and error.status != 503:
                 _log.error("request %s failed: %s", request_id, error)
             http_response = render_error(error, request_id)
-            if maybe_ui and self._core.ui_headers.value and request.raw_path.startswith("/ui/"):
+            if maybe_ui and self._core.ui_headers.value and request.raw_path.startswith(UI_PATH):
                 http_response.headers.update(self._core.ui_headers.value)
             return http_response
         if isinstance(error, ConnectionError) and request.protocol.transport is None:
@@ -198,7 +199,7 @@ class Edge:
         Returns a complete response instead for a UI file, a redirect or ``OPTIONS *``.
         """
         raw_path, _, query = request.raw_path.partition("?")
-        if raw_path.startswith("/ui/") and (ui_response := await self._serve_ui_file(request, raw_path)) is not None:
+        if raw_path.startswith(UI_PATH) and (ui_response := await self._serve_ui_file(request, raw_path)) is not None:
             return ui_response
         if raw_path == "*":  # OPTIONS for the server as a whole (RFC 9110, section 9.3.7)
             return HttpResponse(200, headers={"Allow": allowed_methods(OPERATIONS.values())})

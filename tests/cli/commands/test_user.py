@@ -9,6 +9,7 @@ import time
 import pytest
 from caveau.cli import mfa_prompt, terminal
 from caveau.framework.totp import Totp
+from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import caveau_server
 
 pytestmark = pytest.mark.slow
@@ -53,6 +54,21 @@ def test_an_invitation_in_a_namespace(run_as):
     assert "caveau login -method=userpass -namespace=team/ -path=people/ username=ann" in accepted
     assert log_in(run_as, "ann", "chosen", "-namespace=team/ -path=people/")
     assert "not valid" in run_as("", f"user accept {link}", "again\n", code=2)
+
+
+@pytest.mark.parametrize(("public", "api_addr", "base"), [
+    ("", "https://nas.lan:8200/", "https://nas.lan:8200/ui/"),
+    ("http://localhost:8200", "https://nas.lan", "https://nas.lan/ui/"),
+    ("https://a.example", "https://nas.lan", "https://a.example/ui/"),
+    ("", "http://0.0.0.0:8200", "http://127.0.0.1:"),
+])  # fmt: skip
+def test_an_invitation_avoids_a_loopback_address(caveau, public, api_addr, base):
+    user = {"username": "mia", "namespace": "", "invitation": {"token": "t", "expire_time": "later"}}
+    responses = [StubResponse(200, {"data": data}) for data in (user, {"address": public, "api_addr": api_addr})]
+    with serving(*responses) as stub:
+        result = caveau("user", "add", f"-address={stub.address}", "mia")
+    assert link_in(result.out).startswith(base)
+    assert ("only on this machine" in result.err) is ("127.0.0.1" in base)
 
 
 def test_offboard_has_its_own_exit_code_if_something_remains(run_as):

@@ -64,6 +64,14 @@ def test_unusable_flags_are_explained(choose, flags, message):
         choose(OWN, flags)
 
 
+@pytest.mark.parametrize(("flags", "warning"), [
+    (f"{FILES} -new-name=a.example.com", "fullchain.pem"), ("-proxy=https://a.example.com/ui/", "contains /ui/"),
+])  # fmt: skip
+def test_doubtful_flags_cause_a_warning(choose, capsys, flags, warning):
+    assert choose(OWN, flags).host == "a.example.com"
+    assert warning in capsys.readouterr().err
+
+
 def test_every_switch_keeps_other_settings_and_only_a_proxy_is_trusted(tmp_path):
     site = Site(tmp_path, tmp_path, False, ("vault.lan",), 8200)
     external = Endpoint("https://c.example.com:8300", 8300, CertificateFiles('/a "b"/${c}.crt', "/ä\\1.key"))

@@ -19,6 +19,12 @@ async def server():
     await server.core.stop()
 
 
+async def test_links_can_fall_back_on_api_addr(server):
+    await server.call("delete", PATH)
+    response = await server.call("read", "sys/internal/ui/address", token="")
+    assert response.data == {"address": "", "api_addr": "https://node1:8200"}
+
+
 async def test_a_rename_is_stored_and_keeps_the_old_name(server):
     assert not (await server.call("update", PATH, {"other_names": []})).warnings
     assert ADDRESS in (await server.call("update", PATH, {"address": "https://[fd00::1]:8200"})).warnings[0]
