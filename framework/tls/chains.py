@@ -43,10 +43,18 @@ def chain_warning(path: str, chain: list[x509.Certificate]) -> str:
     return ""
 
 
+def is_from_public_ca(certificate: x509.Certificate) -> bool:
+    """Return whether a server's certificate claims a policy under which it must have an intermediate."""
+    try:
+        policies = certificate.extensions.get_extension_for_class(x509.CertificatePolicies).value
+    except (ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType):
+        return False
+    return any(policy.policy_identifier.dotted_string.startswith(_PUBLIC_POLICIES) for policy in policies)
+
+
 def log_missing_intermediate(path: str) -> None:
     """Log a warning if the file has only the certificate from a public CA. This loads no trusted CAs, which is slow."""
-    with suppress(OSError, ValueError, x509.ExtensionNotFound, x509.DuplicateExtension):
+    with suppress(OSError, ValueError):
         leaf, *others = x509.load_pem_x509_certificates(Path(path).read_bytes())
-        policies = () if others else leaf.extensions.get_extension_for_class(x509.CertificatePolicies).value
-        if any(policy.policy_identifier.dotted_string.startswith(_PUBLIC_POLICIES) for policy in policies):
+        if not others and is_from_public_ca(leaf):
             _log.warning("clients will reject the certificate in %s, which lacks its intermediate: %s", path, _REMEDY)

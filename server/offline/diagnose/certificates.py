@@ -10,7 +10,7 @@ from cryptography import x509
 
 from ....framework.clock import system_datetime
 from ....framework.host.paths import exists
-from ....framework.tls.chains import chain_warning
+from ....framework.tls.chains import chain_warning, is_from_public_ca
 from ...config import ConfigError, ListenerConfig
 from ...http.tls import server_context
 from .report import ERROR, WARNING, Check
@@ -40,7 +40,7 @@ def check(result: Check, listener: ListenerConfig, now: datetime | None = None) 
         _check_validity(
             result, certificate, now, warning_period, "Certificate" if index == 0 else f"Issuer {index} in the chain"
         )
-    if not listener.tls_acme_domains and (warning := chain_warning(listener.tls_cert_file, chain)):
+    if is_from_public_ca(chain[0]) and (warning := chain_warning(listener.tls_cert_file, chain)):
         result.add("Check Chain", WARNING, warning).advisory = True
     if not _has_subject_alt_names(chain[0]):
         advice = "Clients only check the host name against subjectAltName (RFC 9525)."
