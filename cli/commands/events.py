@@ -6,7 +6,6 @@ import signal
 import sys
 from types import FrameType
 
-from ...framework.event_types import event_types_warning
 from .. import durations, terminal
 from ..command import ONE, Command, Group
 from ..errors import CommandError
@@ -25,8 +24,11 @@ def _raise_timeout(signum: int, frame: FrameType | None) -> None:
 
 def subscribe(run: Invocation) -> int:
     """Print events as JSON lines until ``-timeout`` expires. Raises CommandError if the server closes the stream."""
-    if sys.stderr.isatty() and (warning := event_types_warning(run.args)):
-        terminal.warn(f"WARNING! The subscription {warning}")
+    if sys.stderr.isatty():
+        from ...framework.event_types import event_types_warning  # the framework is slow to import
+
+        if warning := event_types_warning(run.args):
+            terminal.warn(f"WARNING! The subscription {warning}")
     query = {
         "json": "true",
         "filter": run.flags.get_string("filter"),

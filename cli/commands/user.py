@@ -7,7 +7,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote, unquote, urlsplit
 
-from ...framework.trials import is_loopback
 from .. import mfa_prompt, terminal
 from ..client import ClientError
 from ..command import ONE, Arity, Command, Group
@@ -258,6 +257,8 @@ def _link_base(run: Invocation) -> str:
 
 
 def _is_local(url: str) -> bool:
+    from ...framework.trials import is_loopback  # the framework is slow to import
+
     return is_loopback(url) or not url.startswith("http") or urlsplit(url).hostname in ("0.0.0.0", "::")  # noqa: S104
 
 
