@@ -13,7 +13,6 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING, Any
 
 import orjson
-from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
@@ -31,6 +30,7 @@ from .crl_store import DEFAULTS
 from .crl_store import SETTINGS as CRL_SETTINGS
 from .imports import merge_bundle
 from .issuers import URL_FIELDS
+from .lenient_der import load_certificate
 from .revocation_records import COPY, Revocation
 from .revocation_store import index_folders
 from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
@@ -228,7 +228,7 @@ async def _adopt_revocations(authorities: Authorities, old: OldMount, new: NewMo
         with skip_on_error(new, f"cert/{name}"):
             stored = old.json(storage_key)
             der = decode(stored["certificate_bytes"])
-            folders = index_folders(authorities, x509.load_der_x509_certificate(der))
+            folders = index_folders(authorities, load_certificate(der))
             if (stored_der := old.get(storage_key.replace("revoked/", "certs/", 1))) is None:
                 await new.put(CERTIFICATES + name, der)
             own_certificate = "" if stored_der in (None, der) else base64.b64encode(der).decode()

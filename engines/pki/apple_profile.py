@@ -10,8 +10,9 @@ from collections.abc import Sequence
 from typing import Any, Final
 from uuid import UUID, uuid5
 
-from cryptography import x509
 from cryptography.x509.oid import NameOID
+
+from .lenient_der import load_certificate
 
 CONTENT_TYPE: Final = "application/x-apple-aspen-config"
 
@@ -36,7 +37,7 @@ def build_profile(chain: Sequence[bytes]) -> bytes:
 
 def _certificate_payload(der: bytes, kind: str) -> dict[str, Any]:
     """Build the configuration profile payload of type ``com.apple.security.<kind>`` for a certificate."""
-    subject = x509.load_der_x509_certificate(der).subject
+    subject = load_certificate(der).subject
     common = subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     name = str(common[-1].value) if common else subject.rfc4514_string()
     return {

@@ -14,9 +14,7 @@ from typing import Any, TypeVar, cast
 
 import orjson
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
-from cryptography.hazmat.primitives.hashes import Hash, HashAlgorithm
+from cryptography.hazmat.primitives.hashes import SHA1, Hash, HashAlgorithm
 from cryptography.hazmat.primitives.serialization import (
     Encoding,
     PublicFormat,
@@ -32,9 +30,11 @@ from . import pem
 from .aia import Urls
 from .der import public_key_bits
 from .keypairs import PrivateKey, PublicKey, key_type_and_bits, pkcs8
+from .lenient_der import PARSE_ERRORS, load_certificate
+from .signature_algorithms import is_signed_by
 
-CRL_SIGNING, ISSUING = "crl-signing", "issuing-certificates"
-USAGES = (CRL_SIGNING, ISSUING, "ocsp-signing", "read-only")
+CRL_SIGNING, ISSUING, READ_ONLY = "crl-signing", "issuing-certificates", "read-only"
+USAGES = (CRL_SIGNING, ISSUING, "ocsp-signing", READ_ONLY)
 DEFAULT = "default"
 
 E = TypeVar("E", bound=x509.ExtensionType)
@@ -100,7 +100,7 @@ class Issuer:
 
     @cached_property
     def certificate(self) -> x509.Certificate:
-        return x509.load_der_x509_certificate(self.der)
+        return load_certificate(self.der)
 
     @cached_property
     def subject(self) -> x509.Name:
@@ -140,17 +140,12 @@ class Issuer:
 
     def has_issued(self, certificate: x509.Certificate) -> bool:
         """Return whether the CA of this issuer has signed ``certificate``."""
-        name = certificate.issuer
-        if name != self.subject:
-            return False
-        parent = self.certificate
-        if name.public_bytes() != self.subject.public_bytes():
-            # Another tool has encoded the name with other string types. Many clients ignore that, but the library
-            # verifies a signature only with a certificate that has exactly the same name.
-            validity = parent.not_valid_before_utc, parent.not_valid_after_utc
-            builder = x509.CertificateBuilder(name, name, parent.public_key(), 1, *validity)
-            parent = builder.sign(Ed25519PrivateKey.generate(), None)
-        return is_issued_by_parent(parent, certificate)
+        # The names may be encoded differently by another tool, which many clients ignore.
+        return certificate.issuer == self.subject and self.has_signed(certificate, certificate.tbs_certificate_bytes)
+
+    def has_signed(self, signed: x509.Certificate | x509.CertificateRevocationList, content: bytes) -> bool:
+        """Return whether the signature in ``signed`` is that of this issuer's key over ``content``."""
+        return _has_signed(self.certificate, signed, content)
 
     @cached_property
     def _hashes(self) -> dict[str, tuple[bytes, bytes]]:
@@ -236,12 +231,12 @@ class Authorities:
         signer = next((issuer for issuer in self.issuers.values() if issuer.has_issued(certificate)), None)
         return self.issuers_of_ca(signer) if signer else []
 
-    def require_issuer(self, ref: str) -> Issuer:
-        """Like ``issuer``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
+    def require_issuer(self, ref: str, no_default: type[InvalidRequest] = UnknownReference) -> Issuer:
+        """Like ``issuer``, but raise UnknownReference if there is none, or ``no_default`` if there is no default."""
         issuer = self.issuer(ref)
         if issuer is None:
             if ref == DEFAULT:
-                raise InvalidRequest("no default issuer currently configured")
+                raise no_default("no default issuer currently configured")
             raise UnknownReference(f"unable to find PKI issuer for reference: {ref[:128]}")
         return issuer
 
@@ -260,12 +255,12 @@ class Authorities:
         """Return the names of the issuers with this key."""
         return [issuer.certificate.subject for issuer in self.issuers.values() if issuer.key_id == key.id]
 
-    def require_key(self, ref: str) -> Key:
-        """Like ``key``, but raise UnknownReference if there is none, or InvalidRequest if there is no default."""
+    def require_key(self, ref: str, no_default: type[InvalidRequest] = UnknownReference) -> Key:
+        """Like ``key``, but raise UnknownReference if there is none, or ``no_default`` if there is no default."""
         key = self.key(ref)
         if key is None:
             if ref == DEFAULT:
-                raise InvalidRequest("no default key currently configured")
+                raise no_default("no default key currently configured")
             raise UnknownReference(f"unable to find PKI key for reference: {ref[:128]}")
         return key
 
@@ -432,13 +427,19 @@ def new_key(id_: str, name: str, private: PrivateKey) -> Key:
 
 def is_issued_by_parent(parent: x509.Certificate, child: x509.Certificate) -> bool:
     """Return whether ``parent`` issued ``child``: the issuer name matches and the signature is valid."""
-    if parent.subject != child.issuer:
-        return False
+    return parent.subject.public_bytes() == child.issuer.public_bytes() and _has_signed(
+        parent, child, child.tbs_certificate_bytes
+    )
+
+
+def _has_signed(
+    signer: x509.Certificate, signed: x509.Certificate | x509.CertificateRevocationList, content: bytes
+) -> bool:
     try:
-        child.verify_directly_issued_by(parent)
-    except (InvalidSignature, ValueError, TypeError, UnsupportedAlgorithm):
+        is_weak = isinstance(signed.signature_hash_algorithm, SHA1)  # A collision could forge a certificate.
+        return not is_weak and is_signed_by(cast(PublicKey, signer.public_key()), signed, content)
+    except PARSE_ERRORS:
         return False
-    return True
 
 
 def spki(key: PublicKey) -> bytes:

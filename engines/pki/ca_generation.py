@@ -113,7 +113,7 @@ class CaGenerationBase(IssuanceBase):
             )
         if exported == "existing":
             try:
-                return authorities, authorities.require_key(p.key_ref)
+                return authorities, authorities.require_key(p.key_ref, InvalidRequest)
             except InvalidRequest as error:
                 raise InvalidRequest(f"key_ref: {error}") from None
         if exported == "kms":

@@ -13,11 +13,13 @@ from . import der
 from .aia import Urls
 from .authorities import Issuer
 from .keypairs import PrivateKey, PublicKey, check_key
+from .lenient_der import OriginalName, with_fields
 from .lifetimes import Lifetime
 from .names import Names
 from .signature_algorithms import Algorithm, run_signing, sign, sign_amended
 from .x509_extensions import Extensions, extension_list
 
+_ISSUER_FIELD, _SUBJECT_FIELD = 3, 5  # positions in a TBSCertificate
 _ISSUER_EXTENSIONS = (
     x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess, x509.CRLDistributionPoints, x509.FreshestCRL,
 )  # fmt: skip
@@ -106,11 +108,14 @@ def _sign(
         extensions=extension_list(all_extensions),
     )
     certificate = sign(builder, key, algorithm)
-    if min(not_before, not_after) >= der.EARLIEST_UTC_TIME:
+    names = {_ISSUER_FIELD: issuer_name, _SUBJECT_FIELD: template.subject}
+    originals = {index: name.public_bytes() for index, name in names.items() if isinstance(name, OriginalName)}
+    if min(not_before, not_after) >= der.EARLIEST_UTC_TIME and not originals:
         return certificate
-    # Vault accepts dates before 1950, such as Go's zero time, but the builder cannot encode them. Put the requested
-    # dates into its result and sign again. The first certificate is discarded.
-    return sign_amended(certificate, der.tbs_with_validity(certificate, not_before, not_after), key, algorithm)
+    # The builder can encode neither an ``OriginalName`` nor dates before 1950, such as Go's zero time, which Vault
+    # accepts. Put them into its result and sign again. The first certificate is discarded.
+    content = with_fields(der.tbs_with_validity(certificate, not_before, not_after), originals)
+    return sign_amended(certificate, content, key, algorithm)
 
 
 def missing_subject_warnings(template: CertificateTemplate) -> list[str]:

@@ -9,7 +9,7 @@ from cryptography.x509.oid import NameOID
 
 from ...framework.clock import rfc3339
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import NotFound, existing
+from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import list_, read
@@ -19,6 +19,7 @@ from .authorities import DEFAULT
 from .conditional_requests import conditional
 from .crl_store import DELTA, WHOLE, CrlStore
 from .keypairs import PublicKey, key_type_and_bits
+from .lenient_der import load_certificate
 from .revocation_store import parse_certificate
 from .store import CERTIFICATES, REVOKED, storage_name
 
@@ -56,14 +57,14 @@ class CertRoutes(CrlStore):
     @conditional()
     async def read_default(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the certificate of the default issuer (no token needed)."""
-        issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT)
+        issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT, InvalidRequest)  # as in Vault
         return _certificate_data(issuer.der)
 
     @read("cert/ca_chain", auth=False)
     async def read_default_chain(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the certificate chain of the default issuer (no token needed)."""
         authorities = await self.authorities(req.storage)
-        issuer = authorities.require_issuer(DEFAULT)
+        issuer = authorities.require_issuer(DEFAULT, InvalidRequest)
         chain = "\n".join(ca.pem for ca in authorities.chain(issuer))
         return {**_certificate_data(issuer.der), "ca_chain": chain, "certificate": chain}
 
@@ -159,7 +160,7 @@ def _certificate_data(der: bytes, revoked: float = 0) -> dict[str, Any]:
 def _authority_key_id(der: bytes) -> str:
     """Return the certificate's authority key identifier in hexadecimal, or an empty string if it has none."""
     try:
-        extensions = x509.load_der_x509_certificate(der).extensions
+        extensions = load_certificate(der).extensions
         identifier = extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
     except (x509.ExtensionNotFound, ValueError):
         return ""

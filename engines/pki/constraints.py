@@ -14,6 +14,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats.cidr import network
 from ...framework.tls.name_constraints import forbidden_names
 from .authorities import Issuer, is_issued_by_parent
+from .lenient_der import load_certificate
 from .names import Address, Names, host_name
 from .x509_extensions import Extensions
 
@@ -41,9 +42,7 @@ def check(certificate: bytes, issuer: Issuer, ancestors: Sequence[Issuer]) -> li
     """
     if all(ca.constraints is None for ca in (issuer, *ancestors)):
         return []
-    problems = violations_by_issuer(
-        _certificate_names(x509.load_der_x509_certificate(certificate)), (issuer, *ancestors)
-    )
+    problems = violations_by_issuer(_certificate_names(load_certificate(certificate)), (issuer, *ancestors))
     if problems and not _has_allowed_chain(
         issuer, [ca for ca in ancestors if ca.id not in problems], ancestors, problems
     ):

@@ -13,6 +13,7 @@ from . import der, signature_algorithms
 from .aia import distribution_points
 from .authorities import Issuer
 from .keypairs import PrivateKey
+from .lenient_der import CRL_ISSUER_FIELD, OriginalName, load_crl, with_fields
 from .pem import encode
 from .signature_algorithms import Algorithm
 from .x509_extensions import Extensions, extension_list
@@ -72,6 +73,9 @@ def sign(contents: CrlContents, issuer: Issuer, key: PrivateKey, algorithm: Algo
         )
 
     first_chunk = signature_algorithms.sign(chunk_builder(0, [*extensions, *contents.extensions]), key, algorithm)
+    if isinstance(issuer.subject, OriginalName):
+        content = with_fields(der.signed_content(first_chunk), {CRL_ISSUER_FIELD: issuer.subject.public_bytes()})
+        first_chunk = signature_algorithms.sign_amended(first_chunk, content, key, algorithm)
     if len(contents.entries) <= _ENTRIES_PER_CHUNK:
         return first_chunk
     # The builder encodes entries only as part of a signed CRL. So each chunk becomes a CRL of its own, signed with a
@@ -105,7 +109,7 @@ def build_entry(name: str) -> x509.RevokedCertificate:
 
 def revocations_missing_from(base_crl: bytes, names: Iterable[str]) -> list[str]:
     """Return the revocations in ``names`` (see ``build_entry``) that ``base_crl`` lacks."""
-    listed_serials = {revoked.serial_number for revoked in x509.load_der_x509_crl(base_crl)}
+    listed_serials = {revoked.serial_number for revoked in load_crl(base_crl)}
     return [name for name in names if _parse_serial(name.split(".")[0]) not in listed_serials]
 
 

@@ -3,49 +3,46 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from contextlib import suppress
 from dataclasses import replace
-from typing import Any, cast
+from typing import Any
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat import asn1
-from cryptography.hazmat.primitives.asymmetric import ec
-from cryptography.x509.oid import NameOID
+from cryptography.x509.oid import ExtensionOID, NameOID
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
-from .der import csr_with_version_0, signed_content
 from .keypairs import PublicKey, check_key
+from .lenient_der import PARSE_ERRORS, MalformedExtension, read_request
 from .names import Address, Names, OtherName, alternative_names, unique, unmap_ipv4, validate_uris
+from .signature_algorithms import is_signed_by
 from .x509_extensions import Extensions
 
-PARSE_ERRORS = (
-    ValueError, TypeError, KeyError, UnsupportedAlgorithm, x509.InvalidVersion, x509.DuplicateExtension,
-    x509.UnsupportedGeneralNameType,
-)  # fmt: skip
 _MALFORMED_CSR_MESSAGE = "certificate request could not be parsed: it is malformed or not PKCS #10"
 _UTF8_STRING_TAG = b"\x0c"
-_MAX_OTHER_NAME_BYTES = 127
+_EMPTY_SEQUENCE = b"\x30\0"
 
 _ISSUER_EXTENSIONS = (
-    x509.BasicConstraints, x509.SubjectKeyIdentifier, x509.AuthorityKeyIdentifier, x509.AuthorityInformationAccess,
-    x509.CRLDistributionPoints, x509.FreshestCRL,
+    ExtensionOID.BASIC_CONSTRAINTS, ExtensionOID.SUBJECT_KEY_IDENTIFIER, ExtensionOID.AUTHORITY_KEY_IDENTIFIER,
+    ExtensionOID.AUTHORITY_INFORMATION_ACCESS, ExtensionOID.CRL_DISTRIBUTION_POINTS, ExtensionOID.FRESHEST_CRL,
 )  # fmt: skip
 """Extensions that are not copied from a request: only the issuer decides on them."""
+_LIST_EXTENSIONS = (ExtensionOID.SUBJECT_ALTERNATIVE_NAME, ExtensionOID.EXTENDED_KEY_USAGE)
+"""Extensions that devices send empty if their form was left blank. A certificate must then omit them."""
 
 
 @dataclass(frozen=True, slots=True)
 class SigningRequest:
-    """A parsed certificate signing request (CSR). ``der`` is the original encoding.
-
-    ``key`` and ``name`` (the subject) are cached here, because ``csr`` parses them again on every access.
+    """A parsed certificate signing request (CSR). ``der`` is the original encoding, and the other fields are as in
+    ``RequestParts``. A malformed extension is an error only where it is used.
     """
 
     der: bytes
-    csr: x509.CertificateSigningRequest
     key: PublicKey
+    signed: bytes
     name: x509.Name
+    extensions: list[x509.Extension[Any]]
+    envelope: x509.CertificateSigningRequest
 
     @property
     def subject(self) -> x509.Name:
@@ -57,50 +54,26 @@ class SigningRequest:
         return self.name
 
     def has_valid_signature(self) -> bool:
-        """Return whether the signature is valid. Raises InvalidRequest if its algorithm is not supported.
-
-        Unlike ``csr.is_signature_valid``, this distinguishes an unsupported algorithm from a wrong signature, and works
-        for CSRs whose version ``parse_csr`` had to correct.
-        """
-        csr, key, signed = self.csr, cast(Any, self.key), signed_content(self.der)
+        """Return whether the signature is valid. Raises InvalidRequest if its algorithm is not supported."""
         try:
-            parameters = csr.signature_algorithm_parameters
-            verify_args = (
-                ()
-                if parameters is None
-                else (parameters,)
-                if isinstance(parameters, ec.ECDSA)
-                else (parameters, csr.signature_hash_algorithm)
-            )
-            key.verify(csr.signature, signed, *verify_args)
-        except InvalidSignature:
-            return False
+            return is_signed_by(self.key, self.envelope, self.signed)
         except PARSE_ERRORS:
             raise InvalidRequest(
                 "certificate request has an unsupported signature algorithm: sign it with SHA-256, for example"
             ) from None
-        return True
-
-    @property
-    def extensions(self) -> x509.Extensions:
-        """The requested extensions. Raises InvalidRequest if one is malformed."""
-        try:
-            return self.csr.extensions
-        except ValueError:
-            raise InvalidRequest("certificate request could not be parsed: an extension is malformed") from None
 
     @property
     def copyable_extensions(self) -> Extensions:
         """The extensions that may be copied verbatim into a certificate. Raises InvalidRequest if one is malformed."""
         return [
-            (extension.value, extension.critical)
+            (_well_formed(extension).value, extension.critical)
             for extension in self.extensions
-            if not isinstance(extension.value, _ISSUER_EXTENSIONS)
+            if extension.oid not in _ISSUER_EXTENSIONS
         ]
 
     @property
     def key_identifier(self) -> bytes:
-        """The subject key identifier that the request has; empty if it has none. Raises InvalidRequest."""
+        """The subject key identifier that the request has; empty if it has none."""
         digests = (
             extension.value.digest
             for extension in self.extensions
@@ -111,13 +84,12 @@ class SigningRequest:
     @property
     def alternative_names(self) -> x509.Extension[x509.SubjectAlternativeName] | None:
         """The extension with the subject alternative names. Raises InvalidRequest."""
-        return next(
-            (extension for extension in self.extensions if extension.oid == x509.SubjectAlternativeName.oid), None
-        )
+        found = (item for item in self.extensions if item.oid == x509.SubjectAlternativeName.oid)
+        return next(map(_well_formed, found), None)
 
     @property
     def has_basic_constraints(self) -> bool:
-        """Whether there are basic constraints, which only the issuer may set. Raises InvalidRequest."""
+        """Whether there are basic constraints, which only the issuer may set."""
         return any(extension.oid == x509.BasicConstraints.oid for extension in self.extensions)
 
     @property
@@ -153,27 +125,31 @@ class SigningRequest:
         )
 
 
+def _well_formed(extension: x509.Extension[Any]) -> x509.Extension[Any]:
+    """Return ``extension``. Raises InvalidRequest if it is malformed."""
+    if isinstance(extension.value, MalformedExtension):
+        raise InvalidRequest(
+            f"certificate request could not be parsed: the extension {extension.oid.dotted_string} is malformed"
+        )
+    return extension
+
+
 def _other_name(name: x509.OtherName) -> OtherName:
-    """Return the text of an otherName. Raises InvalidRequest unless it is a short UTF8String."""
+    """Return the text of an otherName. Raises InvalidRequest unless it is a UTF8String."""
     value = asn1.decode_der(asn1.TLV, name.value)
-    if value.tag_bytes != _UTF8_STRING_TAG or len(value.data) > _MAX_OTHER_NAME_BYTES:
-        raise InvalidRequest(f"only utf8 other SANs of up to {_MAX_OTHER_NAME_BYTES} bytes are supported in a CSR")
+    if value.tag_bytes != _UTF8_STRING_TAG:
+        raise InvalidRequest("only utf8 other SANs are supported in a CSR")
     return OtherName(name.type_id.dotted_string, bytes(value.data).decode(errors="replace"))
 
 
 def parse_csr(der: bytes) -> SigningRequest:
-    """Parse a DER CSR without verifying its signature. Raises InvalidRequest if it is malformed.
-
-    Invalid extension values are only reported when the extensions are used.
-    """
+    """Parse a CSR without verifying its signature. Raises InvalidRequest if it is malformed."""
     try:
-        try:
-            csr = x509.load_der_x509_csr(der)
-        except x509.InvalidVersion:  # certbot before 1.29 (Ubuntu 22.04) and many Ruby clients send 2.
-            csr = x509.load_der_x509_csr(csr_with_version_0(der))
-        key, name = check_key(csr.public_key()), csr.subject
-        with suppress(ValueError):
-            len(csr.extensions)
+        signed, name, extensions, envelope = read_request(der)
+        key = check_key(envelope.public_key())
     except PARSE_ERRORS:
         raise InvalidRequest(_MALFORMED_CSR_MESSAGE) from None
-    return SigningRequest(der, csr, key, name)
+    extensions = [
+        item for item in extensions if item.oid not in _LIST_EXTENSIONS or item.value.public_bytes() != _EMPTY_SEQUENCE
+    ]
+    return SigningRequest(der, key, signed, name, extensions, envelope)

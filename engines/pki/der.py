@@ -24,7 +24,7 @@ _SEQUENCE_TAG = b"\x30"
 
 @asn1.sequence
 class _Signed:
-    """The outer structure of a certificate, a CSR or a CRL."""
+    """The outer structure of a certificate or a CRL."""
 
     content: asn1.TLV
     algorithm: asn1.TLV
@@ -62,16 +62,6 @@ class _TbsCertList:
     next_update: asn1.TLV
     revoked_certificates: asn1.TLV
     extensions: asn1.TLV
-
-
-@asn1.sequence
-class _CertificationRequestInfo:
-    """RFC 2986, section 4.1."""
-
-    version: int
-    subject: asn1.TLV
-    public_key: asn1.TLV
-    attributes: asn1.TLV
 
 
 @asn1.sequence
@@ -116,7 +106,7 @@ def public_key_bits(spki: bytes) -> bytes:
 
 
 def signed_content(signed: bytes) -> bytes:
-    """Return the part of a certificate, a CSR or a CRL that its signature covers. Raises ValueError."""
+    """Return the part of a certificate or a CRL that its signature covers. Raises ValueError."""
     return asn1.encode_der(asn1.decode_der(_Signed, signed).content)
 
 
@@ -124,18 +114,6 @@ def with_signed_content(signed: bytes, content: bytes, signature: bytes) -> byte
     """Replace the content and the signature of a certificate or a CRL, and keep its signature algorithm."""
     algorithm = asn1.decode_der(_Signed, signed).algorithm
     return asn1.encode_der(_Signed(content=_tlv(content), algorithm=algorithm, signature=asn1.BitString(signature, 0)))
-
-
-def csr_with_version_0(csr: bytes) -> bytes:
-    """Change version 2 of a CSR to 0, the only version that the library parses. Raises ValueError.
-
-    The signature of the result is not valid: verify it against ``signed_content`` of the original.
-    """
-    signed = asn1.decode_der(_Signed, csr)
-    info = signed.content.parse(_CertificationRequestInfo)
-    if info.version != 2:
-        raise ValueError("unknown CSR version")
-    return asn1.encode_der(replace(signed, content=_tlv(asn1.encode_der(replace(info, version=0)))))
 
 
 def tbs_with_validity(certificate: bytes, not_before: datetime, not_after: datetime) -> bytes:

@@ -37,6 +37,7 @@ from .x509_extensions import Extensions
 __all__ = ["Cluster", "IssuanceBase", "IssuedCertificate"]
 
 _SECONDS_PER_DAY = 86400
+_MAX_INLINE_CSR_BYTES = 4096
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +74,7 @@ class IssuanceBase(RevocationStore):
 
     async def parse_verified_csr(self, der: bytes) -> SigningRequest:
         """Parse a signing request, and verify its signature. Raises InvalidRequest."""
-        csr = parse_csr(der)
+        csr = parse_csr(der) if len(der) <= _MAX_INLINE_CSR_BYTES else await run_in_thread(parse_csr, der)
         is_signed = (
             csr.has_valid_signature() if _verifies_quickly(csr.key) else await run_in_thread(csr.has_valid_signature)
         )

@@ -12,7 +12,7 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, patch, read, update
 from .aia import Urls
-from .authorities import CRL_SIGNING, DEFAULT, ISSUING, USAGES, Authorities, Issuer, without_crl_signing
+from .authorities import CRL_SIGNING, DEFAULT, ISSUING, READ_ONLY, USAGES, Authorities, Issuer, without_crl_signing
 from .ca_generation import CaGenerationBase, check_name
 from .conditional_requests import conditional
 from .fields import PathIssuer
@@ -149,7 +149,7 @@ class IssuerRoutes(CaGenerationBase):
     async def _update_issuer(self, req: Request, p: IssuerFields, names: set[str]) -> Response:
         """Apply the fields in ``names`` from ``p`` to the issuer, save it, and return the response."""
         authorities = await self.authorities(req.storage)
-        issuer = apply_issuer_changes(authorities, authorities.require_issuer(p.issuer_ref), p, names)
+        issuer = apply_issuer_changes(authorities, authorities.require_issuer(p.issuer_ref, InvalidRequest), p, names)
         authorities = authorities.with_issuer(issuer)
         self.save_authorities(req.storage, authorities)
         return Response(data=describe_issuer(authorities, issuer), warnings=pss_warnings(issuer))
@@ -187,7 +187,7 @@ def apply_issuer_changes(authorities: Authorities, issuer: Issuer, p: IssuerFiel
             raise InvalidRequest(
                 "cannot enable the usage crl-signing: the certificate of this issuer lacks the key usage cRLSign"
             )
-        usage = tuple(name for name in USAGES if name in p.usage)
+        usage = tuple(name for name in USAGES if name in (*p.usage, READ_ONLY))
         changes["usage"] = usage if issuer.may_sign_crls else without_crl_signing(usage)
     if "revocation_signature_algorithm" in names:
         algorithm_name = ""

@@ -58,7 +58,7 @@ class KeyRoutes(CaGenerationBase):
     async def rename_key(self, req: Request, p: NewName) -> dict[str, Any]:
         """Rename a key."""
         authorities = await self.authorities(req.storage)
-        key = authorities.require_key(p.key_ref)
+        key = authorities.require_key(p.key_ref, InvalidRequest)
         key = replace(key, name=check_name("key", p.key_name, authorities.key_names, key.id))
         self.save_authorities(req.storage, authorities.with_key(key))
         return _describe_key(key)

@@ -25,6 +25,7 @@ from .crl_builder import REASONS
 from .crl_store import SETTINGS, CrlStore
 from .der import utc_datetime
 from .keypairs import PrivateKey
+from .lenient_der import strict_copy
 from .signature_algorithms import named_algorithm, run_signing
 from .store import AUTHORITIES, REVOKED, storage_name
 
@@ -118,7 +119,7 @@ class OcspRoutes(CrlStore):
             next_update=utc_datetime(now + ttl) if ttl else None,
             revocation_time=utc_datetime(revocation.time) if revocation else None,
             revocation_reason=REASONS.get(revocation.reason) if revocation else None,
-        ).responder_id(ocsp.OCSPResponderEncoding.HASH, signer.certificate)  # fmt: skip
+        ).responder_id(ocsp.OCSPResponderEncoding.HASH, strict_copy(signer.certificate))  # fmt: skip
         if nonce is not None:
             builder = builder.add_extension(nonce, False)
         key = await self.private_key(authorities.keys[signer.key_id])

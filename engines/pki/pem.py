@@ -24,9 +24,9 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
-from .csr_parser import PARSE_ERRORS
-from .der import first_value
+from .der import first_value, signed_content
 from .keypairs import PrivateKey, check_key
+from .lenient_der import PARSE_ERRORS, load_certificate, load_crl
 
 MAX_PEM_LENGTH = 1 << 20
 """Maximum length of a text with PEM blocks, in characters: a thousand certificates."""
@@ -124,12 +124,12 @@ def is_authority(certificate: x509.Certificate) -> bool:
         return False
 
 
-def revocation_list(text: str) -> x509.CertificateRevocationList:
-    """Return the first CRL in ``text``. Raises InvalidRequest."""
+def revocation_list(text: str) -> tuple[x509.CertificateRevocationList, bytes]:
+    """Return the first CRL in ``text``, and the bytes that its signature covers. Raises InvalidRequest."""
     for label, der in _iter_blocks(text, "provided CRL"):
         if label == "X509 CRL":
             try:
-                return x509.load_der_x509_crl(der)
+                return load_crl(der), signed_content(der)
             except PARSE_ERRORS:
                 raise InvalidRequest("CRL could not be parsed: it is malformed") from None
     raise InvalidRequest("the provided PEM data has no CRL")
@@ -176,8 +176,8 @@ def _parse_pkcs7(der: bytes, description: str) -> list[x509.Certificate]:
 def _parse_certificate(der: bytes, description: str) -> x509.Certificate:
     """Parse a certificate, except for its extensions: errors in them matter only where they are used."""
     try:
-        parsed = x509.load_der_x509_certificate(der)
-        parsed.public_key()
+        parsed = load_certificate(der)
+        _ = parsed.public_key(), parsed.subject.public_bytes(), parsed.issuer.public_bytes()
         negative = parsed.serial_number < 0
         with suppress(ValueError):
             len(parsed.extensions)
@@ -187,14 +187,6 @@ def _parse_certificate(der: bytes, description: str) -> x509.Certificate:
         ) from None
     if negative:
         raise InvalidRequest(f"{description} cannot be read: its serial number is negative")
-    try:
-        for name in (parsed.subject, parsed.issuer):
-            name.public_bytes()
-    except PARSE_ERRORS:
-        raise InvalidRequest(
-            f"{description} cannot be read: its subject or issuer has text in an unsupported encoding, "
-            "such as the T61String of legacy software"
-        ) from None
     return parsed
 
 

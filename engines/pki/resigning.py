@@ -18,9 +18,8 @@ from ...framework.wire import LIST, STRINGS, parse_duration, parse_moment
 from . import crl_builder, der, pem
 from .crl_builder import CrlContents
 from .crl_store import CrlStore
-from .csr_parser import PARSE_ERRORS
 from .fields import PathIssuer
-from .keypairs import check_key
+from .lenient_der import PARSE_ERRORS
 from .names import is_oid
 from .x509_extensions import Extensions
 
@@ -51,12 +50,11 @@ class ResigningRoutes(CrlStore):
     @update("issuer/{issuer_ref}/resign-crls", writes=False)
     async def resign_crls(self, req: Request, p: Resigned) -> dict[str, Any]:
         """Combine several CRLs of this issuer into one, for example from several clusters."""
-        issuer = (await self.authorities(req.storage)).require_issuer(p.issuer_ref)
-        key = check_key(issuer.certificate.public_key())
+        issuer = (await self.authorities(req.storage)).require_issuer(p.issuer_ref, InvalidRequest)
         entries: dict[int, x509.RevokedCertificate] = {}
         for number, text in enumerate(p.crls, 1):
-            crl = pem.revocation_list(text)
-            if crl.issuer != issuer.certificate.subject or not crl.is_signature_valid(key):
+            crl, content = pem.revocation_list(text)
+            if crl.issuer != issuer.subject or not issuer.has_signed(crl, content):
                 raise InvalidRequest(f"CRL {number} was not signed by this issuer")
             try:
                 entries |= {entry.serial_number: _copy_entry(entry) for entry in crl}
@@ -87,7 +85,7 @@ class ResigningRoutes(CrlStore):
         now = self.clock.time()
         authorities = await self.authorities(req.storage)
         contents = CrlContents(p.crl_number, now, now + ttl, revoked, p.delta_crl_base_number, extensions=extensions)
-        signed = await self.sign_crl(authorities, authorities.require_issuer(p.issuer_ref), contents)
+        signed = await self.sign_crl(authorities, authorities.require_issuer(p.issuer_ref, InvalidRequest), contents)
         return {"crl": base64.b64encode(signed).decode() if p.format == "der" else crl_builder.pem(signed) + "\n"}
 
 

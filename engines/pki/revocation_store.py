@@ -27,6 +27,7 @@ from ...framework.errors import CaveauError
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from .authorities import Authorities, Issuer, authority_id, claimed_authority, format_serial
+from .lenient_der import PARSE_ERRORS, load_certificate
 from .pem import is_authority
 from .revocation_records import COPY, Revocation, serial_of
 from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_BY, Store, storage_name
@@ -216,8 +217,8 @@ def mark_changed(storage: View, authority: str, cause: str) -> None:
 def parse_certificate(der: bytes | None) -> x509.Certificate | None:
     """Parse a stored certificate, or return None if it is absent or malformed."""
     try:
-        return x509.load_der_x509_certificate(der or b"")
-    except ValueError:
+        return load_certificate(der or b"")
+    except PARSE_ERRORS:
         return None
 
 

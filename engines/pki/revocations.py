@@ -60,7 +60,7 @@ class RevocationRoutes(CrlStore):
     async def revoke_issuer(self, req: Request, p: PathIssuer) -> Response:
         """Revoke an issuer. It can no longer issue certificates, and is listed in the CRL of its parent issuer."""
         authorities = await self.authorities(req.storage)
-        issuer = authorities.require_issuer(p.issuer_ref)
+        issuer = authorities.require_issuer(p.issuer_ref, InvalidRequest)
         warnings = pss_warnings(issuer)
         if not issuer.revoked:
             issuer = issuer.as_revoked(self.clock.time())

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, cast
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.serialization import Encoding
@@ -108,6 +109,25 @@ def sign_amended(template: bytes, content: bytes, key: PrivateKey, algorithm: Al
     if algorithm.hash is not None:
         arguments = (algorithm.rsa_padding, algorithm.hash) if algorithm.rsa_padding else (ec.ECDSA(algorithm.hash),)
     return der.with_signed_content(template, content, key.sign(content, *arguments))
+
+
+def is_signed_by(
+    key: PublicKey, signed: x509.Certificate | x509.CertificateSigningRequest | x509.CertificateRevocationList,
+    content: bytes,
+) -> bool:  # fmt: skip
+    """Return whether the signature in ``signed`` is that of ``key`` over ``content``, the bytes as they were received.
+
+    Raises one of ``PARSE_ERRORS`` if the algorithm is not supported, or is not for this type of key.
+    """
+    parameters = signed.signature_algorithm_parameters
+    arguments: tuple[Any, ...] = ()
+    if parameters is not None:
+        arguments = (parameters,) if isinstance(parameters, ec.ECDSA) else (parameters, signed.signature_hash_algorithm)
+    try:
+        cast(Any, key).verify(signed.signature, content, *arguments)
+    except InvalidSignature:
+        return False
+    return True
 
 
 async def run_signing(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:

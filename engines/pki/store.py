@@ -29,6 +29,7 @@ from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from .aia import Urls
 from .authorities import Authorities
+from .lenient_der import load_certificate
 from .role_fields import RoleFields
 
 AUTHORITIES, ROLES, CERTIFICATES = "authorities", "role/", "cert/"
@@ -121,7 +122,7 @@ class Store(Engine):
     async def stored_certificate(self, storage: ReadView, serial: str) -> x509.Certificate | None:
         """Like ``stored_der``, but parse the certificate."""
         raw = await self.stored_der(storage, serial)
-        return None if raw is None else x509.load_der_x509_certificate(raw)
+        return None if raw is None else load_certificate(raw)
 
 
 @lru_cache(64)

@@ -55,6 +55,9 @@ class TidyFields(Params):
         "Accepted for Vault's clients; ignored. The issuer of a revoked certificate is always known.",
     )] = False  # fmt: skip
     tidy_move_legacy_ca_bundle: Annotated[bool, Field("Accepted for Vault's clients; ignored.")] = False
+    tidy_revocation_queue: Annotated[bool, Field("Accepted for Vault's clients; ignored.")] = False
+    tidy_cross_cluster_revoked_certs: Annotated[bool, Field("Accepted for Vault's clients; ignored.")] = False
+    revocation_queue_safety_buffer: Annotated[int, Field("Accepted for Vault's clients; ignored.", SECONDS)] = 172800
     safety_buffer: Annotated[int, Field("How long to keep certificates after they expire.", SECONDS)] = 259200
     revoked_safety_buffer: Annotated[
         int, Field("How long to keep revoked certificates after they expire. 0 means safety_buffer.", SECONDS)
@@ -89,9 +92,10 @@ _OPERATION_FLAGS = (
     "tidy_cert_store", "tidy_revoked_certs", "tidy_invalid_certs", "tidy_revoked_cert_issuer_associations",
     "tidy_expired_issuers", "tidy_move_legacy_ca_bundle", "tidy_acme",
 )  # fmt: skip
+_ACCEPTED_FLAGS = (*_OPERATION_FLAGS, "tidy_revocation_queue", "tidy_cross_cluster_revoked_certs")
 _STATUS_SETTINGS = (
-    *_OPERATION_FLAGS, "acme_account_safety_buffer", "issuer_safety_buffer", "page_size", "pause_duration",
-    "revoked_safety_buffer", "safety_buffer",
+    *_ACCEPTED_FLAGS, "acme_account_safety_buffer", "issuer_safety_buffer", "page_size", "pause_duration",
+    "revocation_queue_safety_buffer", "revoked_safety_buffer", "safety_buffer",
 )  # fmt: skip
 _COUNTS = (
     "acme_account_deleted_count", "acme_account_revoked_count", "acme_orders_deleted_count", "cert_store_deleted_count",
@@ -159,7 +163,7 @@ class TidyRoutes(CrlStore):
         old = await self._auto_tidy_settings(req.storage)
         settings = old | {name: getattr(p, name) for name in p.given}
         effective = _validate_settings(settings)
-        if settings["enabled"] and not any(settings[name] for name in _OPERATION_FLAGS):
+        if settings["enabled"] and not any(settings[name] for name in _ACCEPTED_FLAGS):
             raise InvalidRequest(
                 "Auto-tidy enabled but no tidy operations were requested. Enable at least one tidy operation to be run"
                 f" ({' / '.join(_OPERATION_FLAGS)})."

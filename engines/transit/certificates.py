@@ -45,8 +45,7 @@ class CertificateRoutes(KeyStore):
         key.check_usable()
         version = _select_version(key, p, "could not create the csr")
         key.select_version(p.version, "signing")
-        template = _parse_csr_template(p.csr) if p.csr else None
-        request = await thread_runner(key.type)(_build_csr, version.private, template)
+        request = await thread_runner(key.type)(_build_csr, version.private, p.csr)
         return {"name": p.name, "type": key.type.name, "csr": request.public_bytes(Encoding.PEM).decode()}
 
     @update("keys/{name}/set-certificate")
@@ -83,27 +82,24 @@ def _select_version(key: Key, p: CsrParams | ChainParams, error_prefix: str) -> 
     return key.versions[number]
 
 
-def _parse_csr_template(text: str) -> x509.CertificateSigningRequest:
-    """Parse the PEM CSR that serves as the template for a new one. Raises InvalidRequest if it is malformed."""
+def _build_csr(key: PrivateKey, template: str) -> x509.CertificateSigningRequest:
+    """Create a CSR signed with ``key``, with the subject and extensions of the PEM CSR ``template`` unless it is empty.
+
+    Raises InvalidRequest if it is malformed.
+    """
+    if not template:
+        return x509.CertificateSigningRequestBuilder(x509.Name([])).sign(key, _hash_for_key(key))
+    from ..pki import pem  # imported here because the engine is large
+    from ..pki.lenient_der import PARSE_ERRORS, MalformedExtension, read_request
+
     try:
-        return x509.load_pem_x509_csr(text.encode())
-    except ValueError:
+        parts = read_request(pem.request(template))
+        parts.name.public_bytes()
+    except (InvalidRequest, *PARSE_ERRORS):
         raise InvalidRequest("could not decode PEM CSR") from None
-
-
-def _build_csr(key: PrivateKey, template: x509.CertificateSigningRequest | None) -> x509.CertificateSigningRequest:
-    """Create a CSR signed with ``key``, copying the subject and extensions from ``template`` if there is one."""
-    builder = x509.CertificateSigningRequestBuilder()
-    if template is None:
-        builder = builder.subject_name(x509.Name([]))
-    else:
-        try:
-            builder = builder.subject_name(template.subject)
-            for extension in template.extensions:
-                builder = builder.add_extension(extension.value, extension.critical)
-        except (ValueError, *_EXTENSION_ERRORS) as error:
-            raise InvalidRequest(f"could not create the csr: {error}") from None
-    return builder.sign(key, _hash_for_key(key))
+    if any(isinstance(extension.value, MalformedExtension) for extension in parts.extensions):
+        raise InvalidRequest("could not create the csr: an extension is malformed")
+    return x509.CertificateSigningRequestBuilder(parts.name, parts.extensions).sign(key, _hash_for_key(key))
 
 
 def _hash_for_key(key: PrivateKey) -> hashes.SHA256 | hashes.SHA384 | hashes.SHA512 | None:

@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import Any
 
 import orjson
-from cryptography import x509
 
 from ....framework.adoption import NewMount, OldMount, skip_on_error
 from ....framework.clock import parse_rfc3339, utc_rfc3339
@@ -15,6 +14,7 @@ from ....framework.storage import View
 from ....framework.stored_record import to_stored
 from .. import pem
 from ..authorities import Authorities
+from ..lenient_der import load_certificate
 from ..store import storage_name
 from .config import CONFIG, AcmeSettings
 from .exchange import account_index_key
@@ -121,7 +121,7 @@ def _convert_order(account: str, id_: str, stored: Mapping[str, Any], authoritie
     """Convert a completed Vault order to an Order that includes its certificate chain."""
     serial = storage_name(stored["cert-serial-number"])
     der = old.get(f"certs/{serial}") or b""
-    certificate = x509.load_der_x509_certificate(der)
+    certificate = load_certificate(der)
     issuer = authorities.issuers.get(stored["issuer-id"])
     chain = [pem.encode(der), *(ca.pem for ca in (authorities.chain(issuer) if issuer else ()))]
     return Order(

@@ -19,7 +19,7 @@ from cryptography import x509
 
 from ....framework.clients.http_client import HttpClient, TransportError, read_body
 from ....framework.formats.base64text import encode_urlsafe
-from ..csr_parser import PARSE_ERRORS
+from ..lenient_der import PARSE_ERRORS
 from .network import Network
 from .problems import ConnectionFailed, IncorrectResponse, TlsFailed
 

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from cryptography import x509
-
 from ....framework.messages import Response
 from ....framework.params import Field, Params
 from ..authorities import format_serial
 from ..crl_builder import REASONS
-from ..csr_parser import PARSE_ERRORS
+from ..lenient_der import PARSE_ERRORS, load_certificate
 from .exchange import AcmeBase, SignedParams, SignedRequest, not_found_problem, signed_route
 from .jws import decode, public_key
 from .problems import AlreadyRevoked, BadRevocationReason, Problem, Unauthorized
@@ -32,7 +30,7 @@ class RevocationRoutes(AcmeBase):
         if payload.reason not in _REASONS:
             raise BadRevocationReason(f"reason must be one of {', '.join(map(str, sorted(_REASONS)))}")
         try:
-            certificate = x509.load_der_x509_certificate(decode(payload.certificate))
+            certificate = load_certificate(decode(payload.certificate))
         except PARSE_ERRORS:
             raise Problem("certificate is not a DER-encoded certificate") from None
         serial = format_serial(certificate.serial_number)

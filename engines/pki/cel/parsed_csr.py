@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from cryptography import x509
-from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import NameOID, SignatureAlgorithmOID
 
 from ..authorities import spki
@@ -27,7 +26,7 @@ def describe_csr(request: SigningRequest) -> dict[str, Any]:
     def sans_of_type(kind: Any) -> list[Any]:
         return names.value.get_values_for_type(kind) if names else []
 
-    csr, names = request.csr, request.alternative_names
+    csr, names = request.envelope, request.alternative_names
     subject: dict[str, Any] = {field: _attribute_values(request.name, oid) for field, oid in _SUBJECT.items()}
     subject["CommonName"] = (_attribute_values(request.name, NameOID.COMMON_NAME) or [""])[-1]
     subject["SerialNumber"] = (_attribute_values(request.name, NameOID.SERIAL_NUMBER) or [""])[-1]
@@ -37,10 +36,10 @@ def describe_csr(request: SigningRequest) -> dict[str, Any]:
         "Extensions": {extension.oid.dotted_string: extension.value.public_bytes() for extension in request.extensions},
         "IPAddresses": [str(address) for address in sans_of_type(x509.IPAddress)],
         "PublicKeyAlgorithm": _KEY_ALGORITHM_NAMES[key_type_and_bits(request.key)[0]],
-        "Raw": csr.public_bytes(Encoding.DER),
+        "Raw": request.der,
         "RawSubject": request.subject.public_bytes(),
         "RawSubjectPublicKeyInfo": spki(request.key),
-        "RawTBSCertificateRequest": csr.tbs_certrequest_bytes,
+        "RawTBSCertificateRequest": request.signed,
         "Signature": csr.signature,
         "SignatureAlgorithm": _signature_algorithm_name(csr, _KEY_ALGORITHM_NAMES[key_type_and_bits(request.key)[0]]),
         "Subject": subject,

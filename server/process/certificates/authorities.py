@@ -118,11 +118,11 @@ async def _earlier_certificates(tenant: Tenant, mount: Mount, root: x509.Certifi
 
 
 async def _read_certificate(tenant: Tenant, mount: Mount, path: str) -> x509.Certificate | None:
-    from cryptography import x509  # a server without a PKI mount does not load it
+    from ....engines.pki import pem  # a server without a PKI mount does not load it
 
     try:
-        return x509.load_pem_x509_certificate((await mount.call_engine(tenant.store, "read", path)).body or b"")
-    except (CaveauError, ValueError):  # there is no issuer, or the storage has reported why it cannot be read
+        return pem.certificate(((await mount.call_engine(tenant.store, "read", path)).body or b"").decode())
+    except CaveauError:  # there is no issuer, or the storage has reported why it cannot be read
         return None
 
 

@@ -51,14 +51,6 @@ def test_rsa(rsa_key, how):
     check(request(rsa_key, hashes.SHA384(), **how))
 
 
-def test_the_version_that_older_clients_send(rsa_key):
-    """For example, certbot on Ubuntu 22.04 sends this version."""
-    csr = x509.load_der_x509_csr(request(rsa_key, hashes.SHA256()))
-    signed = csr.tbs_certrequest_bytes.replace(b"\x02\x01\x00", b"\x02\x01\x02", 1)
-    signature = rsa_key.sign(signed, padding.PKCS1v15(), hashes.SHA256())
-    check(raw_der.signed(signed, raw_der.algorithm("1.2.840.113549.1.1.11", b"\5\0"), signature))
-
-
 def check(raw: bytes) -> None:
     """Assert that the CSR parses and verifies, and that a tampered copy does not verify."""
     parsed = csr_parser.parse_csr(raw)

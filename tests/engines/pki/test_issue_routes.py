@@ -8,13 +8,13 @@ import ipaddress
 
 import pytest
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.engines.pki import raw_der
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from . import appliances
 from .conftest import certificate
 
 KEY = ec.generate_private_key(ec.SECP256R1())
@@ -237,16 +237,21 @@ async def test_unvalidated_common_name_cannot_become_a_forbidden_san(ca):
     assert names_of(alone).get_values_for_type(x509.DNSName) == ["a.example.com"]
 
 
-async def test_csr_with_duplicate_extension_or_unknown_version_is_rejected(ca):
-    twice = [x509.UnrecognizedExtension(x509.ObjectIdentifier(f"1.2.3.{arc}"), b"\5\0") for arc in (4, 5)]
-    content = x509.load_pem_x509_csr(csr(extensions=twice).encode()).tbs_certrequest_bytes
-    for old, new in ((raw_der.oid("1.2.3.5"), raw_der.oid("1.2.3.4")), (raw_der.integer(0), raw_der.integer(5))):
-        changed = content.replace(old, new, 1)
-        signature = KEY.sign(changed, ec.ECDSA(hashes.SHA256()))
-        text = base64.b64encode(raw_der.signed(changed, raw_der.algorithm("1.2.840.10045.4.3.2"), signature)).decode()
-        for path in ("sign/any", "sign-verbatim"):
-            with pytest.raises(InvalidRequest, match="could not be parsed"):
-                await ca.post(path, csr=f"-----BEGIN CERTIFICATE REQUEST-----{text}-----END CERTIFICATE REQUEST-----")
+async def test_csr_with_duplicate_extension_is_rejected(ca):
+    twice = appliances.requested(appliances.sans(appliances.DNS_NAME)) * 2
+    for path in ("sign/any", "sign-verbatim"):
+        with pytest.raises(InvalidRequest, match="could not be parsed"):
+            await ca.post(path, csr=appliances.request(attributes=twice))
+
+
+async def test_reading_the_default_of_a_mount_without_a_ca_returns_404(pki):
+    """Salt creates a CA only after this status."""
+    for operation, path, status in (
+        ("read", "issuer/default", 404), ("read", "key/default", 404), ("update", "issuer/default", 400),
+    ):  # fmt: skip
+        with pytest.raises(InvalidRequest, match=r"no default \w+ currently configured") as caught:
+            await pki(operation, path)
+        assert caught.value.status == status
 
 
 async def test_settings_of_a_role_that_have_no_effect_are_reported(ca):

@@ -22,7 +22,6 @@ from .raw_der import algorithm, oid, sequence, tlv
 KEY = ec.generate_private_key(ec.SECP256R1())
 NAME = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "a.example.com")])
 CA_CONSTRAINT = x509.BasicConstraints(True, None), True
-STAPLE = x509.TLSFeature([x509.TLSFeatureType.status_request]), False
 
 
 def signed(label, content, old, new):
@@ -38,14 +37,13 @@ CORRUPTIONS = {
     "a name of an unknown type": (b"\x0c\x0da.example.com", b"\x15\x0da.example.com"),
     "a name that is no UTF-8": (b"\x0c\x0da.example.com", b"\x0c\x0da.example.\xffom"),
     "an unknown kind of key": (b"\x2a\x86\x48\xce\x3d\x02\x01", b"\x2a\x86\x48\xce\x3d\x02\x7f"),
-    "an unknown TLS feature": (b"\x30\x03\x02\x01\x05", b"\x30\x03\x02\x01\x7f"),
     "an unknown curve": (b"\x2a\x86\x48\xce\x3d\x03\x01\x07", b"\x2a\x86\x48\xce\x3d\x03\x01\x7f"),
 }
 
 
 @pytest.mark.parametrize("damage", CORRUPTIONS.values(), ids=CORRUPTIONS)
 async def test_corruption_with_a_valid_signature(ca, damage):
-    csr = x509.CertificateSigningRequestBuilder(NAME).add_extension(*CA_CONSTRAINT).add_extension(*STAPLE)
+    csr = x509.CertificateSigningRequestBuilder(NAME).add_extension(*CA_CONSTRAINT)
     csr = csr.sign(KEY, hashes.SHA256())
     text = signed("CERTIFICATE REQUEST", csr.tbs_certrequest_bytes, *damage)
     for path in ("sign/any", "sign-verbatim", "root/sign-intermediate"):
@@ -53,7 +51,7 @@ async def test_corruption_with_a_valid_signature(ca, damage):
             await ca.post(path, csr=text, use_csr_values=True)
     now = datetime.now(UTC)
     builder = x509.CertificateBuilder(NAME, NAME, KEY.public_key(), 7, now, now + timedelta(9))
-    builder = builder.add_extension(*CA_CONSTRAINT).add_extension(*STAPLE)
+    builder = builder.add_extension(*CA_CONSTRAINT)
     text = signed("CERTIFICATE", builder.sign(KEY, hashes.SHA256()).tbs_certificate_bytes, *damage)
     for path in ("root/sign-self-issued", "revoke", "issuers/import/cert"):
         with pytest.raises(InvalidRequest, match="cannot be read"):
@@ -78,18 +76,6 @@ async def test_a_certificate_that_openssl_trusts_is_imported(ca, mount):
     other = PkiMount(mount(Pki))
     (id_,) = (await other.post("issuers/import/cert", pem_bundle=encode(der + trust, "TRUSTED CERTIFICATE")))["mapping"]
     assert (await other.get(f"issuer/{id_}"))["certificate"].strip() == text
-
-
-async def test_the_reason_is_named_if_a_subject_has_an_old_encoding(ca):
-    now = datetime.now(UTC)
-    builder = x509.CertificateBuilder(NAME, NAME, KEY.public_key(), 7, now, now + timedelta(9)).add_extension(
-        *CA_CONSTRAINT
-    )
-    text = signed(
-        "CERTIFICATE", builder.sign(KEY, hashes.SHA256()).tbs_certificate_bytes, b"\x0c\x0da.ex", b"\x14\x0dM\xfcll"
-    )
-    with pytest.raises(InvalidRequest, match="unsupported encoding, such as the T61String"):
-        await ca.post("issuers/import/cert", pem_bundle=text)
 
 
 async def test_inconsistent_rsa_key_is_rejected(ca):

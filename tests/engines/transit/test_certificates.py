@@ -79,7 +79,7 @@ async def test_a_request_takes_name_and_extensions_from_a_template(transit):
 
 
 @pytest.mark.parametrize(("oid", "value"), [
-    (ExtensionOID.SUBJECT_ALTERNATIVE_NAME, "3004a3020500"), (ExtensionOID.TLS_FEATURE, "3000"),
+    (ExtensionOID.SUBJECT_ALTERNATIVE_NAME, "0500"), (ExtensionOID.TLS_FEATURE, "3000"),
     (ExtensionOID.TLS_FEATURE, "300302017f"),
 ])  # fmt: skip
 async def test_template_with_an_unreadable_extension_is_rejected(transit, oid, value):

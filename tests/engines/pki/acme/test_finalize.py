@@ -55,7 +55,6 @@ async def test_csr_must_match_the_order(acme, prove):
         csr("a.example"), csr("a.example", "b.example", "c.example"),
         csr("a.example", "b.example", common_name="c.example"),
         csr("a.example", "b.example", key=client.key), good[:-4] + "AAAA", good[:50], "", "=", 5,
-        _corrupted_csr("020100", "020105"),  # version 6
         _corrupted_csr("2a8648ce3d030107", "2a8648ce3d030102"),  # a curve that is not supported
         _corrupted_csr("551d36", "551d11"),  # alternative names twice
     ):  # fmt: skip
