@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Final
 
 from ...framework.concurrency.offload import run_keygen
-from ...framework.errors import InvalidRequest, existing
+from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import compile_template, delete, list_, read, update
-from .issuers import DEFAULT, Issuer, Issuers
+from .issuers import DEFAULT, Issuer, Issuers, NoDefaultIssuer
 from .keys import PublicKey, encode_public_key, generate, normalize_key_text, parse_private
 from .store import ISSUERS, Store
 
@@ -91,7 +91,10 @@ class CaRoutes(Store):
     @read("public_key", auth=False)
     async def read_public_key(self, req: Request, p: NoParams) -> Response:
         """Return the public key of the default issuer, as a line of text."""
-        return _public_key_response((await self.issuers(req.storage)).find(DEFAULT))
+        try:
+            return _public_key_response((await self.issuers(req.storage)).find(DEFAULT))
+        except NoDefaultIssuer as error:
+            raise NotFound(str(error)) from None
 
     @read("config/issuers")
     async def read_default(self, req: Request, p: NoParams) -> dict[str, str]:

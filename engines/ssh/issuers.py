@@ -18,6 +18,14 @@ from .keys import PrivateKey
 DEFAULT = "default"
 
 
+class NoDefaultIssuer(InvalidRequest):
+    """The mount has no CA yet. Clients recognize that by OpenBao's message or by Vault's, and then create one."""
+
+    @property
+    def messages(self) -> list[str]:
+        return [str(self), "keys haven't been configured yet"]
+
+
 @dataclass(frozen=True, slots=True)
 class Issuer:
     """An SSH CA key. ``public_key`` is the OpenSSH public key line that servers and clients trust."""
@@ -42,7 +50,7 @@ class Issuers:
         """Return the issuer with this name or id, or the default. Raises InvalidRequest."""
         if reference == DEFAULT:
             if not self.default:
-                raise InvalidRequest("no default issuer currently configured")
+                raise NoDefaultIssuer("no default issuer currently configured")
             return self.all[self.default]
         for issuer in self.all.values():
             if reference in (issuer.id, issuer.name):

@@ -87,7 +87,7 @@ class SigningRoutes(Store):
         except ValueError as error:
             raise InvalidRequest(f"failed to parse public_key as SSH key: {error}") from None
         check_key(role, key)
-        principals = await self._resolve_principals(role, p, req.client)
+        principals = sorted(await self._resolve_principals(role, p, req.client))
         extensions, warnings = await self._resolve_extensions(role, p.extensions, req.client)
         now = int(self.clock.time())
         certificate = Certificate(
@@ -229,12 +229,12 @@ def _resolve_critical_options(role: RoleFields, requested: Mapping[str, str]) ->
     allows it.
     """
     allowed = split_names(role.allowed_critical_options)
-    disallowed = [
-        name for name in requested if name not in allowed and (allowed or name in role.default_critical_options)
-    ]
+    defaults = role.default_critical_options
+    changed = [name for name, value in requested.items() if defaults.get(name) != value]
+    disallowed = [name for name in changed if name not in allowed and (allowed or name in defaults)]
     if disallowed:
         raise InvalidRequest(f"critical options not on allowed list: [{' '.join(disallowed)}]")
-    return {**role.default_critical_options, **requested}
+    return {**defaults, **requested}
 
 
 def _resolve_key_id(role: RoleFields, p: CertificateParams, key: PublicKey, client: Client | None) -> str:

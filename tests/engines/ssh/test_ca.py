@@ -111,8 +111,11 @@ async def test_a_role_can_name_one_of_several_issuers(ssh):
     assert (await ssh("read", "issuer/newer")).data["issuer_id"] == second
     assert (await ssh("list", "issuers", limit=1)).data["keys"] == [min(first, second)]
     assert (await ssh("delete", "issuer/newer")).warnings
-    with pytest.raises(InvalidRequest, match="no default issuer"):
+    with pytest.raises(NotFound, match="no default issuer"):
         await ssh("read", "public_key")
+    with pytest.raises(InvalidRequest) as caught:
+        await ssh("read", "config/ca")
+    assert caught.value.messages == ["no default issuer currently configured", "keys haven't been configured yet"]
     await ssh("delete", "config/ca")
     with pytest.raises(NotFound):
         await ssh("list", "issuers")

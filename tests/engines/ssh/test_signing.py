@@ -31,7 +31,7 @@ async def test_certificate_matches_its_role(ssh):
     assert certificate.critical_options == {b"source-address": b"10.0.0.0/8"}
     fingerprint = sha256(base64.b64decode(ED25519.split()[1])).hexdigest()
     assert certificate.key_id.decode() == f"vault-token-{fingerprint}"
-    assert (await ssh.sign(valid_principals="bob, ann", ttl="1h")).valid_principals == [b"bob", b"ann"]
+    assert (await ssh.sign(valid_principals="bob, ann", ttl="1h")).valid_principals == [b"ann", b"bob"]
 
 
 @pytest.mark.advisory("HCSEC-2024-20", "CVE-2024-7594")
@@ -90,7 +90,7 @@ async def test_a_role_that_allows_unsupported_keys_has_a_warning(ssh):
 async def test_default_host_principals(ssh):
     limits = {"allow_user_certificates": False, "allow_host_certificates": True}
     for role, expected in (
-        ({"allowed_domains": "lan,example.com", "allow_subdomains": True}, [b"*.lan", b"*.example.com"]),
+        ({"allowed_domains": "lan,example.com", "allow_subdomains": True}, [b"*.example.com", b"*.lan"]),
         ({"allowed_domains": "example.com", "allow_bare_domains": True}, [b"example.com"]),
         ({"allowed_domains": "example.com", "allow_subdomains": True, "allow_empty_principals": True}, []),
     ):
@@ -112,8 +112,9 @@ async def test_clients_choose_among_what_the_role_allows(ssh):
     await ssh.role(allowed_users="*", allow_user_key_ids=True, allowed_extensions="permit-pty",
                    default_extensions={"permit-port-forwarding": ""}, allowed_critical_options="force-command",
                    default_critical_options={"force-command": "ls", "source-address": "10.0.0.0/8"})  # fmt: skip
+    options = {"force-command": "uptime", "source-address": "10.0.0.0/8"}  # A default may be repeated.
     certificate = await ssh.sign(valid_principals="ann", key_id="mine", extensions={"permit-pty": ""},
-                                 critical_options={"force-command": "uptime"})  # fmt: skip
+                                 critical_options=options)  # fmt: skip
     assert certificate.key_id == b"mine"
     assert certificate.extensions == {b"permit-pty": b""}
     assert certificate.critical_options == {b"force-command": b"uptime", b"source-address": b"10.0.0.0/8"}
