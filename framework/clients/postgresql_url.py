@@ -46,16 +46,22 @@ _SOCKET_OPTIONS = {"keepalives_idle": "TCP_KEEPIDLE", "keepalives_interval": "TC
             "keepalives_count": "TCP_KEEPCNT", "tcp_user_timeout": "TCP_USER_TIMEOUT"}  # fmt: skip
 _FILE_PARAMS = ("sslrootcert", "sslcert", "sslkey", "sslcrl")
 _IGNORED_PARAMS = {"client_encoding", "gssdelegation", "load_balance_hosts", "max_protocol_version",
-                   "min_protocol_version", "sslcompression", "sslkeylogfile", "sslsni"}  # fmt: skip
+                   "min_protocol_version", "sslcompression", "sslkeylogfile", "sslsni",
+                   # These tune Go's drivers, pgx and pq.
+                   "binary_parameters", "default_query_exec_mode", "description_cache_capacity",
+                   "disable_prepared_binary_result", "min_read_buffer_size", "prefer_simple_protocol",
+                   "statement_cache_capacity", "statement_cache_mode"}  # fmt: skip
 _NOT_SUPPORTED: dict[str, tuple[str, ...]] = {
     "channel_binding": ("disable", "prefer"),
     "gssencmode": ("disable", "prefer"),
     "hostaddr": (),
+    "krbspn": (),
     "replication": ("false", "off", "no", "0"),
     "require_auth": (),
     "requirepeer": (),
     "scram_client_key": (),
     "scram_server_key": (),
+    "servicefile": (),
     "sslcertmode": ("disable", "allow"),
     "sslcrldir": (),
 }

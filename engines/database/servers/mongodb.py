@@ -21,6 +21,7 @@ from .statements import redact_secret
 
 with extra("mongodb", "the database plugin for MongoDB"):
     import pymongo
+    from pymongo.common import URI_OPTIONS_VALIDATOR_MAP
     from pymongo.errors import NotPrimaryError, OperationFailure, PyMongoError
     from pymongo.server_description import ServerDescription
     from pymongo.uri_parser import split_options
@@ -30,6 +31,8 @@ _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-
 """The supported authentication mechanisms. The others use cloud credentials, which they look up over the network."""
 _SOCKET = re.compile(r"\.sock\]?(:\d+)?$", re.IGNORECASE)
 """Matches the hosts that the driver treats as Unix sockets, after it has removed the port and lowercased them."""
+_WEAKENS_TLS = re.compile(r"(ssl|tls)(=(0|f|no|off)|insecure|allowinvalid|disable).*")
+"""Matches the options, as ``name=value`` in lower case, that are safe to skip."""
 _WRONG_PASSWORD = 18  # A MongoDB error code.
 _REJECTION_CODES = {2, 9, 11, 13, 14, 31, 59, 51003}
 """Error codes for invalid values, types, syntax and commands, for missing permissions, roles and users, and for
@@ -80,6 +83,11 @@ class MongoDb(DatabaseServer):
             raise InvalidRequest("connection_url must have the form mongodb://{{username}}:{{password}}@HOST/admin")
         self._url = parts._replace(netloc=self._hosts).geturl()
         query = _parse_url_options(self._url, files)
+        if ignored_option := _ignored_tls_option(query):
+            self.config_error = (
+                f"connection_url: the option {ignored_option[:64]!r} or its value is not supported: "
+                "use tls=true, and set tls_ca and tls_certificate_key"
+            )
         mechanism = query.get("authmechanism", "").upper()
         if mechanism not in _MECHANISMS:
             raise InvalidRequest(f"connection_url: authMechanism {mechanism[:64]!r} is not supported")
@@ -276,6 +284,19 @@ def _parse_url_options(url: str, files: ServerFiles) -> Mapping[str, str]:
     sockets = [host for host in map(unquote_plus, hosts) if _SOCKET.search(host)]
     files.check_url(sockets, {name: path for name, path in options.items() if name.endswith("file")})  # as tlscafile
     return options
+
+
+def _ignored_tls_option(options: Mapping[str, str]) -> str:
+    """Return a TLS option that the driver would skip, such as Go's ``sslCertificateAuthorityFile``, or ""."""
+    for name, value in options.items():
+        if name.startswith(("ssl", "tls")) and not _WEAKENS_TLS.fullmatch(f"{name}={value.lower()}"):
+            try:
+                URI_OPTIONS_VALIDATOR_MAP[name](name, value)
+            except (KeyError, ValueError):
+                return name
+            except OSError:  # The driver reports a file that cannot be read.
+                continue
+    return ""
 
 
 def _is_login_rejected(error: Exception) -> bool:

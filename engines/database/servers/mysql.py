@@ -37,6 +37,8 @@ _IGNORED_PARAMETERS = {
 """Parameters of the Go driver that Vault uses, which are ignored here. That driver treats any other parameter as a
 session variable.
 """
+_LOGIN_METHOD_PARAMETERS = ("allowCleartextPasswords", "allowNativePasswords")
+"""Parameters that can forbid a login method. PyMySQL uses whichever one the server requests."""
 _TLS_MODES = {**dict.fromkeys(("1", "true"), "true"), **dict.fromkeys(("0", "false"), "false"),
         **{name: name for name in ("", "skip-verify", "preferred")}}  # fmt: skip
 _NO_TLS = pymysql.constants.CR.CR_SSL_CONNECTION_ERROR  # the server does not support it
@@ -87,6 +89,9 @@ class MySql(BlockingServer):
         self._database, parameters = match["database"], dict(parse_qsl(match["query"] or ""))
         self._tls, self._needs_tls = _build_tls_context(settings, parameters.pop("tls", ""))
         self._init_command = _build_init_command(parameters)
+        for name in _LOGIN_METHOD_PARAMETERS:
+            if parameters.get(name, "").lower() in ("0", "false"):
+                self.config_error = f"connection_url: {name}=false cannot be enforced: leave it out, and use tls=true"
 
     async def verify(self) -> None:
         await self._run(())

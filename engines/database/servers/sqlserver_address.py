@@ -20,6 +20,7 @@ _SYNONYMS = {
     **dict.fromkeys(("data source", "address", "addr", "network address"), "server"),
     **dict.fromkeys(("user", "uid"), "user id"),
     "pwd": "password", "initial catalog": "database", "application name": "app name",
+    "server certificate": "servercertificate", "host name in certificate": "hostnameincertificate",
 }  # fmt: skip
 _YES, _NO = ("true", "1", "t", "yes"), ("false", "0", "f", "no")
 _ENCRYPTION = {  # The driver's value, and whether the certificate is verified.
@@ -30,7 +31,7 @@ _ENCRYPTION = {  # The driver's value, and whether the certificate is verified.
 }
 _OPTIONS = {"database", "applicationintent", "hostnameincertificate", "multisubnetfailover"}
 _IGNORED_PARAMETERS = {"app name", "connection timeout", "dial timeout", "keepalive", "log", "packet size"}
-UNSUPPORTED_SECURITY_PARAMETERS = frozenset({"tlsmin", "epa enabled"})
+UNSUPPORTED_SECURITY_PARAMETERS = frozenset({"tlsmin", "epa enabled", "servercertificate"})
 """Security parameters that cannot be passed to the driver."""
 _UNSUPPORTED_PREFIXES = ("fedauth", "authenticator", "certificate", "clientcertpath", "krb5-")
 """Prefixes of parameters that change how the server or the user is authenticated."""

@@ -7,7 +7,7 @@ import ssl
 import pytest
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.support.peers import CAVEAU_CONFIG, REFUSING_ADDRESS, caveau_server_sealed, free_port
-from caveau.tests.support.released import V0_3
+from caveau.tests.support.released import V0_3, V0_4
 from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
@@ -19,6 +19,33 @@ def test_a_setting_that_does_not_work_yet_returns_204(api):
     directory = {"url": f"ldaps://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "b"}
     assert api.write("ldap/config", directory).status == 204
     assert api.write("identity/oidc/client/app", {"redirect_uris": "https://app.example/cb"}).status == 204
+
+
+def save_connection(api, plugin, url):
+    api.write("sys/mounts/database", {"type": "database"})
+    settings = {"plugin_name": f"{plugin}-database-plugin", "connection_url": url, "verify_connection": False}
+    return api.call("POST", "database/config/a", settings)
+
+
+DATABASE_OPTIONS = pytest.mark.parametrize(("plugin", "url", "restricting", "harmless"), [
+    ("mysql", f"a:b@tcp({REFUSING_ADDRESS})/?", "allowNativePasswords=false", "allowNativePasswords=true"),
+    ("mongodb", f"mongodb://a:b@{REFUSING_ADDRESS}/?", "tls=1", "ssl=False&connect=direct"),
+    ("mssql", f"sqlserver://a:b@{REFUSING_ADDRESS}?", "serverCertificate=db.pem", "failoverpartner=other"),
+], ids=["mysql", "mongodb", "mssql"])  # fmt: skip
+
+
+@DATABASE_OPTIONS
+@compared_with(V0_4)
+def test_a_database_option_that_restricts_is_not_ignored(release, api, plugin, url, restricting, harmless):
+    reply = save_connection(api, plugin, url + restricting)
+    with release.fixed():
+        assert reply.status == 400
+
+
+@DATABASE_OPTIONS
+@compared_with(V0_4)
+def test_other_database_options_are_accepted(api, plugin, url, restricting, harmless):
+    assert save_connection(api, plugin, url + harmless).ok
 
 
 def is_reloaded(release, tmp_path, setting):
