@@ -1,7 +1,7 @@
 """Tracks which static role or library set owns each account, so that no two of them rotate the same password.
 
     managed/<name>          the owner: ``static-role/NAME`` or ``library/NAME``
-    managed/<name>/entry    DN of the account in the directory
+    managed/<name>/entry    DN of the account in the directory; empty until the directory could be reached
     entries/<dn>            name of the account with this DN
 
 Different names can refer to the same account, for example because directories ignore some spaces, so accounts are also
@@ -36,9 +36,14 @@ def claim(view: View, username: str, owner: str) -> None:
 
 
 def claim_dn(view: View, username: str, dn: str) -> None:
-    """Record the DN of an account. The record has an effect only while the account has an owner."""
+    """Record the DN of an account, or that it is unknown. This has an effect only while the account has an owner."""
     view.put(f"managed/{_key_segment(username)}/entry", dn.encode())
-    view.put(f"entries/{_key_segment(dn)}", _key_segment(username).encode())
+    if dn:
+        view.put(f"entries/{_key_segment(dn)}", _key_segment(username).encode())
+
+
+async def is_dn_unknown(view: ReadView, username: str) -> bool:
+    return await view.get(f"managed/{_key_segment(username)}/entry") == b""
 
 
 async def release(view: View, username: str) -> None:
@@ -46,5 +51,5 @@ async def release(view: View, username: str) -> None:
     name = f"managed/{_key_segment(username)}"
     view.delete(name)
     if dn := await view.get(f"{name}/entry"):  # accounts that were added by earlier versions have none
-        view.delete(f"{name}/entry")
         view.delete(f"entries/{_key_segment(dn.decode())}")
+    view.delete(f"{name}/entry")

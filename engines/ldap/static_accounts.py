@@ -14,7 +14,7 @@ from ...framework.toolkit.schedules import AutomatedRotation
 from ...framework.wire import LINE
 from ..accounts import PasswordRotator, RotationEvent
 from .config_routes import ConfigRoutes, check_encrypted
-from .managed import claim
+from .managed import check_unclaimed, claim, claim_dn, is_dn_unknown
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,7 +124,18 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
         return await self.engine.root.load_record(view, "") is not None
 
     async def check_rotatable(self, name: str, record: StaticRole) -> None:
-        await self.resolve_dn(record)
+        dn = await self.resolve_dn(record)
+        if await self.engine.system.transact(lambda view: is_dn_unknown(view, record.username)):
+            await self.reserve(name, record, dn)
+
+    async def reserve(self, name: str, record: StaticRole, dn: str) -> None:
+        """Record the DN of the role's account. Raises InvalidRequest if another role or set manages that account."""
+
+        async def check_and_claim(view: View) -> None:
+            await check_unclaimed(view, record.username, dn, f"static-role/{name}")
+            claim_dn(view, record.username, dn)
+
+        await self.engine.system.transact(check_and_claim)
 
     async def resolve_dn(self, record: StaticRole) -> str:
         """Return the DN of the role's account. Raises CaveauError if it does not exist or cannot be rotated."""

@@ -10,8 +10,10 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
 from ...framework.storage import View
 from ...framework.toolkit.schedules import normalize_schedule_changes
+from ..accounts import AccountError
+from .config import Config
 from .config_routes import ConfigRoutes
-from .managed import check_unclaimed, claim_dn, release
+from .managed import release
 from .names import FolderParams, NestedName, list_folder
 from .static_accounts import StaticPasswordRotator, StaticRole
 
@@ -19,6 +21,7 @@ _UNKNOWN_PASSWORD_MESSAGE = (
     "the password is unknown until its first rotation: write it to static-role/{name} as password, or "
     "rotate it with rotate-role/{name}"
 )
+_UNCHECKED_WARNING = "the account was not checked, because the directory cannot be searched now"
 
 
 class StaticRoleParams(NestedName, fields_of=StaticRole):
@@ -55,9 +58,7 @@ class StaticRoleRoutes(ConfigRoutes):
                 raise InvalidRequest(
                     "rotation_period is required to create static accounts; use 0 to rotate only on request"
                 )
-            dn = await self.static.resolve_dn(role)
-            async with self.locks(f"entry/{dn.lower()}"):
-                return await self._create_static_role(req, p, role, dn)
+            return await self._create_static_role(req, p, role)
         if role.username != old.username:
             raise InvalidRequest("cannot update static account username: create another static role")
         if role.dn not in ("", old.dn):
@@ -74,22 +75,28 @@ class StaticRoleRoutes(ConfigRoutes):
         req.notify("ldap/static-role-update", lambda: {"name": p.name})
         return Response(warnings=warnings) if warnings else None
 
-    async def _create_static_role(
-        self, req: Request, p: StaticRoleParams, role: StaticRole, dn: str
-    ) -> Response | None:
-        """Claim the account ``dn``, store the role, and rotate its password unless ``skip_import_rotation`` applies."""
+    async def _create_static_role(self, req: Request, p: StaticRoleParams, role: StaticRole) -> Response | None:
+        """Look up the role's account, and create the role while no other request can claim that account."""
         config = await self.require_config()
-
-        async def reserve(view: View) -> None:
-            await check_unclaimed(view, role.username, dn, f"static-role/{p.name}")
-            claim_dn(view, role.username, dn)
-
-        await self.system.transact(reserve)
         if "skip_import_rotation" not in p.given:
             role = replace(role, skip_import_rotation=config.skip_static_role_import_rotation)
+        try:
+            dn = await self.static.resolve_dn(role)
+        except AccountError:
+            if not role.skip_import_rotation:
+                raise
+            dn = ""  # Nothing changes in the directory yet, and the first rotation repeats the checks.
+        async with self.locks(f"entry/{dn.lower()}"):
+            return await self._claim_and_store(req, p, role, dn, config)
+
+    async def _claim_and_store(
+        self, req: Request, p: StaticRoleParams, role: StaticRole, dn: str, config: Config
+    ) -> Response | None:
+        """Claim the account ``dn``, store the role, and rotate its password unless ``skip_import_rotation`` applies."""
+        await self.static.reserve(p.name, role, dn)
         warnings: list[str] = []
         if role.skip_import_rotation or config.self_managed:
-            warnings = await self._password_warnings(p.name, role)
+            warnings = await self._password_warnings(p.name, role) if dn else [_UNCHECKED_WARNING]
             if warnings and config.self_managed:
                 raise InvalidRequest(warnings[0])
             stored = replace(role, due=role.due_after(self.clock.time()))

@@ -11,6 +11,7 @@ from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import NoResponse
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import active_directory
+from caveau.tests.support.peers import REFUSING_ADDRESS
 from ldap3.extend import StandardExtendedOperations
 
 
@@ -60,6 +61,19 @@ async def test_an_account_belongs_to_one_role(accounts):
     await accounts("delete", "static-role/a")
     await accounts("update", "static-role/b", username="app", rotation_period="1h")
     assert await accounts.works("b")
+
+
+async def test_a_role_that_skips_its_first_rotation_is_saved_while_the_directory_is_down(accounts):
+    await accounts.add("app")
+    await accounts.configure(url=f"ldap://{REFUSING_ADDRESS}")
+    for name in ("app", "alias"):
+        role = {"username": name, "dn": accounts.dn("app"), "rotation_period": "1h", "skip_import_rotation": True}
+        assert "not checked" in (await accounts.call("update", f"static-role/{name}", role)).warnings[0]
+    await accounts.configure()
+    await accounts("update", "rotate-role/app")
+    with pytest.raises(InvalidRequest, match="already managed"):
+        await accounts("update", "rotate-role/alias")
+    assert await accounts.works("app")
 
 
 async def test_the_first_password_can_stay(accounts):
