@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Annotated, Any
 
 from ...clouds.aws.config import AwsConfig
@@ -10,6 +11,7 @@ from ...clouds.aws.rotation import AwsRoot
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import existing
 from ...framework.records import dataclass
+from ...framework.stored_record import later_field
 from ...framework.toolkit.stored_config import KEY
 
 
@@ -27,6 +29,7 @@ class Client(AwsConfig):
     allowed_sts_header_values: Annotated[
         tuple[str, ...], Field("Additional X-Amz-* headers that are allowed in signed requests.")
     ] = ()
+    had_sts_headers: bool = later_field(False, ignorable=True)
 
     def endpoints(self) -> Sequence[tuple[str, str]]:
         return [("endpoint", self.endpoint), *AwsConfig.endpoints(self)]
@@ -44,9 +47,11 @@ class ConfiguredClient(AwsRoot[Client]):
     @read("config/client")
     async def read_client(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Read the AWS client configuration, without the secret key."""
-        data = existing(await self.config(req.storage)).wire()
-        # vaultrs cannot parse an empty list.
-        data["allowed_sts_header_values"] = data["allowed_sts_header_values"] or None
+        config = existing(await self.config(req.storage))
+        data = config.wire()
+        if not config.allowed_sts_header_values and not config.had_sts_headers:
+            # vaultrs cannot parse a list. But Terraform ignores null, and would not notice that a list was emptied.
+            data["allowed_sts_header_values"] = None
         return data
 
     @update("config/client")
@@ -54,6 +59,8 @@ class ConfiguredClient(AwsRoot[Client]):
         """Configure the AWS credentials and endpoints. Settings that are omitted keep their values."""
         old = await self.config(req.storage) or Client()
         config = old.apply_update(p, self.clock.time())
+        if old.allowed_sts_header_values:
+            config = replace(config, had_sts_headers=True)
         self.save_config(req, old, config)
         warnings = config.update_warnings(old, p)
         return Response(warnings=warnings) if warnings else None

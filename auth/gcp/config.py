@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from ...clouds.gcp.config import GoogleConfig
+from ...clouds.gcp.config import GoogleConfig, parse_key
 from ...clouds.gcp.rotation import GoogleRotation
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest
@@ -50,10 +50,12 @@ class Config(GoogleConfig):
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid."""
         for name, allowed in _ALIASES.items():
-            if (value := getattr(self, name)) not in allowed:
+            if (value := getattr(self, name)) and value not in allowed:  # empty means role_id
                 raise InvalidRequest(f'invalid {name} "{value[:64]}": must be one of {", ".join(allowed)}')
         if not self.custom_endpoint.keys() <= {*SERVICES}:
             raise InvalidRequest(f"custom_endpoint supports only {', '.join(SERVICES)}")
+        if self.credentials:
+            parse_key(self.credentials)
         GoogleConfig.check(self)
 
 

@@ -20,6 +20,8 @@ from ...framework.wire import PAIRS
 TOKEN_URL = "https://oauth2.googleapis.com/token"
 """Google's OAuth token endpoint. Assertions always have this audience, even if they are sent to another URL."""
 
+_NOT_A_KEY_MESSAGE = "credentials must be the JSON key of a service account"
+_REQUIRED_KEY_FIELDS = ("client_email", "private_key", "private_key_id", "token_uri")
 _PUBLIC_KEY_FIELDS = ("client_email", "client_id", "private_key_id", "project_id")
 _HOSTS = {"api": "www", "crm": "cloudresourcemanager"}
 _SERVICE = re.compile(r"[a-z][a-z0-9-]{0,62}")
@@ -48,8 +50,8 @@ class GoogleConfig(AutomatedRotation):
 
     def check(self) -> None:
         """Raise InvalidRequest if a setting is invalid."""
-        if self.credentials:
-            parse_key(self.credentials)
+        if self.credentials:  # A placeholder is saved, as in Vault, and fails when it is used.
+            _parse_object(self.credentials)
         for service in self.custom_endpoint:
             if not _SERVICE.fullmatch(service):
                 raise InvalidRequest(
@@ -57,8 +59,10 @@ class GoogleConfig(AutomatedRotation):
                 )
             check_url(f"custom_endpoint {service}", self.url(service))
         AutomatedRotation.check(self)
-        if (self.rotation_period or self.rotation_schedule) and not self.credentials:
-            raise InvalidRequest("automatic rotation requires a service account key: set credentials first")
+        if self.rotation_period or self.rotation_schedule:
+            if not self.credentials:
+                raise InvalidRequest("automatic rotation requires a service account key: set credentials first")
+            parse_key(self.credentials)
 
     def changed(self, p: Params, data: Mapping[str, Any] = NOTHING) -> Self:
         """Apply a request as ``Settings.changed`` does, but merge ``custom_endpoint`` instead of replacing it."""
@@ -82,7 +86,7 @@ class GoogleConfig(AutomatedRotation):
         if not self.custom_endpoint:
             del data["custom_endpoint"]
         if self.credentials:
-            key = parse_key(self.credentials)
+            key = _parse_object(self.credentials)
             data |= {name: key[name] for name in _PUBLIC_KEY_FIELDS if name in key}
         return data
 
@@ -103,14 +107,20 @@ def default_url(service: str) -> str:
 
 def parse_key(text: str) -> Mapping[str, str]:
     """Parse the JSON key of a service account. Raises InvalidRequest if it is malformed."""
+    key = {"token_uri": TOKEN_URL} | _parse_object(text)
+    if not all(isinstance(key.get(name), str) for name in _REQUIRED_KEY_FIELDS):
+        raise InvalidRequest(_NOT_A_KEY_MESSAGE)
+    return key
+
+
+def _parse_object(text: str) -> dict[str, Any]:
+    """Parse a key or a placeholder for one. Raises InvalidRequest."""
     try:
-        fields = {"token_uri": TOKEN_URL} | orjson.loads(text.strip().removeprefix("\ufeff"))
-        if all(
-            isinstance(fields[name], str) for name in ("client_email", "private_key", "private_key_id", "token_uri")
-        ):
-            check_url("token_uri", fields["token_uri"])
-            key: Mapping[str, str] = fields
-            return key
-    except (orjson.JSONDecodeError, KeyError, TypeError):
-        pass
-    raise InvalidRequest("credentials must be the JSON key of a service account")
+        fields = orjson.loads(text.strip().removeprefix("\ufeff"))
+    except orjson.JSONDecodeError:
+        fields = None
+    if not isinstance(fields, dict):
+        raise InvalidRequest(_NOT_A_KEY_MESSAGE)
+    if isinstance(fields.get("token_uri"), str):
+        check_url("token_uri", fields["token_uri"])
+    return fields

@@ -72,7 +72,7 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
         """Return the configuration with the new service account key of the ``pending`` rotation, or None if it has
         since been given an unrelated key.
         """
-        current_id = parse_key(config.credentials)["private_key_id"] if config.credentials else ""
+        current_id = config.wire().get("private_key_id")
         # Earlier versions stored the new key in the configuration immediately.
         if current_id == pending["old"] and "credentials" in pending:
             return replace(config, credentials=pending["credentials"])

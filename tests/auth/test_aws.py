@@ -450,6 +450,9 @@ async def test_credentials_are_removed_as_terraform_does_it(server):
     assert not response.warnings
     data = (await server.call("read", MOUNT + "config/client")).data
     assert (data["access_key"], data["allowed_sts_header_values"]) == ("", None)
+    for headers in (("X-Amz-A",), ()):
+        await server.call("update", MOUNT + "config/client", {"allowed_sts_header_values": list(headers)})
+        assert (await server.call("read", MOUNT + "config/client")).data["allowed_sts_header_values"] == headers
 
 
 async def test_the_access_key_and_its_secret_may_come_one_after_the_other(server, amazon):

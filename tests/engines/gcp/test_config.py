@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from caveau.framework.errors import NotFound
+from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.auth.google import SERVER, WEB
 from caveau.tests.support.problems import appears, clears
 
@@ -20,6 +20,14 @@ async def test_the_configuration_is_shown_without_the_private_key(server, cloud)
         "username_template": "", "service_account_email": "", "identity_token_audience": "", "identity_token_ttl": 0,
         "rotation_period": 0, "rotation_schedule": "", "rotation_window": 0, "disable_automated_rotation": False,
     }  # fmt: skip
+
+
+async def test_placeholder_credentials_are_saved_but_cannot_be_used(server, cloud):
+    await server.call("update", "gcp/config", {"credentials": '{"hello": "world"}'})
+    assert "client_email" not in (await server.call("read", "gcp/config")).data
+    for path, fields in (("gcp/config/rotate-root", {}), ("gcp/config", {"rotation_period": "24h"})):
+        with pytest.raises(InvalidRequest, match="must be the JSON key of a service account"):
+            await server.call("update", path, fields)
 
 
 async def test_changing_an_endpoint_warns_about_the_stored_key(server, cloud):
