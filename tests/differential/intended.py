@@ -1589,6 +1589,19 @@ INTENDED = (
         theirs="(?!no errors).*",
     ),
     Intended(
+        "If an SSH mount has no CA key, Caveau also returns Vault's error message, and like Vault returns 404 for "
+        "`public_key`. OpenBao returns 400.",
+        request=r"(\w+ )?GET \$ssh/(config/(ca|issuers)|public_key|issuer/default.*).*",
+        aspect="status|error",
+        ours="404|.*keys haven't been configured yet",
+    ),
+    Intended(
+        "Like Vault, Caveau returns the tidy settings for replication, which have no effect. OpenBao lacks them.",
+        request=r".*\$pki/(config/auto-tidy|tidy-(status|cancel)).*",
+        aspect=r"keys data\.(revocation_queue_safety_buffer|tidy_cross_cluster_revoked_certs|tidy_revocation_queue)",
+        theirs="absent",
+    ),
+    Intended(
         "If an SSH mount already has a CA key, Caveau rejects a request to configure another one, as Vault does. "
         "Hosts already trust the existing CA key. OpenBao accepts the request.",
         request=r'POST \$ssh/config/ca \{"key_type": "ed25519"\}',

@@ -109,8 +109,8 @@ VAULT = (
         "Caveau omits the CRL and tidy settings that have an effect only in Vault Enterprise. Vault returns these "
         "settings.",
         request=r".*\$pki/(config/crl|config/auto-tidy|tidy-status|tidy-cancel).*",
-        aspect=r"keys data\.(cross_cluster_revocation|unified_crl\w*|revocation_queue_\w+|cross_revoked_cert_\w+"
-        r"|cert_metadata_\w+|cmpv2_nonce_\w+|tidy_(cert_metadata|cmpv2_nonce_store|revocation_queue|cross_\w+))",
+        aspect=r"keys data\.(cross_cluster_revocation|unified_crl\w*|revocation_queue_deleted_count"
+        r"|(cross_revoked_cert|cert_metadata|cmpv2_nonce)_\w+|tidy_(cert_metadata|cmpv2_nonce_store))",
         ours="absent",
     ),
     Intended(

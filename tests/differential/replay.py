@@ -8,9 +8,11 @@ import itertools
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Any, Protocol
 
 import orjson
+from caveau.tests.engines.pki import appliances
 from caveau.tests.support.peers import REFUSING_ADDRESS, Server
 from caveau.tests.support.waiting import NeverTrueError, until
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -61,6 +63,14 @@ def _ssh_key() -> dict[str, str]:
     return {"ssh_public": f"{public} ann@example.com", "ssh_private": orjson.dumps(private).decode()[1:-1]}
 
 
+@cache
+def _appliance_files() -> dict[str, str]:
+    """Return the transcript variables for CSRs and CA certificates that deviate from DER."""
+    files = {f"csr_{name}": appliances.request(**fields) for name, fields in appliances.REQUESTS.items()}
+    files |= {f"root_{name}": appliances.root(**fields) for name, fields in appliances.ROOTS.items()}
+    return {name: text.replace("\n", "\\n") for name, text in files.items()}
+
+
 class Respondent(Protocol):
     """A live or recorded server that responds to transcript requests."""
 
@@ -81,7 +91,7 @@ class Side:
         self._connection = http.client.HTTPConnection(self.server.netloc, timeout=_RESPONSE_TIMEOUT_SECONDS)
         self.variables |= {"root": self.server.token, "anon": "", "nowhere": REFUSING_ADDRESS} | LARGE_BODIES
         self.variables["address"] = self.server.address
-        self.variables |= _ssh_key()
+        self.variables |= _ssh_key() | _appliance_files()
 
     def close(self) -> None:
         self._connection.close()
