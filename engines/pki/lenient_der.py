@@ -29,8 +29,8 @@ CRL_ISSUER_FIELD = 2
 
 _BOOLEAN, _OCTET_STRING, _UTF8_STRING, _UTC_TIME, _GENERALIZED_TIME, _SEQUENCE, _SET = 1, 4, 12, 23, 24, 0x30, 0x31
 _CONSTRUCTED, _LONG_TAG, _ATTRIBUTES, _CERTIFICATE_EXTENSIONS = 0x20, 0x1F, 0xA0, 0xA3
-_MAX_DEPTH, _MAX_CHILDREN = 16, 1000
-_MAX_REPAIRED_CERTIFICATE_BYTES = 16_384  # Certificates are read on the event loop.
+_MAX_DEPTH, _MAX_CHILDREN, _INDEFINITE_LENGTH = 16, 1000, 0x80
+_MAX_REPAIRED_BYTES = 16_384  # Repairs are slow, so anything larger must be DER.
 
 _FALSE, _VERSION_1, _NO_BITS = b"\1\1\0", b"\2\1\0", b"\3\1\0"
 _PSS_DEFAULT_TRAILER = b"\xa3\3\2\1\1"
@@ -105,6 +105,9 @@ class RequestParts(NamedTuple):
 
 def read_request(der: bytes) -> RequestParts:
     """Read a CSR of any version. Attributes other than extensions, such as a challenge password, are ignored."""
+    if len(der) > _MAX_REPAIRED_BYTES:
+        csr = x509.load_der_x509_csr(der)
+        return RequestParts(csr.tbs_certrequest_bytes, csr.subject, [*map(_encodable, csr.extensions)], csr)
     info, algorithm, signature = _parse(der).children()
     _version, subject, key, *rest = info.children()
     requests: dict[bytes, list[_Value]] = {_EXTENSION_REQUEST: [], _MICROSOFT_EXTENSION_REQUEST: []}
@@ -122,7 +125,7 @@ def read_request(der: bytes) -> RequestParts:
 
 def load_certificate(der: bytes) -> x509.Certificate:
     """Read a certificate. Pass the result through ``strict_copy`` before the library gets it as an argument."""
-    if len(der) > _MAX_REPAIRED_CERTIFICATE_BYTES:
+    if len(der) > _MAX_REPAIRED_BYTES:
         return x509.load_der_x509_certificate(der)
     try:
         certificate = x509.load_der_x509_certificate(der)
@@ -226,8 +229,12 @@ def _load_extension(oid: x509.ObjectIdentifier, critical: bool, value: bytes) ->
     values = _emit(_SET, _emit(_SEQUENCE, _encode_extension(oid, critical, value)))
     attribute = _emit(_SEQUENCE, _EXTENSION_REQUEST, values)
     (extension,) = _load_request(_emit(_SEQUENCE, _ED25519, _NO_BITS), attribute, _ED25519, _NO_BITS).extensions
+    return _encodable(extension)
+
+
+def _encodable(extension: x509.Extension[Any]) -> x509.Extension[Any]:
     extension.value.public_bytes()
-    return cast("x509.Extension[Any]", extension)
+    return extension
 
 
 def _encode_extension(oid: x509.ObjectIdentifier, critical: bool, value: bytes) -> bytes:
@@ -242,7 +249,7 @@ def _load_request(key: bytes, attributes: bytes, algorithm: bytes, signature: by
 def _repair(value: _Value, is_omitted: Callable[[_Value], bool] | None = None, depth: int = 0) -> bytes:
     """Return ``value`` in DER, without the values inside it for which ``is_omitted`` is true."""
     tag, contents = value.tag, value.contents
-    if depth > _MAX_DEPTH or tag & _LONG_TAG == _LONG_TAG:
+    if depth > _MAX_DEPTH or len(contents) > _MAX_REPAIRED_BYTES:
         raise ValueError("not a structure of X.509")
     if tag & _CONSTRUCTED:
         # DER omits defaults, and every BOOLEAN of X.509 defaults to FALSE.
@@ -272,8 +279,12 @@ def _repair(value: _Value, is_omitted: Callable[[_Value], bool] | None = None, d
 
 def _parse(encoded: bytes, *, strict: bool = True) -> _Value:
     """Return the first value in ``encoded``. With ``strict``, nothing may follow it."""
-    *_, header, contents, trailer = parser.parse(encoded, strict=strict)
-    return _Value(header[0], contents, header + contents + trailer)
+    # X.509 has no long tags, and asn1crypto takes quadratic time to read one. It also reads the tags inside a value of
+    # indefinite length, which Go rejects too.
+    if encoded[0] & _LONG_TAG == _LONG_TAG or encoded[1] == _INDEFINITE_LENGTH:
+        raise ValueError("not a structure of X.509")
+    *_, header, contents, _ = parser.parse(encoded, strict=strict)
+    return _Value(header[0], contents, header + contents)
 
 
 def _emit(tag: int, *contents: bytes) -> bytes:

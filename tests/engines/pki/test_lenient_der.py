@@ -8,7 +8,7 @@ from contextlib import suppress
 import pytest
 from caveau.engines.pki import pem
 from caveau.engines.pki.keypairs import pkcs8
-from caveau.engines.pki.lenient_der import load_certificate, load_crl
+from caveau.engines.pki.lenient_der import load_certificate, load_crl, read_request
 from caveau.engines.transit import Transit
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.support.rsa_keys import RSA
@@ -78,6 +78,21 @@ async def test_a_malformed_extension_matters_only_where_it_is_used(ca):
         await ca.post("sign-verbatim", csr=csr)
     with pytest.raises(InvalidRequest, match=r"2\.5\.29\.17 is malformed"):
         await ca.post("sign/home", csr=appliances.request(attributes=requested(extension("2.5.29.17", b"DNS:a"))))
+
+
+@pytest.mark.parametrize("der", [b"\x1f\xff\1\0", b"\x30\x80\x1f\xff\1\0\0\0"], ids=["outside", "inside"])
+@pytest.mark.parametrize("read", [read_request, load_certificate, load_crl])
+def test_a_long_tag_is_rejected_before_it_is_decoded_in_quadratic_time(read, der):
+    with pytest.raises(ValueError, match=r"not a structure of X\.509"):
+        read(der)
+
+
+async def test_a_large_csr_is_signed_only_if_it_is_der(ca):
+    await ca.post("roles/home", **ROLE)
+    names = [tlv(0x82, b"host-%d.home.arpa" % number) for number in range(1100)]
+    assert_role_allows(strict(await ca.post("sign/home", csr=appliances.request(attributes=requested(sans(*names))))))
+    with pytest.raises(InvalidRequest, match="malformed"):
+        await ca.post("sign/home", csr=appliances.request(attributes=requested(sans(*names, critical=FALSE))))
 
 
 _NAMES = st.sampled_from([b"a.home.arpa", b"*.home.arpa", b"k\xf6ln.home.arpa", b"evil.test", b"evil.test\0.home.arpa"])
