@@ -14,6 +14,7 @@ from urllib.parse import parse_qsl
 from ....framework import Field
 from ....framework.errors import InvalidRequest
 from ....framework.host.optional_packages import extra
+from ....framework.messages import Advice
 from ....framework.server_files import NO_FILES, ServerFiles
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, Refused
@@ -89,9 +90,11 @@ class MySql(BlockingServer):
         self._database, parameters = match["database"], dict(parse_qsl(match["query"] or ""))
         self._tls, self._needs_tls = _build_tls_context(settings, parameters.pop("tls", ""))
         self._init_command = _build_init_command(parameters)
-        for name in _LOGIN_METHOD_PARAMETERS:
-            if parameters.get(name, "").lower() in ("0", "false"):
-                self.config_error = f"connection_url: {name}=false cannot be enforced: leave it out, and use tls=true"
+        self.warnings = [
+            Advice(f"connection_url: {name}=false has no effect: use tls=true to protect the password")
+            for name in _LOGIN_METHOD_PARAMETERS
+            if parameters.get(name, "").lower() in ("0", "false")
+        ]
 
     async def verify(self) -> None:
         await self._run(())

@@ -21,17 +21,16 @@ def test_a_setting_that_does_not_work_yet_returns_204(api):
     assert api.write("identity/oidc/client/app", {"redirect_uris": "https://app.example/cb"}).status == 204
 
 
-def save_connection(api, plugin, url):
+def save_connection(api, plugin, url, **more):
     api.write("sys/mounts/database", {"type": "database"})
     settings = {"plugin_name": f"{plugin}-database-plugin", "connection_url": url, "verify_connection": False}
-    return api.call("POST", "database/config/a", settings)
+    return api.call("POST", "database/config/a", settings | more)
 
 
 DATABASE_OPTIONS = pytest.mark.parametrize(("plugin", "url", "restricting", "harmless"), [
-    ("mysql", f"a:b@tcp({REFUSING_ADDRESS})/?", "allowNativePasswords=false", "allowNativePasswords=true"),
     ("mongodb", f"mongodb://a:b@{REFUSING_ADDRESS}/?", "tls=1", "ssl=False&connect=direct"),
     ("mssql", f"sqlserver://a:b@{REFUSING_ADDRESS}?", "serverCertificate=db.pem", "failoverpartner=other"),
-], ids=["mysql", "mongodb", "mssql"])  # fmt: skip
+], ids=["mongodb", "mssql"])  # fmt: skip
 
 
 @DATABASE_OPTIONS
@@ -46,6 +45,12 @@ def test_a_database_option_that_restricts_is_not_ignored(release, api, plugin, u
 @compared_with(V0_4)
 def test_other_database_options_are_accepted(api, plugin, url, restricting, harmless):
     assert save_connection(api, plugin, url + harmless).ok
+
+
+@compared_with(V0_4)
+def test_the_defaults_of_the_go_driver_for_mysql_return_204(api):
+    url = "{{username}}:{{password}}@" + f"tcp({REFUSING_ADDRESS})/?allowCleartextPasswords=false"
+    assert save_connection(api, "mysql", f"{url}&allowNativePasswords=false", username="a", password="b").status == 204
 
 
 def is_reloaded(release, tmp_path, setting):
