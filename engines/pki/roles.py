@@ -13,7 +13,7 @@ from ...framework.routes import delete, list_, patch, read, update
 from ...framework.stored_record import to_stored
 from .authorities import DEFAULT, Authorities
 from .constraints import violations_by_issuer
-from .names import Names
+from .names import Names, ip_address
 from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
 from .store import ROLES, Store
 
@@ -83,13 +83,18 @@ class RoleRoutes(Store):
 
 async def _try_domains(role: RoleFields, authorities: Authorities) -> None:
     """Raise InvalidRequest if a certificate could not be issued for one of the role's domains."""
-    if not (role.allow_bare_domains or role.allow_subdomains or role.allow_glob_domains):
+    domains = [
+        domain
+        for domain in role.allowed_domains[:_MAX_TRIED_DOMAINS]
+        if not (ip_address(domain) or (domain == "localhost" and role.allow_localhost))  # other fields govern these
+    ]
+    if domains and not (role.allow_bare_domains or role.allow_subdomains or role.allow_glob_domains):
         raise InvalidRequest("it allows no name without allow_bare_domains, allow_subdomains or allow_glob_domains")
     if (issuer := authorities.issuer(role.issuer_ref)) is None:
         return
     hosts = tuple(
         f"host.{domain}" if role.allow_subdomains else domain
-        for domain in role.allowed_domains[:_MAX_TRIED_DOMAINS]
+        for domain in domains
         if "{{" not in domain and "@" not in domain
     )
     for problem in violations_by_issuer(Names(hosts=hosts), (issuer, *authorities.parents(issuer))).values():

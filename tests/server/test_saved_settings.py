@@ -183,6 +183,16 @@ async def test_a_role_is_compared_with_the_name_constraints_of_its_issuer(server
     assert not await save(server, "pki/roles/a", allowed_domains="lan", allow_subdomains=True)
     assert "do not allow host.com" in await save(server, "pki/roles/a", allowed_domains="com", allow_subdomains=True)
     assert "allows no name" in await save(server, "pki/roles/a", allowed_domains="a.lan")
+    assert not await save(server, "pki/roles/a", allowed_domains="a.lan,192.0.2.1", allow_bare_domains=True)
+    assert not await save(server, "pki/roles/a", allowed_domains="localhost")
+
+
+async def test_a_mysql_option_without_effect_is_reported(server):
+    url = "{{username}}:{{password}}@tcp(127.0.0.1:1)/?allowNativePasswords=false"
+    fields = {"plugin_name": "mysql-database-plugin", "username": "a", "password": "b", "verify_connection": False}
+    assert "allowNativePasswords=false has no effect" in await save(
+        server, "database/config/a", connection_url=url, **fields
+    )
 
 
 async def test_origins_that_browsers_send_cause_no_warning(server):
