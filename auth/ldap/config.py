@@ -31,6 +31,7 @@ from ..roles import StoredRole
 
 USER_FILTER = "({{.UserAttr}}={{.Username}})"
 _GROUP_FILTER = "(|(memberUid={{.Username}})(member={{.UserDN}})(uniqueMember={{.UserDN}}))"
+_SEARCH_FIELDS = ("binddn", "bindpass", "userdn", "userattr", "userfilter", "upndomain", "groupdn")
 _VARIABLE = re.compile(r"\{\{-? *\.(\w+) *-?\}\}")
 _DEREFERENCING = ("never", "finding", "searching", "always")
 _SCHEMAS = ("openldap", "ad")
@@ -251,7 +252,7 @@ class ConfigRoutes(StoredConfig[Config]):
         if "bindpass" in p.given:
             config = replace(config, next_bindpass="", previous_bindpass="")
         self.store_config(req.storage, old, config.scheduled(old, self.clock.time()))
-        is_new = (config.binddn, config.bindpass, config.searches) != (old.binddn, old.bindpass, old.searches)
+        is_new = any(getattr(config, name) != getattr(old, name) for name in _SEARCH_FIELDS)
         if is_new or p.given & CONNECTION_FIELDS:
             may_bind = is_new and ("bindpass" in p.given or config.has_only_recipients_of(old))
             password = config.bindpass if may_bind and not config.next_bindpass else ""

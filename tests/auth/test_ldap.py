@@ -86,6 +86,15 @@ async def test_changed_searches_are_tried(server, ldap, monkeypatch, path, field
     assert [warning in text for text in response.warnings] == [True] * bool(warning)
 
 
+async def test_an_invalid_filter_that_was_adopted_can_be_corrected(server, monkeypatch):
+    with monkeypatch.context() as patch:  # Adoption stores an invalid configuration, and reports it.
+        patch.setattr("caveau.auth.ldap.config.Config.check", lambda self: None)
+        patch.setattr("caveau.auth.ldap.config.Config.searches", [])
+        await configure(server, userfilter="(uid={{.Login}})")
+    await configure(server, userfilter="(uid={{.Username}})")
+    assert await login(server)
+
+
 async def test_a_login_with_a_wrong_base_does_not_blame_the_network(server):
     await configure(server, userdn=f"ou=typo,{BASE}")
     await assert_rejected(server, "ann", "correct-horse", MISCONFIGURED)
