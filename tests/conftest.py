@@ -112,8 +112,6 @@ def _blocking_calls() -> BlockBuster:
         function.can_block_in("pymongo/pool_options.py", {"get_container_env_info"})  # looks for one file
         function.can_block_in("framework/formats/cron.py", {"_time_zone"})  # reads one small file for each zone
         function.can_block_in("framework/adoption.py", {"find_adopt_function"})  # runs before serving
-        function.can_block_in("storage/raft/log/wal.py", {"flush"})  # only if the disk is fast
-        function.can_block_in("server/audit/file.py", {"write_at_once"})  # likewise
         function.can_block_in("storage/raft/state_machine/overlay.py", {"add"})  # another thread locks it briefly
         function.can_block_in("tests/support/tools.py", {"_locate", "_problem", "_probe"})
         function.can_block_in("asyncio/runners.py", {"close"})  # joins a thread at shutdown

@@ -152,7 +152,7 @@ class Broker(Devices):
             on_written("it was disabled")
             return
         group = device.channel.enqueue(entries, b"", counts=False)  # the other process counts them
-        device.channel.flush(may_wait=self._has_one_device)
+        device.channel.flush()
         if group.done:
             on_written(group.error)
         else:
@@ -199,7 +199,7 @@ class Broker(Devices):
                 with suppress(Exception):
                     self.enqueue(record, now)
         for device in self.devices.values():
-            device.channel.flush(may_wait=self._has_one_device)
+            device.channel.flush()
         for record, waiter in batch.records:
             must_wait = False
             for group in record.response_groups or record.request_groups or ():
@@ -210,11 +210,6 @@ class Broker(Devices):
                 waiter.set_result(None)
             if record.response_groups is not None and self.on_completed is not None:
                 self.on_completed(record)
-
-    @property
-    def _has_one_device(self) -> bool:
-        """Whether requests must wait for the only device anyway. With several devices, none may block the others."""
-        return len(self.devices) == 1
 
     def _now(self) -> bytes:
         """Return the current time as RFC 3339 bytes."""

@@ -1,7 +1,6 @@
 """Queues and writes the entries of one audit device. Entries that arrive during a write form the next group.
 
-Each device has a thread, because a write can block. However, handing a group to a thread costs more CPU time than
-writing it to a file, so the event loop writes directly as long as the disk is fast.
+Each device has a thread, because even a write to the page cache blocks while the disk hangs.
 """
 
 from __future__ import annotations
@@ -9,8 +8,6 @@ from __future__ import annotations
 import asyncio
 import logging
 import queue
-import resource
-import sys
 import threading
 from collections.abc import Callable, Sequence
 from time import perf_counter
@@ -27,15 +24,6 @@ WRITE_TIMEOUT_SECONDS: Final = 4.0
 two groups."""
 _MAX_BACKLOG_BYTES: Final = 32 << 20  # bytes queued for a slow device that requests do not wait for
 _CLOSE_TIMEOUT_SECONDS: Final = 3.0
-
-_MAX_INLINE_WRITE_BYTES: Final = 256 << 10  # largest write on the event loop; it takes 0.1 ms
-_INLINE_BACKOFF_FACTOR: Final = 300
-"""After the event loop has blocked on a disk for t seconds, inline writes are suspended for this factor times t
-squared. All requests may thus stall for 0.1 seconds every 3 seconds, but for a whole second only once in five minutes.
-
-On ext4 with 30 MB of entries per second, about three writes a minute block, for up to 0.1 seconds. With a much longer
-backoff, the thread would do most of the writing there, and throughput would drop by a quarter.
-"""
 
 
 class WriteGroup:
@@ -81,8 +69,6 @@ class Channel:
         self._queued: WriteGroup | None = None
         self._writing: WriteGroup | None = None
         self._hung = False
-        self._pending_calls = 0  # unfinished calls of ``run_on_thread``
-        self._inline_backoff_until = 0.0  # perf_counter before which inline writes are suspended
         self._write_started_at = 0.0  # perf_counter when the device got the current group
         self._timer: asyncio.TimerHandle | None = None
         self._thread = threading.Thread(target=self._run, name=f"audit {path}", daemon=True)
@@ -117,18 +103,12 @@ class Channel:
         group.complete(reason)
         return group
 
-    def flush(self, *, may_wait: bool = False) -> None:
-        """Start writing the queued entries, now or after the current group.
-
-        If ``may_wait`` is true, the event loop may write them itself, at the risk of blocking if the disk hangs.
-        """
+    def flush(self) -> None:
+        """Start writing the queued entries, now or after the current group."""
         group = self._queued
         if group is None or self._writing is not None:
             return
-        self._queued = None
-        if may_wait and self._try_write_inline(group):
-            return
-        self._writing = group
+        self._queued, self._writing = None, group
         self._write_started_at = perf_counter()
         if self._timer is None:
             self._timer = self._loop.call_later(WRITE_TIMEOUT_SECONDS, self._check_timeout)
@@ -140,28 +120,6 @@ class Channel:
                 group.entries,
                 lambda error: self._on_write_finished(group, error, perf_counter() - self._write_started_at),
             )
-
-    def _try_write_inline(self, group: WriteGroup) -> bool:
-        """Try to write a group directly on the event loop, unless that could block. Returns whether it was written."""
-        write: Callable[[Sequence[bytes]], bool] | None = getattr(self.device, "write_at_once", None)
-        if write is None or self.failure or self._pending_calls or group.size > _MAX_INLINE_WRITE_BYTES:
-            return False
-        started_at = perf_counter()
-        if started_at < self._inline_backoff_until:
-            return False
-        switches_before = _voluntary_context_switches()
-        try:
-            written = write(group.entries)
-        except Exception:  # the thread retries and reports the error
-            written = False
-        elapsed = perf_counter() - started_at
-        if _voluntary_context_switches() != switches_before:
-            self._inline_backoff_until = started_at + elapsed + _INLINE_BACKOFF_FACTOR * elapsed**2
-            if elapsed > 1:
-                _log.warning("audit device %s: all requests had to wait %.1f seconds for a write", self.path, elapsed)
-        if written:
-            self._on_write_finished(group, "", elapsed)
-        return written
 
     def _check_timeout(self) -> None:
         """Fail the current write if it has timed out, and otherwise rearm the timer. One timer serves many groups."""
@@ -242,11 +200,9 @@ class Channel:
         done: asyncio.Future[str] = self._loop.create_future()
 
         def complete(error: str) -> None:
-            self._pending_calls -= 1
             if not done.done():
                 done.set_result(error)
 
-        self._pending_calls += 1
         self._work.put(lambda: self._call_on_loop(complete, _call_capturing_error(work)))
         try:
             async with asyncio.timeout(WRITE_TIMEOUT_SECONDS):
@@ -270,17 +226,6 @@ class Channel:
         self._work.put(self._close_device)
         self._work.put(None)
         await asyncio.to_thread(self._thread.join, _CLOSE_TIMEOUT_SECONDS)
-
-
-def _voluntary_context_switches() -> int:
-    """Return how often this thread has blocked (voluntary context switches), or 0 on systems other than Linux.
-
-    Preemption is not counted, because on a busy machine it interrupts one write in 200.
-    """
-    switches = 0
-    if sys.platform == "linux":
-        switches = resource.getrusage(resource.RUSAGE_THREAD).ru_nvcsw
-    return switches
 
 
 def _call_capturing_error(work: Callable[[], None]) -> str:

@@ -15,10 +15,6 @@ class Device(Protocol):
 
     On failure, a device raises OSError with a message that tells the operator what to do.
 
-    A device that rarely blocks can also implement ``write_at_once(entries) -> bool``. It is like ``write``, but is
-    called on the event loop while the thread is idle. If it would block on a disk or another process, it returns False
-    and records nothing.
-
     A device that never blocks can implement ``send(entries, callback)``, which is called on the event loop instead of
     ``write``. It invokes the callback on the event loop, with the error message, or with "" on success.
     """

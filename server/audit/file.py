@@ -17,7 +17,6 @@ from ...framework.host.paths import is_file
 from ..telemetry.logs.logs import rotated_files
 from . import page_cache
 from .device import Device
-from .disk import DiskMonitor
 from .options import Options
 
 _log = logging.getLogger(__name__)
@@ -47,7 +46,6 @@ class FileDevice:
         self._opened_at = 0.0
         self._torn = False  # the last line in the file is incomplete
         self._regular = True
-        self._disk: DiskMonitor | None = None  # set while a file on a local disk is open
 
     @classmethod
     def from_options(cls, options: Options) -> Self | StandardOutput | Discard:
@@ -91,7 +89,6 @@ class FileDevice:
             self._opened_at = time.monotonic()
         self._fd, self._identity, self._size = fd, identity, file_stat.st_size
         self._torn = self._regular and _has_partial_last_line(self._path)
-        self._disk = DiskMonitor.for_file(self._path, fd) if self._regular else None
 
     def write(self, entries: Sequence[bytes]) -> None:
         """Append the entries, after reopening or rotating the file if necessary."""
@@ -101,16 +98,6 @@ class FileDevice:
         if self._needs_rotation(len(text)):
             self._rotate()
         self._append(b"\n" + text if self._torn else text)
-
-    def write_at_once(self, entries: Sequence[bytes]) -> bool:
-        """Append the entries only if that is unlikely to block the event loop. Returns whether they were written."""
-        text = entries[0] if len(entries) == 1 else b"".join(entries)
-        if self._disk is None or not self._disk.is_responsive():
-            return False
-        if self._torn or self._needs_rotation(len(text)) or not self._is_same_file():
-            return False
-        self._append(text)
-        return True
 
     def _append(self, text: bytes) -> None:
         """Write all of ``text`` to the file. On OSError, remove the partial write and re-raise."""
@@ -174,10 +161,7 @@ class FileDevice:
         return [path, *reversed(rotated_files(path))] if is_file(path) else []
 
     def close(self) -> None:
-        """Stop monitoring the disk and close the log file. Repeated calls do nothing."""
-        if self._disk is not None:
-            self._disk.close()
-            self._disk = None
+        """Close the log file. Repeated calls do nothing."""
         if self._fd >= 0:
             fd, self._fd = self._fd, -1
             os.close(fd)
@@ -209,6 +193,3 @@ class Discard(StandardOutput):
     """``file_path = "discard"`` drops all entries, to measure the cost of auditing."""
 
     def write(self, entries: Sequence[bytes]) -> None: ...
-
-    def write_at_once(self, entries: Sequence[bytes]) -> bool:
-        return True

@@ -46,11 +46,6 @@ class BusyPoll:
         if id(client) != self._client:
             self._client, self._since = id(client), now
 
-    @property
-    def has_multiple_clients(self) -> bool:
-        """Whether there was more than one client recently, so that one may have to wait for another."""
-        return perf_counter() - self._since < _SOLE_CLIENT_SECONDS
-
     def on_response(self) -> None:
         """Open the polling window after a response, and start polling if the last request came quickly."""
         if self._disabled:

@@ -122,11 +122,6 @@ class Listener:
         """The number of open connections, including those still in their handshake."""
         return 0 if self._server is None else len(self._handshakes) + len(self._server.connections)
 
-    @property
-    def has_multiple_clients(self) -> bool:
-        """Whether more than one client has sent requests recently."""
-        return self._server is not None and self._server.busy_poll.has_multiple_clients
-
     def update_config(self, new: ListenerConfig) -> None:
         """Apply the settings that SIGHUP can change, except for TLS (see ``reload``). Call ``set_handler``
         afterwards.

@@ -172,9 +172,6 @@ class _Process:
 
             assert isinstance(self.physical, ClusterStore)
             self.ha = self.raft = Cluster(self.physical, self.config, self.clock)
-            self.raft.engine.has_concurrent_requests = lambda: any(
-                listener.has_multiple_clients for listener in self.frontend.listeners
-            )
         elif isinstance(self.physical, SharedDatabase):
             from ...storage.postgresql.shared_store import SharedStore
             from ..cluster.postgresql_node import PostgresqlNode

@@ -96,9 +96,6 @@ class Driver:
             create_node_loop=self._create_node_loop,
             on_failure=self._on_failure,
         )
-        self.has_concurrent_requests: Callable[[], bool] = lambda: False
-        """Set this to a function that returns whether anything besides the current write needs the event loop. If not,
-        a fast disk is flushed on the event loop."""
         self.on_damage_change: Callable[[], None] = lambda: None
         """Called when this node has become damaged, or has been partly or fully repaired."""
         self.on_damaged_snapshot: Callable[[StorageDamaged], object] = lambda error: None
@@ -124,7 +121,6 @@ class Driver:
             self._transport,
             self._events,
             self._group_commit,
-            has_concurrent_requests=lambda: self.has_concurrent_requests(),
             clock=self._clock,
             random=self._random,
             timeouts=self._timeouts,

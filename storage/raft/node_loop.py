@@ -27,10 +27,6 @@ from .worker import Worker
 
 _BUSY_DISK_SECONDS = 0.005
 """While an fsync has taken longer than this, any disk access may block, so the event loop makes none."""
-_MAX_INLINE_FLUSH_SECONDS = 0.001
-"""If flushes average at most this and no other request is waiting, they run on the event loop. Handing one to a thread
-takes half as long again."""
-_FLUSH_AVERAGE_WEIGHT = 0.1  # of the latest sample
 
 
 class Keepalive:
@@ -98,7 +94,6 @@ class NodeLoop:
         listener: Listener,
         group_commit: GroupCommit,
         *,
-        has_concurrent_requests: Callable[[], bool],
         clock: Callable[[], float],
         random: Callable[[], float],
         timeouts: Timeouts,
@@ -120,7 +115,6 @@ class NodeLoop:
         self._keepalive = Keepalive(self.raft, clock)
         self._storage = storage
         self._group_commit = group_commit
-        self._has_concurrent_requests = has_concurrent_requests
         self._clock = clock
         self._inbox: deque[Callable[[], object]] = deque()
         self._pauses: deque[tuple[Callable[[], object], asyncio.Future[asyncio.Future[object]]]] = deque()
@@ -129,7 +123,6 @@ class NodeLoop:
         self._can_commit: asyncio.Future[object] = asyncio.get_running_loop().create_future()
         self._can_commit.set_result(None)
         self._flush_started_at = inf
-        self._average_flush_seconds = _BUSY_DISK_SECONDS
 
     async def run(self, closing: asyncio.Event) -> None:
         """Run cycles until ``closing`` is set and no work is left. Any exception means that the node must stop."""
@@ -225,20 +218,10 @@ class NodeLoop:
         self._keepalive.detect_pause(deadline)
 
     async def _flush_log(self) -> None:
-        """Flush the log: inline if the disk is fast and nothing else is waiting, otherwise on a thread. A leader
-        returns early if a quorum of followers has the entries first."""
-        raft, log = self.raft, self.raft.log
-        needs_thread = (
-            log.flush_in_progress
-            or (raft.is_leader and raft.election.other_voters)
-            or self._average_flush_seconds > _MAX_INLINE_FLUSH_SECONDS
-        )
-        flush = log.prepare_flush()
+        """Flush the log on a thread, because even a fast disk can stall. A leader returns early if a quorum of
+        followers has the entries first."""
+        flush = self.raft.log.prepare_flush()
         self._flush_started_at = min(self._flush_started_at, self._clock())
-        if not needs_thread and self._group_commit.uncommitted_batches <= 1 and not self._has_concurrent_requests():
-            flush()
-            self._record_flush()
-            return
         self._can_commit = asyncio.get_running_loop().create_future()
         self._storage.commit_worker.submit(flush).add_done_callback(partial(self._on_flush_done, self._can_commit))
         await self._keepalive.wait_for_disk(self._can_commit)
@@ -246,7 +229,7 @@ class NodeLoop:
     def _on_flush_done(self, can_commit: asyncio.Future[object], flush: asyncio.Future[object]) -> None:
         """Handle a completed flush, and resolve ``can_commit``, the future that its cycle waits on. If that cycle has
         already moved on, an error is raised in the next one."""
-        self._record_flush()
+        self._flush_started_at = inf if self.raft.log.is_durable else self._clock()
         error = flush.exception()
         if error is None:
             if not can_commit.done():
@@ -256,13 +239,6 @@ class NodeLoop:
             self._call_next_cycle(partial(_raise, error))
         else:
             can_commit.set_exception(error)
-
-    def _record_flush(self) -> None:
-        """Update the average duration of a flush, and the start time that ``disk_is_busy`` uses."""
-        flush = self.raft.log.wal.last_flush
-        seconds = flush.write_seconds + flush.sync_seconds
-        self._average_flush_seconds += (seconds - self._average_flush_seconds) * _FLUSH_AVERAGE_WEIGHT
-        self._flush_started_at = inf if self.raft.log.is_durable else self._clock()
 
     @property
     def disk_is_busy(self) -> bool:

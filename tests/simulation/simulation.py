@@ -27,7 +27,6 @@ from caveau.lab.simulation.hosts import SYNC_SECONDS
 from caveau.lab.simulation.loop import SimulatedLoop
 from caveau.lab.simulation.worker import SimulatedWorker, Stopwatch
 from caveau.server.audit import channel
-from caveau.server.audit.disk import DiskMonitor
 from caveau.server.cluster import joining, request_forwarder
 from caveau.server.http.connection import Connection
 from caveau.storage.raft import node_storage
@@ -198,7 +197,6 @@ class Simulation:
         patch.setenv("CAVEAU_TRY_SETTINGS", "none")  # some trials use blocking sockets
         patch.setattr(joining, "StdlibHttpClient", _JoinClient)
         patch.setattr(channel, "threading", SimpleNamespace(Thread=_AuditThread))
-        patch.setattr(DiskMonitor, "for_file", lambda path, descriptor: None)
 
 
 def _wait_for_log(log: RaftLog, commit_worker: SimulatedWorker, index: int) -> None:

@@ -79,37 +79,6 @@ def test_a_special_file_is_neither_rotated_nor_chmodded(path):
     assert (path.is_fifo(), path.stat().st_mode & 0o777, rotated_files(path)) == (True, 0o622, [])
 
 
-def test_only_nonblocking_writes_are_done_inline(path, monkeypatch):
-    """Inline writes run on the event loop, and opening, renaming or deleting a file is slow on a busy disk."""
-    responsive = True
-    monkeypatch.setattr("caveau.server.audit.disk.DiskMonitor.is_responsive", lambda _: responsive)
-    device = FileDevice(path, rotate_bytes=10)
-    assert not device.write_at_once([b"a\n"])  # the file is not open
-    device.write([b"b\n"])
-    assert device.write_at_once([b"c\n", b"d\n"])
-    assert path.read_bytes() == b"b\nc\nd\n"
-    assert not device.write_at_once([b"too long\n"])
-    path.unlink()
-    assert not device.write_at_once([b"e\n"])
-    device.write([b"f\n"])
-    responsive = False
-    assert not device.write_at_once([b"g\n"])
-    assert path.read_bytes() == b"f\n"
-    device.close()
-
-
-def test_a_pipe_is_not_written_inline(path, monkeypatch):
-    monkeypatch.setattr("caveau.server.audit.disk.DiskMonitor.is_responsive", lambda _: True)
-    os.mkfifo(path)
-    reader = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
-    device = FileDevice(path)
-    device.write([b"a\n"])
-    assert not device.write_at_once([b"b\n"])
-    device.close()
-    assert os.read(reader, 100) == b"a\n"
-    os.close(reader)
-
-
 def test_rotation_by_age(path, monkeypatch):
     now = 1000.0
     monkeypatch.setattr("caveau.server.audit.file.time.monotonic", lambda: now)

@@ -185,8 +185,6 @@ async def test_briefly_stalled_disks_cause_no_election(tmp_path: Path) -> None:
     async with cluster(tmp_path, "a", "b", "c") as three:
         leader = await three.leader()
         term = leader.status.term
-        for node in three.nodes.values():
-            node.has_concurrent_requests = lambda: True  # so that it writes on that thread
         with stalled_disk(*three.nodes.values()):
             written = leader.propose({"k": b"1"})
             await asyncio.sleep(2)

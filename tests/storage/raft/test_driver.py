@@ -197,7 +197,6 @@ async def test_a_failed_cycle_fails_waiting_membership_changes_and_transfers(tmp
     node = Driver("a", tmp_path, disk=open_disk)
     await node.bootstrap("127.0.0.1:8201")
     await node.open()
-    node.has_concurrent_requests = lambda: True  # so that the sync is on a thread
     quotas[-1].full, quotas[-1].error = True, errno.EIO
     written = node.propose({"k": b"v"})
     async with asyncio.timeout(60):
@@ -467,18 +466,16 @@ def exclusive_access(file: StallingFile) -> Iterator[None]:
         file.free.release()
 
 
-@pytest.mark.parametrize("concurrent", [False, True])
-async def test_a_fast_disk_is_flushed_inline_unless_there_are_concurrent_requests(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, concurrent: bool
+async def test_even_a_fast_disk_is_never_flushed_on_the_event_loop(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(node_loop, "_MAX_INLINE_FLUSH_SECONDS", 60.0)
     synced = set()
     monkeypatch.setattr(OsFile, "sync", lambda file: synced.add(current_thread()))
     async with opened(tmp_path) as node:
-        node.has_concurrent_requests = lambda: concurrent
-        synced.clear()
-        await node.propose({"k": b"v"})
-        assert (current_thread() in synced) is not concurrent
+        for _ in range(50):
+            await node.propose({"k": b"v"})
+    assert synced
+    assert current_thread() not in synced
 
 
 def stalling_disk_for_a(path: Path) -> Directory:
@@ -505,8 +502,7 @@ async def test_a_leader_does_not_wait_for_its_own_disk_if_the_others_are_quicker
         await leader.propose({"k": b"after"})
 
 
-async def test_a_former_leader_waits_for_its_disk(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(node_loop, "_MAX_INLINE_FLUSH_SECONDS", 60.0)  # usually, the event loop would wait for it
+async def test_a_former_leader_waits_for_its_disk(tmp_path: Path) -> None:
     async with cluster(tmp_path, "a", "b", "c", disk=stalling_disk_for_a, long_timeouts=True) as three:
         leader, b = await three.leader(), three.nodes["b"]
         StallingDisk.unblocked.clear()

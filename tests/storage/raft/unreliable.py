@@ -93,7 +93,6 @@ class Node(SimulatedHost):
         rng, storage = self._rng, self.storage
         storage.commit_worker.delay = self._commit_delay
         storage.background_worker.delay = storage.copy_worker.delay = lambda: rng.uniform(0, 0.05)
-        self.engine.has_concurrent_requests = lambda: self.world.slow_disks > 0.1 or self._stall_seconds() > 0
         self.engine.subscribe(self)
         self._opening = self._processes[-1].context.run(asyncio.create_task, self.engine.open())
         self._opening.add_done_callback(asyncio.Task.result, context=loop.NO_PROCESS)
