@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Protocol
 from ..cli.client import Client
 from ..cli.client_settings import Settings
 from ..cli.reverse_proxy import proxy_headers
+from ..framework.clients import resolver
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
 from ..framework.host import memory
 from ..server.config import ConfigError
@@ -79,6 +80,7 @@ def run(config: AgentConfig, namespace: str, name: str, reload: Callable[[], Age
     """
     if not config.exec:  # the child process would inherit the limits
         set_limits()
+    resolver.install()
     try:
         start_logging(config.process)
         agent = Agent(config, namespace, name)

@@ -12,20 +12,16 @@ from .transport import Address, Proxy, TransportError, basic_credentials
 def proxy_for(address: Address) -> Proxy | None:
     """Return the proxy for a server, or None to connect directly. Raises TransportError if it is not supported.
 
-    ``VAULT_PROXY_ADDR`` applies to all servers. The standard variables, such as ``HTTPS_PROXY``, do not apply to
-    loopback addresses or to hosts in ``NO_PROXY``.
+    ``VAULT_PROXY_ADDR`` applies to all servers, and overrides the standard variables, such as ``HTTPS_PROXY``.
     """
     if address.scheme == "unix":
         return None
     url = environment.lookup("PROXY_ADDR") or environment.lookup("HTTP_PROXY")
-    if not url and not address.is_loopback and not _is_excluded(address, _getenv_any_case("NO_PROXY")):
-        url = _getenv_any_case(f"{address.scheme.upper()}_PROXY")
+    if not url and not address.is_loopback and f"{address.scheme}_proxy" in map(str.lower, os.environ):
+        from ..framework.clients.proxies import proxy_for_url  # slow to import
+
+        url = proxy_for_url(address.text)
     return _parse_proxy(url) if url else None
-
-
-def _getenv_any_case(name: str) -> str:
-    """Return an environment variable by its upper-case or else its lower-case name, or ""."""
-    return os.environ.get(name) or os.environ.get(name.lower(), "")
 
 
 def _parse_proxy(url: str) -> Proxy:
@@ -40,28 +36,3 @@ def _parse_proxy(url: str) -> Proxy:
     credentials = basic_credentials(parts)
     headers = {"Proxy-Authorization": credentials} if credentials else {}
     return Proxy(Address("http", host, port, "", f"http://{host}:{port}"), headers)
-
-
-def _is_excluded(address: Address, names: str) -> bool:
-    """Return whether the ``NO_PROXY`` list ``names`` (hosts, domains, IPs, CIDRs, optional ports) matches the
-    address.
-    """
-    if not names:
-        return False
-    from ..framework.formats.cidr import address_in
-
-    for name in filter(None, (entry.strip().lower() for entry in names.split(","))):
-        host, colon, port = name.rpartition(":")
-        if colon and port.isdigit() and ":" not in host:
-            if int(port) != address.port:
-                continue
-            name = host
-        domain = name.removeprefix("*")
-        if not domain or address.host == domain or address.host.endswith(f".{domain.lstrip('.')}"):
-            return True
-        try:
-            if address_in(address.host, (name.strip("[]"),)):
-                return True
-        except ValueError:
-            pass  # a host name, not an IP address
-    return False

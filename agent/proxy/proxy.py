@@ -16,7 +16,7 @@ from multidict import CIMultiDictProxy
 
 from ...cli.client import Client
 from ...framework.concurrency import tasks
-from ...framework.concurrency.tasks import loop_factory
+from ...framework.clients.dialing import new_event_loop
 from ...framework.errors import InvalidRequest
 from ...framework.metrics import INTERVAL, Metrics, value
 from ...server.config import ConfigError, ListenerConfig
@@ -142,7 +142,7 @@ class Proxy:
     def run(self) -> None:
         """Serve proxy requests until ``stop`` is called."""
         try:
-            with asyncio.Runner(loop_factory=loop_factory()) as runner:
+            with asyncio.Runner(loop_factory=new_event_loop) as runner:
                 self._loop = runner.get_loop()
                 runner.run(self._serve())
         finally:

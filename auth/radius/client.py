@@ -8,6 +8,7 @@ from typing import Any
 
 from pyrad.packet import AccessAccept, AccessChallenge, AuthPacket, PacketError
 
+from ...framework.clients.dialing import connect_datagrams
 from .config import Config
 
 _USER_NAME, _USER_PASSWORD, _NAS_PORT, _REPLY_MESSAGE, _NAS_IDENTIFIER = 1, 2, 5, 18, 32  # Attribute types.
@@ -40,9 +41,7 @@ async def verify_password(config: Config, username: str, password: str) -> bool:
     exchange = _Exchange(request, config)
     try:
         async with asyncio.timeout(config.dial_timeout or _DEFAULT_TIMEOUT_SECONDS):
-            transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
-                lambda: exchange, remote_addr=(config.host, config.port)
-            )
+            transport = await connect_datagrams(exchange, config.host, config.port)
     except (OSError, UnicodeError) as error:  # TimeoutError is an OSError
         raise NoResponse(f"{config.host}: {str(error) or 'looking up its address took too long'}") from None
     try:

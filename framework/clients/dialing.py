@@ -8,24 +8,75 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from collections.abc import Callable, Sequence
-from ipaddress import ip_address
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from ssl import SSLContext
 from typing import Any, TypeVar
+
+from . import resolver
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 _NEXT_ADDRESS_DELAY_SECONDS = 0.25
 
 
+def new_event_loop() -> asyncio.AbstractEventLoop:
+    """Create the event loop of a server or an agent, which uses ``resolver``."""
+    try:
+        import uvloop
+    except ImportError:
+        return asyncio.new_event_loop()  # it calls ``socket.getaddrinfo``: see ``resolver.install``
+
+    class Loop(uvloop.Loop):
+        """uvloop itself resolves names in C, on four threads that all names share."""
+
+        async def getaddrinfo(
+            self, host: Any, port: Any, *, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0
+        ) -> list[Any]:
+            if not resolver.needs_lookup(host, flags):
+                return await super().getaddrinfo(host, port, family=family, type=type, proto=proto, flags=flags)
+            lookup = resolver.look_up(host)
+            with suppress(TimeoutError):
+                async with asyncio.timeout(lookup.seconds_to_wait):
+                    await asyncio.wrap_future(lookup.answer)
+            return lookup.results(port, family, type, proto, flags)
+
+        async def create_connection(self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
+            return await _connect(super().create_connection, protocol_factory, host, port, **options)
+
+    return Loop()
+
+
 async def connect_tls(
     protocol: Callable[[], P], host: str, port: int, context: SSLContext
 ) -> tuple[asyncio.Transport, P]:
-    """Like ``loop.create_connection``. The caller must set a timeout. Raises OSError."""
+    """Like ``loop.create_connection``, on any event loop. The caller must set a timeout. Raises OSError."""
+    create_connection = asyncio.get_running_loop().create_connection
+    return await _connect(create_connection, protocol, host, port, ssl=context, server_hostname=host)
+
+
+async def _connect(
+    create_connection: Callable[..., Awaitable[tuple[asyncio.Transport, P]]],
+    protocol: Callable[[], P],
+    host: Any,
+    port: Any,
+    **options: Any,
+) -> tuple[asyncio.Transport, P]:
+    if not resolver.needs_lookup(host):
+        return await create_connection(protocol, host, port, **options)
+    if options.get("ssl") and options.get("server_hostname") is None:
+        options["server_hostname"] = host
+    connected = await _race(await asyncio.get_running_loop().getaddrinfo(host, port, type=socket.SOCK_STREAM))
+    return await create_connection(protocol, sock=connected, **options)
+
+
+async def connect_datagrams(protocol: asyncio.DatagramProtocol, host: str, port: int) -> asyncio.DatagramTransport:
+    """Connect a UDP socket to the first address of ``host`` to which there is a route. Raises OSError."""
     loop = asyncio.get_running_loop()
-    if _is_ip_address(host):
-        return await loop.create_connection(protocol, host, port, ssl=context, server_hostname=host)
-    connected = await _race(await loop.getaddrinfo(host, port, type=socket.SOCK_STREAM))
-    return await loop.create_connection(protocol, sock=connected, ssl=context, server_hostname=host)
+    *others, last = [address[:2] for *_, address in await loop.getaddrinfo(host, port, type=socket.SOCK_DGRAM)]
+    for address in others:
+        with suppress(OSError):
+            return (await loop.create_datagram_endpoint(lambda: protocol, remote_addr=address))[0]
+    return (await loop.create_datagram_endpoint(lambda: protocol, remote_addr=last))[0]
 
 
 def connect_blocking(address: tuple[str, int], timeout: float) -> socket.socket:
@@ -44,11 +95,3 @@ async def _race(candidates: Sequence[Any], seconds: float | None = None) -> sock
 
     async with asyncio.timeout(seconds):
         return await start_connection(candidates, happy_eyeballs_delay=_NEXT_ADDRESS_DELAY_SECONDS)
-
-
-def _is_ip_address(host: str) -> bool:
-    try:
-        ip_address(host)
-    except ValueError:
-        return False
-    return True

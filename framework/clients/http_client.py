@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from ..messages import NOTHING
 from ..records import dataclass
 from ..tls.trust import client_context
+from .proxies import proxy_for_url
 from .retries import Retries
 
 if TYPE_CHECKING:
@@ -164,18 +165,20 @@ class HttpClient(BaseHttpClient):
                 trusted = self._trusted or True
                 tls = client_context(trusted) if isinstance(trusted, str) else trusted
                 connector = self._connector or aiohttp.TCPConnector(
-                    limit=0, limit_per_host=_MAX_CONNECTIONS_PER_HOST, ssl=tls
+                    limit=0, limit_per_host=_MAX_CONNECTIONS_PER_HOST, ssl=tls, resolver=aiohttp.ThreadedResolver()
                 )
-                self._session = aiohttp.ClientSession(
-                    connector=connector, trust_env=self._proxies, cookie_jar=aiohttp.DummyCookieJar()
-                )  # the requests of one user must not carry the cookies of another
+                # The requests of one user must not carry the cookies of another.
+                self._session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar())
+            proxy = proxy_for_url(url) if self._proxies else ""
+            if proxy.startswith("https:"):  # TLS to a proxy is not supported
+                proxy = ""
             timeouts = aiohttp.ClientTimeout(
                 timeout or _MIN_TIMEOUT_SECONDS, sock_connect=_CONNECT_TIMEOUT_SECONDS, sock_read=read_timeout
             )
             other_headers = {name: value for name, value in headers.items() if name.lower() != "authorization"}
 
             async def authorize(request: ClientRequest, send: ClientHandlerType) -> ClientResponse:
-                """Send only the credentials in ``headers``, and not those that aiohttp finds in ``~/.netrc``."""
+                """Send only the credentials in ``headers``, and not those that aiohttp finds in the URL."""
                 request.headers.pop("Authorization", None)
                 request.headers.update({name: value for name, value in headers.items() if name not in other_headers})
                 return await send(request)
@@ -183,6 +186,7 @@ class HttpClient(BaseHttpClient):
             async with self._session.request(
                 method, URL(url, encoded=True), headers=other_headers, data=body, allow_redirects=False,
                 timeout=timeouts, server_hostname=self._server_name or None, middlewares=(authorize,),
+                proxy=proxy or None,
             ) as response:  # fmt: skip
                 yield response
         except (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError) as error:

@@ -8,6 +8,7 @@ from urllib.parse import urlsplit
 from ..errors import Unavailable
 from ..tls.trust import client_context
 from .http_client import describe_error
+from .proxies import proxy_for_url
 
 
 async def probe(url: str, trusted: str = "", *, insecure: bool = False) -> None:
@@ -15,12 +16,10 @@ async def probe(url: str, trusted: str = "", *, insecure: bool = False) -> None:
 
     A host that is reached through a proxy is not tested. The other arguments are as for ``client_context``.
     """
-    from urllib.request import getproxies, proxy_bypass  # slow to import
-
     parts = urlsplit(url)
-    if parts.scheme in getproxies() and not proxy_bypass(parts.hostname or ""):
-        return
     try:
+        if proxy_for_url(url):
+            return
         tls = await asyncio.to_thread(client_context, trusted, insecure=insecure) if parts.scheme == "https" else None
         _, writer = await asyncio.open_connection(parts.hostname, parts.port or (443 if tls else 80), ssl=tls)
     except (OSError, ValueError) as error:

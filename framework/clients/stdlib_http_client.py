@@ -26,20 +26,21 @@ from ssl import SSLContext
 from typing import Any
 from urllib.error import URLError
 from urllib.parse import urlsplit
-from urllib.request import AbstractHTTPHandler, BaseHandler, OpenerDirector, ProxyHandler, Request, UnknownHandler
+from urllib.request import AbstractHTTPHandler, BaseHandler, OpenerDirector, Request, UnknownHandler
 
 from multidict import CIMultiDict
 
 from ..tls.trust import accept_short_wildcards, client_context
 from .dialing import connect_blocking
 from .http_client import BaseHttpClient, Response, TransportError, describe_error
+from .proxies import proxy_for_url, proxy_headers
 
 
 class StdlibHttpClient(BaseHttpClient):
     """A client on ``urllib``. Each request has its own connection and thread, so event loops can share a client.
 
-    The arguments are those of ``HttpClient``. ``short_wildcards``: accept certificates for names such as
-    ``*.vault-internal``, as Go does. This modifies the TLS context.
+    The arguments are those of ``HttpClient``, but ``CAVEAU_PROXY_ALL`` overrides ``proxies``. ``short_wildcards``:
+    accept certificates for names such as ``*.vault-internal``, as Go does. This modifies the TLS context.
     """
 
     def __init__(
@@ -89,9 +90,13 @@ class StdlibHttpClient(BaseHttpClient):
 
     def _send_blocking(self, request: Request, timeout: float, max_body_bytes: int, canceller: _Canceller) -> Response:
         """Send a request with an opener that has no handlers for redirects and error statuses."""
+        # urllib's ``ProxyHandler`` would apply its own rules for ``NO_PROXY``.
+        if (proxy := urlsplit(proxy_for_url(request.full_url, by_default=self._proxies))).netloc:
+            request.set_proxy(proxy.netloc.rpartition("@")[2], proxy.scheme)
+            for name, value in proxy_headers(proxy).items():
+                request.add_header(name, value)
         opener = OpenerDirector()
-        handlers: list[BaseHandler] = [ProxyHandler()] if self._proxies else []
-        handlers += [_Handler(self._tls_for, self._server_name, canceller), UnknownHandler()]
+        handlers: list[BaseHandler] = [_Handler(self._tls_for, self._server_name, canceller), UnknownHandler()]
         for handler in handlers:
             opener.add_handler(handler)
         try:

@@ -15,6 +15,7 @@ from typing import Any, Final, Self
 import orjson
 
 from ...framework.backoff import Backoff
+from ...framework.clients.proxies import proxy_for_url, proxy_headers
 from ...framework.errors import InvalidRequest
 from ...framework.records import dataclass
 from ...framework.tls.trust import client_context, read_certificates
@@ -124,20 +125,25 @@ class HttpDevice:
 
     def _post(self, body: bytes) -> tuple[int, str, bytes]:
         """Post ``body`` and return the response's status, its Retry-After header, and its body."""
-        connection = self._connection or self._connect()
+        proxy = urllib.parse.urlsplit(proxy_for_url(self._uri.geturl(), by_default=False))
+        connection, headers = self._connection or self._connect(proxy), dict(self._headers)
         target = urllib.parse.urlunsplit(("", "", self._uri.path or "/", self._uri.query, ""))
-        connection.request("POST", target, body, dict(self._headers))
+        if proxy.hostname and self._context is None:  # plain HTTP is sent to the proxy, without a tunnel
+            target, headers = f"http://{self._uri.netloc}{target}", headers | proxy_headers(proxy)
+        connection.request("POST", target, body, headers)
         response = connection.getresponse()
         text = response.read(_MAX_RESPONSE_BYTES)
         if not response.isclosed():
             self.close_connection()  # the response is too long
         return response.status, response.getheader("Retry-After", ""), text
 
-    def _connect(self) -> http.client.HTTPConnection:
+    def _connect(self, proxy: urllib.parse.SplitResult) -> http.client.HTTPConnection:
         """Create, store and return an HTTP connection object. The socket is opened by the first request."""
-        host, port = self._uri.hostname or "", self._uri.port
+        host, port = (proxy.hostname, proxy.port or 80) if proxy.hostname else (self._uri.hostname or "", self._uri.port)
         if self._context is not None:
             self._connection = http.client.HTTPSConnection(host, port, timeout=self._timeout, context=self._context)
+            if proxy.hostname:
+                self._connection.set_tunnel(self._uri.hostname or "", self._uri.port or 443, proxy_headers(proxy))
         else:
             self._connection = http.client.HTTPConnection(host, port, timeout=self._timeout)
         return self._connection

@@ -18,8 +18,6 @@ _POLL_WINDOW_SECONDS = 200e-6
 _WAKEUP_LATENCY_SECONDS = 300e-6
 """The additional delay of a request that can be explained by the CPUs on both sides waking up."""
 _PROBE_EVERY = 8  # one in this many requests with such a delay is treated as if the client were fast
-_SOLE_CLIENT_SECONDS = 0.1
-"""After this many seconds without another client, a client counts as the only one."""
 
 
 class BusyPoll:
@@ -33,18 +31,15 @@ class BusyPoll:
         self._client_is_fast = self._polling = False
         self._disabled = available_cpus() < 2  # the client needs the only CPU
         self._wakeup_count = 0  # requests whose delay could be explained by CPU wake-up
-        self._client, self._since = 0, 0.0  # the last client, and since when it has been the only one
 
-    def on_request(self, client: object) -> None:
-        """Record that a request arrived from ``client``, and whether it followed the last response quickly."""
+    def on_request(self) -> None:
+        """Record that a request arrived, and whether it followed the last response quickly."""
         now = perf_counter()
         self._client_is_fast = now < self._poll_until
         if not self._client_is_fast and now < self._poll_until + _WAKEUP_LATENCY_SECONDS:
             self._wakeup_count += 1
             self._client_is_fast = self._wakeup_count % _PROBE_EVERY == 0
         self._poll_until = 0.0
-        if id(client) != self._client:
-            self._client, self._since = id(client), now
 
     def on_response(self) -> None:
         """Open the polling window after a response, and start polling if the last request came quickly."""

@@ -16,6 +16,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import orjson
 
+from ...framework.clients.proxies import proxy_for_url
 from ...framework import Field, Params
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, NotFound
@@ -64,10 +65,10 @@ class DevIssuer:
     @classmethod
     async def create(cls, url: str, ca_pem: str, clock: Clock) -> DevIssuer:
         """Create an issuer with a new key. ``url`` is its base URL, and ``ca_pem`` is the CA of ``-dev-tls``."""
-        # CI machines often set HTTP_PROXY, and a proxy cannot reach this server's loopback address.
-        exempt_hosts = os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")
-        if exempt_hosts != "*":
-            os.environ["no_proxy"] = f"{exempt_hosts},{urlsplit(url).hostname}".lstrip(",")
+        # CI machines often set HTTP_PROXY, and a proxy cannot reach this server, even on an address such as 0.0.0.0.
+        if proxy_for_url(url):
+            exempt_hosts = os.environ.get("NO_PROXY") or os.environ.get("no_proxy", "")
+            os.environ["NO_PROXY"] = f"{exempt_hosts},{urlsplit(url).hostname}".lstrip(",")
         return cls(url, ca_pem, clock, await asyncio.to_thread(signing.generate, _ALGORITHM))
 
     # Setup, with the root token

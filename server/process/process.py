@@ -21,7 +21,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...framework.concurrency import tasks
-from ...framework.concurrency.tasks import loop_factory
+from ...framework.clients import resolver
+from ...framework.clients.dialing import new_event_loop
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.host import memory
 from ...framework.metrics import INTERVAL
@@ -87,13 +88,14 @@ def run(
     """
     set_process_title()
     set_limits()
+    resolver.install()
     sys.setswitchinterval(_THREAD_SWITCH_INTERVAL_SECONDS)
     try:
         start_logging(config)
         process = _Process(config, dev, _create_worker_pool(config, dev))
         try:
             process.prepare(early_sockets)
-            with pid_file(config), asyncio.Runner(loop_factory=loop_factory()) as runner:
+            with pid_file(config), asyncio.Runner(loop_factory=new_event_loop) as runner:
                 runner.run(process.serve(signals))
         finally:
             for listener in process.frontend.listeners:

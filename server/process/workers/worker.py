@@ -67,10 +67,12 @@ def run(
     config: ServerConfig, changes: SharedChanges, number: int, control: socket.socket, entries: socket.socket
 ) -> None:
     """Run worker ``number`` until the server stops it."""
-    from ....framework.concurrency.tasks import loop_factory
+    from ....framework.clients import resolver
+    from ....framework.clients.dialing import new_event_loop
 
+    resolver.install()
     try:
-        with asyncio.Runner(loop_factory=loop_factory()) as runner:
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(_serve(config, changes, number, control, entries))
     except Exception:
         _log.exception("a worker process failed")

@@ -61,16 +61,6 @@ def test_there_is_no_polling_on_a_single_cpu(clock, monkeypatch):
     assert polling_turns(clock, 1, monkeypatch, 50e-6, 50e-6, 50e-6) == [0, 0, 0]
 
 
-def test_the_server_is_crowded_until_it_had_one_client_for_a_while(clock):
-    poller = busy_poll.BusyPoll(Loop(clock))
-    crowded = []
-    for client, pause in (("a", 1), ("a", 0.05), ("b", 0.05), ("b", 0.2), ("a", 0.01)):
-        clock[0] += pause
-        poller.on_request(client)
-        crowded.append(poller.has_multiple_clients)
-    assert crowded == [True, True, True, False, True]
-
-
 def test_the_loop_does_not_poll_while_a_request_is_in_flight(clock, monkeypatch):
     monkeypatch.setattr(busy_poll, "available_cpus", lambda: 2)
     loop = Loop(clock)

@@ -1,0 +1,55 @@
+"""Selects the HTTP proxy for the server, the agent and the CLI, from the same environment variables as Go."""
+
+from __future__ import annotations
+
+import os
+from base64 import b64encode
+from urllib.parse import SplitResult, unquote, urlsplit
+
+from ..formats.cidr import address_in
+
+
+def proxy_for_url(url: str, *, by_default: bool = True) -> str:
+    """Return the URL of the proxy for a request, or "" to connect directly. Raises ValueError if ``url`` is invalid.
+
+    ``HTTP_PROXY`` and ``HTTPS_PROXY`` apply to neither loopback addresses nor the hosts in ``NO_PROXY``. Without
+    ``by_default``, for services that are usually in the local network, they apply only if ``CAVEAU_PROXY_ALL`` is set.
+    """
+    if not by_default and os.environ.get("CAVEAU_PROXY_ALL") != "true":
+        return ""
+    parts = urlsplit(url)
+    if parts.scheme not in ("http", "https") or not (proxy := _getenv_any_case(f"{parts.scheme.upper()}_PROXY")):
+        return ""
+    host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
+    exclusions = ["127.0.0.0/8", "::1", *_getenv_any_case("NO_PROXY").lower().split(",")]
+    if host == "localhost" or any(_matches(entry.strip(), host, port) for entry in exclusions if entry.strip()):
+        return ""
+    return proxy if "://" in proxy else f"http://{proxy}"
+
+
+def proxy_headers(proxy: SplitResult) -> dict[str, str]:
+    """Return the header for the credentials in a proxy's URL, if it has any."""
+    if proxy.username is None:
+        return {}
+    credentials = b64encode(unquote(f"{proxy.username}:{proxy.password or ''}").encode()).decode()
+    return {"Proxy-Authorization": f"Basic {credentials}"}
+
+
+def _getenv_any_case(name: str) -> str:
+    return os.environ.get(name) or os.environ.get(name.lower(), "")
+
+
+def _matches(entry: str, host: str, port: int) -> bool:
+    """Match an entry of ``NO_PROXY``: a host, a domain, an IP address or a CIDR block, with an optional port."""
+    name, colon, entry_port = entry.rpartition(":")
+    if colon and entry_port.isdigit() and (":" not in name or name.endswith("]")):
+        if int(entry_port) != port:
+            return False
+        entry = name
+    domain = entry.removeprefix("*")
+    if not domain or host == domain or host.endswith(f".{domain.lstrip('.')}"):
+        return True
+    try:
+        return address_in(host, (entry.strip("[]"),))
+    except ValueError:  # the entry is a name
+        return False
