@@ -73,7 +73,7 @@ ACTIONS = {
         "add n4"),
     "remove": Keyword(
         "Remove a node, with the same retries. A leader first transfers its leadership. The node stops when it "
-        "receives NodeRemoved, which a leader sends only while it has a lease",
+        "receives NodeRemoved, which a leader sends once it has confirmed its leadership",
         "remove n3"),
     "lose-disk": Keyword(
         "Kill a node and delete its data. The leader then removes the node and adds it again", "lose-disk n3"),

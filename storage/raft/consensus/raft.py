@@ -15,6 +15,7 @@ corresponds to etcd's Ready loop::
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from math import inf
 from typing import Any
 
@@ -296,13 +297,15 @@ class Raft:
         self.leadership_transfer.advance()
         if self.is_leader:
             appended = self.proposals.append_queued()
+            if self._non_members and self.log.configuration.index <= replication.commit_index:
+                peers, self._non_members = self._non_members, set()
+                for peer in sorted(peers):
+                    self._notify_removed(peer)
             started_read_round = self.reads.start_round()
             is_commit_due = replication.commit_broadcast_at <= self.clock()
             if appended or started_read_round or replication.needs_broadcast or is_commit_due:
                 replication.broadcast()
             self._snapshot_sender.advance()
-            if self._non_members:
-                self._non_members = {peer for peer in sorted(self._non_members) if not self._notify_removed(peer)}
             self.reads.serve_unforwarded()
         else:
             self.proposals.reject_queued()
@@ -448,20 +451,22 @@ class Raft:
 
     # Removed nodes
 
-    def _notify_removed(self, peer: str) -> bool:
-        """Send NodeRemoved to a non-member if this node's configuration is committed and current. Returns whether it
-        was sent."""
+    def _notify_removed(self, peer: str) -> None:
+        """Send NodeRemoved to a non-member if this node's configuration is committed and current."""
         # NodeRemoved stops the receiver permanently, so an outdated node must never send it: a newer leader may have
-        # added the receiver again. A valid lease shows that there is no newer leader.
-        configuration, now = self.log.configuration, self.clock()
+        # added the receiver again. A leader rules that out as for a read, which also works after a failed leadership
+        # transfer has cost it its lease. A follower relies on the lease that it has granted.
         if self.is_leader:
-            in_lease = now < self.replication.lease_expiry
-        else:
-            in_lease = self.election.leader_id is not None and now < self.election.leader_lease_expiry
-        is_current = in_lease and configuration.index <= self.replication.commit_index
-        if is_current:
+            self.reads.request(partial(self._send_node_removed, peer))
+        elif self.election.leader_id is not None and self.clock() < self.election.leader_lease_expiry:
+            self._send_node_removed(peer, self.replication.commit_index)
+
+    def _send_node_removed(self, peer: str, commit_index: int | None) -> None:
+        configuration = self.log.configuration
+        if commit_index is not None and configuration.index <= commit_index and configuration.find(peer) is None:
             self.outbox.send_now(peer, messages.NodeRemoved(configuration.index))
-        return is_current
+        elif peer in self.replication.connected and configuration.find(peer) is None:
+            self._non_members.add(peer)  # to try again
 
     def _handle_node_removed(self, sender: str, notice: messages.NodeRemoved) -> None:
         """Raise RemovedFromCluster, unless this node is new, has applied a later configuration, or follows a leader

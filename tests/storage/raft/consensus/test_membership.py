@@ -115,3 +115,10 @@ def test_a_doubtful_removal_notice_is_ignored(configuration, sender, index):
     node.receive_append(prev=1, prev_term=0, term=1)
     node.step(sender, NodeRemoved(index))
     assert node.raft.election.leader_id == "b"
+
+
+def test_a_leader_without_a_lease_tells_a_removed_node_once_a_quorum_has_responded(leader):
+    leader.raft.replication.revoke_lease()  # as in a leadership transfer that then fails
+    leader.step("z", PreVote(5, 1, 0))
+    assert of_type(NodeRemoved, leader.sent + leader.run_cycle()) == []
+    assert of_type(NodeRemoved, leader.replicate() + leader.advance_time(0)) == [("z", NodeRemoved(1))]
