@@ -25,6 +25,7 @@ class Commits(DurableView):
         self._puts, self._deletes = metrics.timing("barrier.put"), metrics.timing("barrier.delete")
         self._pending_commits: deque[PendingCommit] = deque()
         self._sequence = 0
+        self._has_aborted = False  # whether any commit has failed
         self._active: dict[Transaction, None] = {}  # ordered by _start, the oldest first
         self._history = History()  # the changes since the oldest active _start
         self.on_change: Callable[[Collection[str] | None], None] | None = None
@@ -155,7 +156,7 @@ class Commits(DurableView):
 
         The durable state becomes the current state again, and transactions that have read the lost changes conflict.
         """
-        failed = list(self._pending_commits)
+        failed, self._has_aborted = list(self._pending_commits), True
         self._pending_commits.clear()
         self._pending.clear()
         self._sequence += 1

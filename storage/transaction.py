@@ -14,7 +14,7 @@ from .pending_commit import PendingCommit, PendingKey
 from .restricted import unrestricted
 
 if TYPE_CHECKING:
-    from ..framework.storage import View
+    from ..framework.storage import ReadView, View
 
 
 Names = list[str]  # the class below has a method named list
@@ -34,6 +34,7 @@ class TransactionSource(Protocol):
     _pending: dict[str, PendingKey]
     _history: History
     _sequence: int
+    _has_aborted: bool
 
     async def get(self, key: str) -> bytes | None: ...
     async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names: ...
@@ -180,6 +181,21 @@ def on_commit(view: View, callback: Callable[[], object]) -> None:
     view = unrestricted(view)
     if isinstance(view, Transaction):
         view.on_commit(callback)
+
+
+async def unsettled_names(view: ReadView, folder: str) -> Names:
+    """Return the names in ``folder`` that ``view`` may see differently from a copy that ``on_commit`` maintains.
+
+    These are the writes of the transaction and of commits in flight. Unlike a listing, they cause no conflicts, and
+    their number does not depend on the size of the folder. A commit that failed may have been stored without its
+    callbacks, so after that all names are returned too.
+    """
+    txn = unrestricted(view)
+    if not isinstance(txn, Transaction):
+        return await view.list(folder)
+    stored = await view.list(folder) if txn._store._has_aborted else []
+    changed = {key.removeprefix(folder) for key in (*txn._writes, *txn._store._pending) if key.startswith(folder)}
+    return sorted(changed.union(stored))
 
 
 def begin_revocation(view: View) -> None:

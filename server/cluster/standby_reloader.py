@@ -18,6 +18,7 @@ from ..access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from ..audit.devices import HEADERS_KEY
 from ..config.settings import Setting, setting_prefix_of
 from ..mounts.layout import NAMESPACES
+from ..namespaces.lost_mounts import MOUNT_ENTRY_KEY
 
 if TYPE_CHECKING:
     from ...storage.store import Store
@@ -39,11 +40,9 @@ class StandbyReloader:
         self._server, self._settings, self._seal = server, settings, seal
         self._job = seal.problems.job("standby")
         # Reload functions, keyed by the storage locations that their objects are built from. The order matters, because
-        # later ones can depend on earlier ones. Settings reload themselves (see ``Setting``), and mounts are reloaded
-        # per namespace.
+        # later ones can depend on earlier ones. Settings reload themselves (see ``Setting``), and namespaces and mounts
+        # are reloaded by key.
         self._loaders: Mapping[tuple[str, ...], _Load] = {
-            (KEYRING, ROOT): lambda namespaces: namespaces.barrier.reload(),
-            (setting_prefix_of(NAMESPACES),): lambda namespaces: namespaces.sync_from_store(),
             (setting_prefix_of(HEADERS_KEY),): lambda namespaces: audit.sync(
                 namespaces.store, active=namespaces.active
             ),
@@ -52,9 +51,9 @@ class StandbyReloader:
             ),
         }
         self._stores: WeakSet[Store] = WeakSet()
-        self._locations = {place for places in self._loaders for place in places}
+        self._locations = {KEYRING, ROOT, *(place for places in self._loaders for place in places)}
         self._locations |= {place for setting in self._settings for place in setting.prefixes}
-        self._pending: set[str] = set()  # storage locations, IDs of namespaces whose mounts have changed, or _ALL
+        self._pending: set[str] = set()  # storage locations, the keys of namespaces and mounts, or _ALL
         self._task: asyncio.Task[None] | None = None
         self.outdated = False  # whether a newer version stored data that this node cannot load
 
@@ -129,23 +128,27 @@ class StandbyReloader:
         if _ALL in parts:
             await server.serve(active=False)
             return
+        if not parts.isdisjoint((KEYRING, ROOT)):  # first, because everything else may need a new key
+            await namespaces.barrier.reload()
+        if records := [key for key in parts if key.startswith(NAMESPACES)]:
+            await namespaces.sync_from_store(records)
         for places, load in self._loaders.items():
             if not parts.isdisjoint(places):
                 await load(namespaces)
         for setting in self._settings:
             if not setting.prefixes.isdisjoint(parts):
                 await setting.load(namespaces.store)
-        for namespace in parts - self._locations:
-            await namespaces.sync_mounts(namespace)
+        mount_keys: dict[str, list[str]] = {}
+        for match in filter(None, map(MOUNT_ENTRY_KEY.fullmatch, parts)):
+            mount_keys.setdefault(match[1], []).append(match[0])
+        for id_, keys in mount_keys.items():
+            await namespaces.sync_mounts(id_, keys)
 
     def _reload_target(self, key: str) -> str:
-        """Return what must be reloaded when ``key`` changes: a storage location, a namespace ID, or "" for nearly all
-        keys.
-        """
+        """Return what must be reloaded when ``key`` changes: a storage location, the key, or "" for nearly all keys."""
+        if key.startswith(NAMESPACES) or MOUNT_ENTRY_KEY.fullmatch(key):
+            return key
         if key.startswith("core/"):
             place = setting_prefix_of(key)
             return place if place in self._locations else ""
-        if key.startswith((FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX)):
-            return FRONTIER_PREFIX
-        namespace, _, below = key.partition("/")[2].partition("/")
-        return namespace if below.startswith("core/") else ""
+        return FRONTIER_PREFIX if key.startswith((FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX)) else ""

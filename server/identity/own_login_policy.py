@@ -41,16 +41,17 @@ def policy_text(accessor: str, point: str) -> str:
 
 async def follow_mount(policies: PolicyStore, router: Router, store: ReadView, txn: View, mount: MountEntry) -> None:
     """Update the policies of an auth mount that gets a path, and those of any other mount that had this path."""
-    points = {other.entry.accessor: other.point for other in router} | {mount.accessor: mount.point}
     # The names are listed outside the transaction, which would otherwise conflict with every new policy.
     for name in filter(_NAME.fullmatch, await policies.names(store)):
         stored = await policies.get(IntactView(txn), name)
         if stored is None or (match := _FIRST_LINE.match(stored.text)) is None:
             continue
         accessor, point = match["accessor"] or match["absent"], match["point"] or ""
-        is_affected = accessor == mount.accessor or point == mount.point
+        if accessor != mount.accessor and point != mount.point:
+            continue
+        points = {other.entry.accessor: other.point for other in router} | {mount.accessor: mount.point}
         text = policy_text(accessor, points.get(accessor, ""))
-        if is_affected and stored.text == policy_text(accessor, point) != text:
+        if stored.text == policy_text(accessor, point) != text:
             policy = stored.policy
             await policies.put(
                 txn, name, text, cas=stored.version, cas_required=stored.cas_required, expiration=policy.expiration,

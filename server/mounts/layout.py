@@ -16,7 +16,7 @@ core/webhooks/events/<id>/...             events that a webhook still has to pos
 core/deletions/<id>                       data of removed mounts and namespaces that is still being deleted
 namespaces/<id>/core/mounts/<uuid>        mount table, with one entry per mount
 namespaces/<id>/core/auth/<uuid>          auth mount table
-namespaces/<id>/core/mounts-changed       random id of the last change of both tables
+namespaces/<id>/core/mounts-changed       only used by earlier releases
 namespaces/<id>/logical/<uuid>/...        data of a secrets engine
 namespaces/<id>/auth/<uuid>/...           data of an auth method
 namespaces/<id>/identity/...              entities and groups, see server/identity/store.py
@@ -35,7 +35,8 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Collection, Mapping
+import zlib
+from collections.abc import Iterable, Mapping
 from dataclasses import field
 
 from ...framework.records import dataclass
@@ -102,10 +103,19 @@ ROOT = Namespace()
 TOKEN_SALT_KEY = f"{ROOT.prefix}sys/token/salt"
 
 
-async def stored_namespaces(view: ReadView, exclude: Collection[str] = ()) -> list[Namespace]:
-    """Load all namespaces other than the root, except those whose IDs are in ``exclude``."""
-    records = [await view.get(NAMESPACES + id_) for id_ in await view.list(NAMESPACES) if id_ not in exclude]
+async def stored_namespaces(view: ReadView, ids: Iterable[str] | None = None) -> list[Namespace]:
+    """Load those of the namespaces with ``ids`` that exist, or else all namespaces other than the root."""
+    records = [await view.get(NAMESPACES + id_) for id_ in (await view.list(NAMESPACES) if ids is None else ids)]
     return [Namespace.load(raw) for raw in records if raw is not None]
+
+
+def path_conflict_key(namespace: Namespace, point: str) -> str:
+    """Return the key that makes transactions conflict if their mounts or child namespaces could overlap at ``point``.
+
+    It is never stored. A transaction reads it before it checks the path, and deletes it if it changes what is there.
+    """
+    name = point.removeprefix("auth/").partition("/")[0]
+    return f"{namespace.prefix}core/path-{zlib.crc32(name.encode('utf-8', 'surrogatepass')):x}"
 
 
 def restricts_access(key: str) -> bool:

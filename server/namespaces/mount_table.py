@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
@@ -18,7 +17,7 @@ from ...framework.toolkit.hosted import HostedEngine
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
-from ...storage.transaction import on_commit
+from ...storage.transaction import on_commit, unsettled_names
 from ..access.expiry.expiry import Expiry
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..access.leases.revocations import Revocations
@@ -26,10 +25,11 @@ from ..access.policy.policies import PolicyStore
 from ..access.requests.routing import Routing
 from ..identity.own_login_policy import follow_mount
 from ..identity.store import IdentityStore
-from ..mounts.layout import ROOT
+from ..mounts.layout import ROOT, path_conflict_key
 from ..mounts.mounts import SINGLETONS, InFlightCounter, Mount, MountConfig, MountEntry, stored_mounts
 from .deletions import KIND, Deletion
 from .intents import Intents
+from .mount_points import MountPoints
 from .shared import SharedServices
 
 _log = logging.getLogger("caveau.server.node")
@@ -61,10 +61,8 @@ class MountTable:
         self._in_progress, self._background = in_progress, background
         self._identity, self._revoke_credentials = identity, revoke_credentials
         self.build = build
-        # The stored entries by mount point, as of a change ID. Every change of the tables gets a new random ID.
-        self._points: dict[str, MountEntry] = {}
-        self._change_id: bytes | None = b"unknown"
-        self._change_key = f"{self._prefix}core/mounts-changed"
+        self._points: MountPoints | None = None  # the durable entries, on the active node
+        self._loaded_keys: set[str] = set()  # of the entries that a standby has read
 
     async def open(self) -> None:
         """Add all stored mounts to the router. The active node resumes interrupted deletions."""
@@ -73,8 +71,8 @@ class MountTable:
         # A mount with a damaged entry is out of service. Its path is unknown, so a new mount could take it. Without
         # the cached points, every change of the table reads the damaged entry, and fails until that is repaired.
         if self._active and not view.skipped:
-            self._points = {entry.point: entry for entry in entries}
-            self._change_id = await view.get(self._change_key)
+            self._points = MountPoints(entries)
+        self._loaded_keys = {self._prefix + entry.key for entry in entries} if not self._active else set()
         for entry in entries:
             if entry.tainted:  # an interrupted disable
                 if self._active:
@@ -155,9 +153,18 @@ class MountTable:
             return None
         return mount
 
-    async def sync_from_store(self) -> None:
-        """Update the mounts from the store, on a standby."""
-        entries = await self._intact_entries(IntactView(self._store))
+    async def sync_from_store(self, keys: Collection[str]) -> None:
+        """Update the mounts after the entries at ``keys`` have changed, on a standby."""
+        view = IntactView(self._store)
+        changed = [MountEntry.load(raw) for key in keys if (raw := await view.get(key)) is not None]
+        new = [entry for entry in changed if not entry.tainted and self._router.get(entry.point) is None]
+        if len(new) == len(keys) and self._loaded_keys.isdisjoint(keys):  # the other mounts are not affected
+            self._loaded_keys.update(keys)
+            for mount in filter(None, [await self._load(entry) for entry in new]):
+                self._router.add(mount)
+            return
+        entries = await self._intact_entries(view)
+        self._loaded_keys = {self._prefix + entry.key for entry in entries}
         stored = {entry.uuid: entry for entry in entries if not entry.tainted}
         removed, added = [], []
         for mount in self._router:
@@ -181,18 +188,18 @@ class MountTable:
     async def find_conflict(self, view: View, point: str) -> MountEntry | None:
         """Return the mount entry at, above or below ``point``, even if it is being removed.
 
-        This reads the tables' change ID in the caller's transaction, so that one of two conflicting requests is
-        retried.
+        The caller's transaction then conflicts with any other that changes a mount there.
         """
-        points = self._points
-        if await view.get(self._change_key) != self._change_id:  # this transaction builds on a change in progress
-            points = {entry.point: entry for entry in await stored_mounts(view, self._prefix)}
-        if (same := points.get(point)) is not None:
-            return same
-        for existing, entry in points.items():
-            if existing.startswith(point) or point.startswith(existing):
-                return entry
-        return None
+        await view.get(path_conflict_key(self._namespace, point))
+        if self._points is None:
+            return MountPoints(await stored_mounts(view, self._prefix)).find_overlap(point)
+        keys = {
+            folder + name
+            for folder in ("core/mounts/", "core/auth/")
+            for name in await unsettled_names(view, self._prefix + folder)
+        }
+        unsettled = [MountEntry.load(raw) for key in keys if (raw := await view.get(self._prefix + key)) is not None]
+        return MountPoints(unsettled).find_overlap(point) or self._points.find_overlap(point, keys)
 
     def _save(self, view: View, entry: MountEntry, *, old_point: str = "") -> None:
         """Store a mount entry, and update the cached table on commit. ``old_point`` is its previous path if the mount
@@ -203,16 +210,14 @@ class MountTable:
 
     def _record_change(self, view: View, old_point: str, entry: MountEntry | None) -> None:
         """Record that the entry at ``old_point`` has been replaced (None: removed)."""
-        change = secrets.token_bytes(8)
-        view.put(self._change_key, change)
+        for point in (old_point, entry.point if entry else old_point):
+            view.delete(path_conflict_key(self._namespace, point))
 
         def update_cache() -> None:
-            self._change_id = change
-            self._points.pop(old_point, None)
-            if old_point and (entry is None or entry.point != old_point):
+            if self._points is not None:
+                self._points.replace(old_point, entry)
+            if entry is None or entry.point != old_point:
                 self._store.problems.clear_under(self._namespace.path + old_point)
-            if entry is not None:
-                self._points[entry.point] = entry
 
         on_commit(view, update_cache)
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import replace
 from functools import partial
 
@@ -36,6 +36,7 @@ from ..mounts.layout import (
     TOKEN_SALT_KEY,
     Namespace,
     cubbyholes_prefix,
+    path_conflict_key,
     stored_namespaces,
     token_cubbyhole_prefix,
     visited_namespaces_prefix,
@@ -164,21 +165,26 @@ class Namespaces(SharedServices):
             self.tree.register(namespace)
         return namespaces
 
-    async def sync_from_store(self) -> None:
-        """Update the list of namespaces from the store, on a standby."""
+    async def sync_from_store(self, keys: Collection[str]) -> None:
+        """Update the list of namespaces after the records at ``keys`` have changed, on a standby."""
+        changed = await stored_namespaces(IntactView(self.store), [key.removeprefix(NAMESPACES) for key in keys])
+        if not self.tree.incomplete and sum(not namespace.tainted for namespace in changed) == len(keys):
+            self.tree.unused = False
+            for namespace in changed:  # none is deleted or damaged, so the others are not affected
+                self.tree.register(namespace)
+            return
         stored = {other.id for other in await self._load()}
         for namespace in [other for other in self.tree if other.id not in stored]:
             self.tree.unregister(namespace)
         for tenant in [self._open.pop(id_) for id_ in list(self._open) if id_ not in self.tree.live]:
             self.root.start_task(self._retire(tenant), f"close namespace {tenant.namespace.path}")
 
-    async def sync_mounts(self, id_: str) -> None:
-        """Update the mounts of a namespace in use from the store, on a standby."""
+    async def sync_mounts(self, id_: str, keys: Collection[str]) -> None:
+        """Update the mounts of a namespace in use after the entries at ``keys`` have changed, on a standby."""
         if id_ != ROOT.id and id_ in self._opening:
             await asyncio.wait([self._opening[id_]])
-        for tenant in self.tenants():
-            if tenant.namespace.id == id_:
-                await tenant.mounts.sync_from_store()
+        if (tenant := self.root if id_ == ROOT.id else self._open.get(id_)) is not None:
+            await tenant.mounts.sync_from_store(keys)
 
     # Requests
 
@@ -244,13 +250,14 @@ class Namespaces(SharedServices):
         path = f"{parent.namespace.path}{name}/"
         self.tree.unused = False  # before the commit, after which requests can name it
         view.delete(NO_NAMESPACES)
-        # This read causes one of two conflicting requests to be retried.
-        taken = {id_.lower() for folder in (NAMESPACES, deletions.FOLDER) for id_ in await view.list(folder)}
-        if (existing := self.tree.by_path(path) or (await self.tree.pending(view)).get(path)) is not None:
+        if (existing := await self.tree.find_conflict(view, parent.namespace, f"{name}/")) is not None:
             return existing
         if (mount := await parent.mounts.find_conflict(view, f"{name}/")) is not None:
             raise InvalidRequest(f"new namespace conflicts with existing mount: {mount.point}")
-        while not id_ or id_.lower() in taken:
+        view.delete(path_conflict_key(parent.namespace, f"{name}/"))
+        taken = {other.id.lower() for other in (await self.tree.pending(view)).values()}
+        taken.update(map(str.lower, await view.list(deletions.FOLDER)))
+        while not id_ or id_.lower() in taken or self.tree.has_id(id_):
             id_ = random_id(_ID_LENGTH)
         namespace = Namespace(id_, path, uuid, metadata)
         if parent.namespace is not ROOT:  # this write causes a conflict with the parent's deletion
@@ -266,11 +273,10 @@ class Namespaces(SharedServices):
         if namespace.tainted:
             self._begin_deletion(namespace)
             return
-        if self.tree.children(namespace, deep=True) or any(
-            map(namespace.contains, (await self.tree.pending(view)).values())
-        ):
+        tainted = await self.tree.update(view, namespace, tainted=True)  # first, to conflict with any later child
+        pending = await self.tree.pending(view)
+        if any(map(namespace.contains, pending.values())) or self.tree.children(namespace, deep=True):
             raise InvalidRequest("unable to delete namespace containing child namespaces")
-        tainted = await self.tree.update(view, namespace, tainted=True)
         await self.current.quotas.delete_for_namespace(view, namespace.path)
         on_commit(view, lambda: self._begin_deletion(tainted))
 

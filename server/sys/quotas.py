@@ -18,7 +18,6 @@ from ..access.requests.quotas import (
     QuotaConfig,
     Quotas,
     RateLimit,
-    stored_quotas,
 )
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup
@@ -148,9 +147,7 @@ class QuotaRoutes(RouteGroup):
         has the same scope.
         """
         quota = await self._resolve_scope(req, quota, p)
-        for other in await stored_quotas(root_view(req), quota.kind):
-            if other.scope == quota.scope and other.name != quota.name:
-                raise InvalidRequest(f'quota rule with similar properties exists under the name "{other.name}"')
+        await self.quotas().claim_scope(root_view(req), quota)
         root_view(req).put(quota.key, quota.dump())
         req.on_commit(lambda: self.quotas().put(quota))
 

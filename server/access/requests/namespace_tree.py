@@ -8,8 +8,8 @@ from typing import Any, Final
 
 from ....framework import View
 from ....framework.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
-from ....storage.transaction import on_commit
-from ...mounts.layout import ROOT, Namespace, stored_namespaces
+from ....storage.transaction import on_commit, unsettled_names
+from ...mounts.layout import NAMESPACES, ROOT, Namespace, path_conflict_key, stored_namespaces
 from ..tokens.entry import TokenEntry
 
 _NAMESPACES_API_PREFIX = "sys/namespaces/"
@@ -23,6 +23,7 @@ class NamespaceTree:
         self._live: dict[str, Namespace] = {}
         self.live: Final[Mapping[str, Namespace]] = self._live
         self._by_path: dict[str, Namespace] = {}
+        self._lower_ids: set[str] = set()
         self.unused = True
         """Whether no namespace has ever been created. Unlike ``_by_path``, this includes those that were deleted."""
         self.incomplete = False
@@ -57,15 +58,25 @@ class NamespaceTree:
     async def find_conflict(self, view: View, namespace: Namespace, point: str) -> Namespace | None:
         """Return the child namespace that would shadow a mount at ``point`` in ``namespace``, if any.
 
-        This reads the list in the caller's transaction, so that one of two conflicting requests is retried.
+        The caller's transaction then conflicts with any other that takes this path.
         """
+        await view.get(path_conflict_key(namespace, point))
         path = f"{namespace.path}{point.partition('/')[0]}/"
-        return self._by_path.get(path) or (await self.pending(view)).get(path)
+        return (await self.pending(view)).get(path) or self._by_path.get(path)
 
     async def pending(self, view: View) -> dict[str, Namespace]:
-        """Return the namespaces, by path, from commits that are visible to the transaction but not yet durable."""
-        loaded_ids = {namespace.id for namespace in self._by_path.values()}
-        return {namespace.path: namespace for namespace in await stored_namespaces(view, loaded_ids)}
+        """Return the namespaces, by path, from commits that are visible to the transaction but not yet durable.
+
+        Read the tree only afterwards, since they can move there meanwhile. Raises DamagedEntry if it is incomplete,
+        because the paths of the missing namespaces are unknown.
+        """
+        ids = await (view.list(NAMESPACES) if self.incomplete else unsettled_names(view, NAMESPACES))
+        namespaces = await stored_namespaces(view, [id_ for id_ in ids if not self.has_id(id_)])
+        return {namespace.path: namespace for namespace in namespaces}
+
+    def has_id(self, id_: str) -> bool:
+        """Return whether a namespace has this ID in any letter case, even if it is being deleted."""
+        return id_.lower() in self._lower_ids
 
     def of_token(self, token: TokenEntry) -> Namespace:
         """Return the namespace of a token. Raises PermissionDenied if it no longer exists."""
@@ -115,6 +126,7 @@ class MutableNamespaceTree(NamespaceTree):
     def register(self, namespace: Namespace) -> None:
         """Add or update a namespace in the in-memory indexes."""
         self._by_path[namespace.path] = namespace
+        self._lower_ids.add(namespace.id.lower())
         if namespace.tainted:
             self._live.pop(namespace.id, None)
         else:
@@ -122,6 +134,7 @@ class MutableNamespaceTree(NamespaceTree):
 
     def unregister(self, namespace: Namespace) -> None:
         self._live.pop(namespace.id, None)
+        self._lower_ids.discard(namespace.id.lower())
         del self._by_path[namespace.path]
 
     async def stored(self, view: View, namespace: Namespace) -> Namespace:

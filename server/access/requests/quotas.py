@@ -7,10 +7,13 @@ first), mount, namespace.
 from __future__ import annotations
 
 import math
+import zlib
+from bisect import insort
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
+from itertools import chain
 from typing import Annotated, ClassVar, Final, Generic, TypeVar
 
 from ....framework import Field, View
@@ -20,7 +23,7 @@ from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, later_field
 from ....framework.wire import NUMBER, SECONDS
-from ....storage.transaction import on_commit
+from ....storage.transaction import on_commit, unsettled_names
 from ...mounts.path_names import PathName, respell
 
 FOLDER: Final = "core/quotas/"
@@ -159,8 +162,8 @@ class QuotaIndex(Generic[Q]):
         self._by_name: dict[str, Q] = {}
         self._by_scope: dict[tuple[str, str, str, str], Q] = {}
         self._globs: list[Q] = []  # the longest first
-        self._with_suffix: list[Q] = []  # exact paths, then the globs
-        self._with_roles: frozenset[tuple[str, str]] = frozenset()
+        self._exact: list[Q] = []  # with a suffix that is not a glob
+        self._with_roles: set[tuple[str, str]] = set()
 
     def __len__(self) -> int:
         return len(self._by_name)
@@ -171,21 +174,25 @@ class QuotaIndex(Generic[Q]):
     def get(self, name: str) -> Q | None:
         return self._by_name.get(name)
 
+    def with_scope(self, scope: tuple[str, str, str, str]) -> Q | None:
+        return self._by_scope.get(scope)
+
     def put(self, quota: Q) -> None:
-        self._rebuild([*(other for name, other in self._by_name.items() if name != quota.name), quota])
+        self.remove(quota.name)
+        self._by_name[quota.name] = self._by_scope[quota.scope] = quota
+        if quota.suffix.endswith("*"):
+            insort(self._globs, quota, key=lambda glob: -len(glob.suffix))
+        elif quota.suffix:
+            self._exact.append(quota)
+        if quota.role:
+            self._with_roles.add((quota.namespace, quota.mount))
 
     def remove(self, name: str) -> None:
-        self._rebuild(quota for quota in self._by_name.values() if quota.name != name)
-
-    def _rebuild(self, quotas: Iterable[Q]) -> None:
-        """Replace all lookup tables with ones built from ``quotas``. Exact paths precede globs, longest first."""
-        self._by_name = {quota.name: quota for quota in quotas}
-        self._by_scope = {quota.scope: quota for quota in self._by_name.values()}
-        globs = [quota for quota in self._by_name.values() if quota.suffix.endswith("*")]
-        self._globs = sorted(globs, key=lambda quota: -len(quota.suffix))
-        exact = [quota for quota in self._by_name.values() if quota.suffix and not quota.suffix.endswith("*")]
-        self._with_suffix = exact + self._globs
-        self._with_roles = frozenset((quota.namespace, quota.mount) for quota in self._by_name.values() if quota.role)
+        if self._by_name.pop(name, None) is not None:
+            others = list(self)
+            self._by_name, self._by_scope, self._globs, self._exact, self._with_roles = {}, {}, [], [], set()
+            for other in others:
+                self.put(other)
 
     def has_role_quotas(self, namespace: str, mount: str) -> bool:
         """Return whether there is a quota for any role of this auth method."""
@@ -202,7 +209,7 @@ class QuotaIndex(Generic[Q]):
             path = path.rstrip("/")
             if path and (match := by_scope.get((namespace, mount, path, ""))) is not None:
                 return match
-            for quota in self._with_suffix if names else self._globs:
+            for quota in chain(self._exact, self._globs) if names else self._globs:
                 if (quota.namespace, quota.mount) == (namespace, mount):
                     suffix = quota.canonical_suffix(path, names)
                     if path.startswith(suffix[:-1]) if suffix.endswith("*") else path == suffix:
@@ -365,6 +372,21 @@ class Quotas:
             self.leases.remove(name)
             self.limits_leases = len(self.leases) > 0
 
+    async def claim_scope(self, view: View, quota: Quota) -> None:
+        """Raise InvalidRequest if another quota of this kind has the same scope, also in a concurrent transaction."""
+        conflict_key = f"core/quota-scope/{zlib.crc32(ascii(quota.scope).encode()):x}"  # never stored
+        await view.get(conflict_key)
+        view.delete(conflict_key)
+        folder = f"{FOLDER}{quota.kind}/"
+        names = await unsettled_names(view, folder)
+        index = self.rates if quota.kind == RateLimit.kind else self.leases
+        if (active := index.with_scope(quota.scope)) is not None:
+            names.append(active.name)
+        for name in names:
+            raw = await view.get(folder + name) if name != quota.name else None
+            if raw is not None and type(quota).load(raw).scope == quota.scope:
+                raise InvalidRequest(f'quota rule with similar properties exists under the name "{name}"')
+
     async def move_mount(self, view: View, namespace: str, mount: str, to: str) -> None:
         """Move the quotas of a mount to the mount point ``to``, or delete them if that is empty.
 
@@ -394,11 +416,11 @@ class Quotas:
         return self._meters[quota.name]
 
 
-async def stored_quotas(view: ReadView, *kinds: str) -> list[Quota]:
-    """Load the stored quotas of these kinds, or of all kinds if none is given. Each kind is sorted by name."""
+async def stored_quotas(view: ReadView) -> list[Quota]:
+    """Load the stored quotas. Each kind is sorted by name."""
     return [
         KINDS[kind].load(raw)
-        for kind in kinds or KINDS
+        for kind in KINDS
         for name in await view.list(f"{FOLDER}{kind}/")
         if (raw := await view.get(f"{FOLDER}{kind}/{name}")) is not None
     ]

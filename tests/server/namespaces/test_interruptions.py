@@ -67,7 +67,7 @@ async def test_concurrent_requests_open_a_namespace_once(server):
     namespaces = await restart(server)
     namespace = namespaces.tree.by_path("a/")
     first, second, _ = await asyncio.gather(
-        namespaces.tenant(namespace), namespaces.tenant(namespace), namespaces.sync_mounts(namespace.id)
+        namespaces.tenant(namespace), namespaces.tenant(namespace), namespaces.sync_mounts(namespace.id, ())
     )
     assert first is second
     assert await namespaces.store.run(lambda txn: namespaces.create(txn, server.tenant, "a", {}, "uuid")) == namespace

@@ -49,7 +49,7 @@ async def test_secrets_come_back_with_the_version_of_their_engine(server, namesp
 
 
 async def test_mounts_can_be_enabled_after_the_id_of_the_last_change_was_lost(server):
-    await server.call("update", "sys/mounts/first", {"type": "kv"})
+    await server.tenant.store.change({"namespaces/root/core/mounts-changed": b"from 0.4.0"})
     await damage(server, "/core/mounts-changed")
     await verify(server)
     assert list((await repair(server)).values()) == ["discarded"]

@@ -1,0 +1,100 @@
+"""Mounts and namespaces never overlap, and checking that costs the same however many exist."""
+
+from __future__ import annotations
+
+import asyncio
+from unittest.mock import create_autospec
+
+import pytest
+from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.server.mounts.mounts import MountEntry
+from caveau.server.namespaces.mount_points import MountPoints
+from caveau.storage.transaction import Transaction
+from caveau.tests.server.cluster.fake import cluster
+from caveau.tests.server.harness import Server
+from caveau.tests.server.http.test_listener_directives import BlockingStore
+from caveau.tests.support.waiting import eventually
+
+KV = {"type": "kv"}
+RIVALS = [
+    ("mounts/a", "mounts/a"), ("mounts/a", "mounts/a/b"), ("mounts/a/b", "mounts/a"), ("mounts/a/b", "namespaces/a"),
+    ("namespaces/a", "mounts/a/b"),
+]  # fmt: skip
+
+
+@pytest.fixture
+async def held():
+    store = BlockingStore()
+    server = await Server(store).start(())
+    yield server, store
+    store.released.set()
+    await server.core.stop()
+
+
+def create(server, path):
+    return server.call("update", f"sys/{path}", {} if path.startswith("namespaces/") else KV)
+
+
+@pytest.mark.parametrize(("first", "second"), RIVALS)
+async def test_one_of_two_concurrent_requests_gets_the_path(held, first, second):
+    results = await asyncio.gather(create(held[0], first), create(held[0], second), return_exceptions=True)
+    assert sum(isinstance(result, InvalidRequest) for result in results) == 1
+
+
+@pytest.mark.parametrize(("first", "second"), RIVALS)
+async def test_a_path_is_taken_before_its_commit_is_durable(held, monkeypatch, first, second):
+    server, store = held
+    depends_on = create_autospec(Transaction._depends_on, side_effect=Transaction._depends_on)
+    monkeypatch.setattr(Transaction, "_depends_on", depends_on)
+    store.hold()
+    creating = asyncio.create_task(create(server, first))
+    await store.holds.wait()
+    rival = asyncio.create_task(create(server, second))
+    await eventually(lambda: depends_on.called)
+    store.released.set()
+    await creating
+    with pytest.raises(InvalidRequest):
+        await rival
+
+
+@pytest.mark.parametrize(("first", "second"), RIVALS)
+async def test_a_path_is_taken_if_a_failed_commit_was_stored(held, monkeypatch, first, second):
+    server, store = held
+
+    async def lose_the_reply(batch, commit=store.commit):
+        await commit(batch)
+        raise StoreError("no reply")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(store, "commit", lose_the_reply)
+        with pytest.raises(StoreError):
+            await create(server, first)
+    with pytest.raises(InvalidRequest):
+        await create(server, second)
+
+
+async def test_creating_reads_no_other_mount_or_namespace(monkeypatch):
+    async with cluster() as two:
+        active, standby = two.nodes
+        used = []
+        for view in (Transaction, type(standby.tenant.store)):
+
+            async def spy(self, prefix="", *arguments, original=view.list, **options):
+                names = await original(self, prefix, *arguments, **options)
+                used.extend(prefix + name for name in names)
+                return names
+
+            monkeypatch.setattr(view, "list", spy)
+        paths = [f"sys/{kind}/{kind}{number}" for kind in ("mounts", "namespaces") for number in range(8)]
+        await asyncio.gather(*(active.ask("POST", path, KV) for path in paths))
+        await standby.core.role.catch_up()
+        assert not [key for key in used if "core/" in key]
+        assert len([*standby.core.namespaces.tree]) == 8
+        assert standby.tenant.router.get("mounts7/")
+
+
+def test_an_entry_that_is_being_changed_is_ignored():
+    first, second = MountEntry.new("a/b/", "kv"), MountEntry.new("a/c/", "kv")
+    points = MountPoints([first, second])
+    assert points.find_overlap("a/", {first.key}) is second
+    assert points.find_overlap("a/b/c/", {first.key}) is None
