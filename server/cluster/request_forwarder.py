@@ -2,13 +2,15 @@
 
 The HTTP request and its response are forwarded unchanged. Headers are added to the request, which the active node
 trusts because a member sends them: the client's address, its certificates, the request ID, so that the audit logs of
-both nodes show the same ID, and the leadership term in which the request is valid.
+both nodes show the same ID, the leadership term in which the request is valid, and its time limit. Only the active node
+knows when stopping a request would lose keys, so it enforces that limit.
 """
 
 from __future__ import annotations
 
 import asyncio
 import base64
+import math
 import socket
 import struct
 from collections.abc import AsyncIterator, Callable
@@ -41,17 +43,17 @@ _CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER, _TERM_HEADER = (
     "X-Caveau-Request-Id",
     "X-Caveau-Term",
 )
+_LIMIT_HEADER = "X-Caveau-Limit-Ms"
 _FORWARDING_HEADERS: Final = frozenset(
-    name.lower() for name in (_CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER, _TERM_HEADER)
+    name.lower() for name in (_CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER, _TERM_HEADER, _LIMIT_HEADER)
 )
-_MAX_TERM_DIGITS = 20
+_MAX_NUMBER_DIGITS = 20
 _HOP_BY_HOP_HEADERS: Final = frozenset(
     {"connection", "content-length", "expect", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
 )
 """Headers that apply only to a single connection, and are not forwarded (RFC 9110, section 7.6.1)."""
 _CONNECT_TIMEOUT_SECONDS = 3.0
-_RESPONSE_TIMEOUT_SECONDS = 90.0  # until the response headers have arrived
-_UPLOAD_TIMEOUT_SECONDS = 3600.0  # the same, for requests with a streamed body
+_RESPONSE_TIMEOUT_SECONDS = 90.0  # for a listener without a time limit
 _IDLE_SECONDS = 30.0  # an idle connection is not reused after this time; the server keeps it open longer
 _MAX_IDLE_CONNECTIONS = 64
 _MAX_HEAD_BYTES = 1 << 20
@@ -75,6 +77,10 @@ FORWARDED_LISTENER: Final = forwarded_listener_config(ListenerConfig())
 class LeaderConnector(Protocol):
     """Connects to the process that handles forwarded requests."""
 
+    @property
+    def has_leader(self) -> bool:
+        """Whether that process is known to be running."""
+
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Connect to the leader. Returns the same as ``loop.create_connection``. Raises OSError and StoreError."""
 
@@ -86,6 +92,7 @@ class _Connection:
     idle_since: float  # loop time at which it became idle
     generation: int  # the forwarder's generation when it was opened
     used: bool = False
+    timer: asyncio.TimerHandle | None = None  # while it waits for a response
 
 
 class RequestForwarder:
@@ -130,14 +137,17 @@ class RequestForwarder:
         raw_request, stream = _serialize_request(request, logical_request, term), logical_request.content
         while True:
             connection = await (self._acquire_connection() if stream is None else self._connect())
+            had_no_limit, request.protocol.has_no_limit = request.protocol.has_no_limit, True
             try:
-                response = await self._exchange(connection, raw_request, stream, expect_body=request.method != "HEAD")
+                response = await self._exchange(connection, request, raw_request, stream)
             except (OSError, EOFError, TimeoutError, ValueError) as error:
                 if logical_request.op not in READ_OPERATIONS:
                     raise OutcomeUnknown("the active node did not respond") from error
                 if connection.used:
                     continue
                 raise Unavailable("the active node did not respond, and nothing was read; try again") from error
+            finally:
+                request.protocol.has_no_limit = had_no_limit
             if response.status == 503 and response.headers.get(OUTCOME) == NOT_STARTED and stream is None:
                 raise NoActiveNode
             return response
@@ -177,27 +187,27 @@ class RequestForwarder:
     async def _exchange(
         self,
         connection: _Connection,
+        request: HttpRequest,
         raw_request: bytes,
-        request_stream: AsyncIterator[bytes] | None = None,
-        *,
-        expect_body: bool,
+        request_stream: AsyncIterator[bytes] | None,
     ) -> Response:
         """Send a serialized request and return the response, then release or abort the connection.
 
-        ``request_stream`` is a streamed request body, and the response may arrive before it ends. ``expect_body`` is
-        false for HEAD. Raises OSError, EOFError, TimeoutError or ValueError.
+        ``request_stream`` is a streamed request body, and the response may arrive before it ends. Raises OSError,
+        EOFError, TimeoutError or ValueError.
         """
+        expect_body = request.method != "HEAD"
         reader, writer = connection.reader, connection.writer
         self._busy.add(connection)
         keep_open = False
         sending: asyncio.Task[None] | None = None
+        self._watch(connection, request.protocol.listener.max_request_duration or _RESPONSE_TIMEOUT_SECONDS)
         try:
             writer.write(raw_request)
             await writer.drain()
             if request_stream is not None:
                 sending = asyncio.create_task(_send_chunks(writer, request_stream))
-            async with asyncio.timeout(_RESPONSE_TIMEOUT_SECONDS if sending is None else _UPLOAD_TIMEOUT_SECONDS):
-                raw = await reader.readuntil(b"\r\n\r\n")
+            raw = await reader.readuntil(b"\r\n\r\n")
             status, headers = _parse_response_head(raw)
             if headers.get("transfer-encoding") == "chunked":
                 keep_open = True  # until the stream ends
@@ -212,10 +222,20 @@ class RequestForwarder:
         except asyncio.LimitOverrunError as error:
             raise ValueError("the response headers are too large") from error
         finally:
+            if connection.timer is not None:
+                connection.timer.cancel()
+                connection.timer = None
             if sending is not None:
                 sending.cancel()
             if not keep_open:
                 self._drop_connection(connection)
+
+    def _watch(self, connection: _Connection, seconds: float) -> None:
+        """Check every ``seconds`` that there is still a leader. If it is frozen, it cannot enforce the time limit."""
+        if connection.timer is not None and not self._connector.has_leader:
+            _reset_connection(connection)
+        else:
+            connection.timer = asyncio.get_running_loop().call_later(seconds, self._watch, connection, seconds)
 
     def _release_connection(self, connection: _Connection) -> None:
         """Return a connection to the pool, or abort it if it is stale or the pool is full."""
@@ -311,6 +331,9 @@ def _serialize_request(request: HttpRequest, logical_request: LogicalRequest, te
         for name, value in request.headers.items()
         if (lower_name := name.lower()) not in _HOP_BY_HOP_HEADERS and lower_name not in _FORWARDING_HEADERS
     ]
+    if "Host" not in request.headers:  # HTTP/1.0 does not require it
+        lines.append("Host: ")
+    lines.append(f"{_LIMIT_HEADER}: {math.ceil(request.protocol.listener.max_request_duration * 1000)}")
     peer = request.protocol.peername
     port = peer[1] if isinstance(peer, tuple) else 0
     lines.append(f"{_CLIENT_HEADER}: {logical_request.remote_address} {port}")
@@ -356,6 +379,11 @@ def _end_to_end_headers(headers: CIMultiDict[str]) -> dict[str, str]:
     }
 
 
+def _parse_number(text: str) -> int | None:
+    """Parse a forwarding header. An older node may not send it, and then passes on that of a client."""
+    return int(text) if text.isdecimal() and len(text) <= _MAX_NUMBER_DIGITS else None
+
+
 async def handle_forwarded_request(request: HttpRequest, handle: Handle) -> HttpResponse:
     """Handle a forwarded request as if the client had sent it to this node, by restoring its address, certificates and
     request ID.
@@ -367,9 +395,8 @@ async def handle_forwarded_request(request: HttpRequest, handle: Handle) -> Http
     )
     request.protocol.set_client(address, int(port or 0), certificates)
     request_id = headers.get(_REQUEST_ID_HEADER, "")
-    term = headers.get(_TERM_HEADER, "")  # a node of 0.3.0 sends none, but passes on that of a client
-    if term.isdecimal() and len(term) <= _MAX_TERM_DIGITS:
-        request.term = int(term)
+    request.term = _parse_number(headers.get(_TERM_HEADER, ""))
+    request.protocol.forwarded_limit = (_parse_number(headers.get(_LIMIT_HEADER, "")) or 0) / 1000
     request.headers = CIMultiDictProxy(
         CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _FORWARDING_HEADERS)
     )

@@ -46,8 +46,8 @@ class Connection(RequestReceiver):
     """
 
     __slots__ = (
-        "_idle_since", "_request", "_server", "_task", "closes_next", "exceeded_timeout", "forwarded", "half_closed",
-        "has_no_limit", "on_idle", "outbox", "request_id", "started_at",
+        "_idle_since", "_request", "_server", "_task", "closes_next", "exceeded_timeout", "forwarded",
+        "forwarded_limit", "half_closed", "has_no_limit", "on_idle", "outbox", "request_id", "started_at",
     )  # fmt: skip
 
     def __init__(self, server: Server, behind_proxy: tuple[str, int] | None = None) -> None:
@@ -57,6 +57,7 @@ class Connection(RequestReceiver):
         self._task: asyncio.Task[None] | None = None
         self._request: HttpRequest | None = None  # the request that is being handled
         self.started_at = self.exceeded_timeout = 0.0
+        self.forwarded_limit = 0.0  # the ``max_request_duration`` of the node that has forwarded the request
         self._idle_since = 0.0  # when the last response was sent
         self.half_closed = self.has_no_limit = False
         self.on_idle: Callable[[Connection], object] | None = None
@@ -71,7 +72,8 @@ class Connection(RequestReceiver):
     @property
     def remaining_seconds(self) -> float:
         """The time until the current request exceeds ``max_request_duration``."""
-        return self.started_at + (self.listener.max_request_duration or float("inf")) - self.loop.time()
+        max_duration = self.forwarded_limit or self.listener.max_request_duration or float("inf")
+        return self.started_at + max_duration - self.loop.time()
 
     @property
     def disconnected(self) -> bool:
@@ -226,7 +228,7 @@ class Connection(RequestReceiver):
 
     def check_timeouts(self, now: float, limits: ListenerConfig) -> None:
         """Check the timeouts, and close the connection or cancel its request if one is exceeded."""
-        max_duration = limits.max_request_duration
+        max_duration = self.forwarded_limit or limits.max_request_duration
         is_cancellable = self._request is not None and not (self.exceeded_timeout or self.has_no_limit)
         if is_cancellable and max_duration and now - self.started_at > max_duration and self._task is not None:
             self.exceeded_timeout = max_duration

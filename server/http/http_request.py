@@ -83,6 +83,7 @@ class RequestConnection(ClientConnection, Protocol):
     forwarded: int
     started_at: float
     exceeded_timeout: float
+    forwarded_limit: float
     has_no_limit: bool
 
     def reset_timeouts(self) -> None: ...

@@ -238,8 +238,6 @@ class Sessions:
             await _send_revocation(req, accessor)
 
         async def audit_others() -> None:
-            if (connection := req.logical_request.connection) is not None:
-                connection.has_no_limit = True  # The work is bounded, and the response may hold the only invitation.
             committed = with_root_view(req, self._store, after_commit=[])
             for accessor in accessors[1:]:
                 with suppress(PermissionDenied):  # The caller has lost access meanwhile, which is logged too.

@@ -200,6 +200,8 @@ class Pipeline:
                 if parent.after_commit is None and call.request.op in LISTINGS:
                     return await skip_damaged(self._execute, root_view(parent), call)
                 return await self._execute(root_view(parent), call, parent.after_commit)
+            if call.has_external_effects and call.mount.point == "sys/":  # other mounts wait for external systems
+                call.request.lift_time_limit()
             if call.route.writes or (call.request.wrap_ttl and self._namespaces.active):
                 execute = self._execute if damaged is None else partial(replace_damaged, self._execute, damaged)
                 execution = run_in_transaction(call, execute)

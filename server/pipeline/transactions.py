@@ -37,8 +37,11 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
         result = await execute(txn, call, hooks)
         if result is Restart.COUNT_TOKEN_USE:
             txn.rollback()
-        elif request.also_store is not None:
+            return result
+        if request.also_store is not None:
             request.also_store(txn, result)
+        if result.data or result.body or result.auth or result.wrap_info:
+            request.lift_time_limit()
         return result
 
     request.outcome.wrote = True
@@ -55,10 +58,6 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
         for hook in hooks:
             await _call_hook(hook)
         for trial in request.outcome.trials:
-            # A trial has its own timeout, but on a busy server that can fire late. The listener must not cancel the
-            # request then: it is committed, and its response may hold a secret that is shown only once.
-            if client is not None:
-                client.has_no_limit = True
             if warnings := await run_trial(trial, inf if client is None else client.remaining_seconds):
                 result.warnings = [*result.warnings, *warnings]
         return result

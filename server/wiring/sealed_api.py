@@ -70,6 +70,8 @@ class SealedApi:
         }  # as for the mount of an unsealed server
         route, captures = self._engine.match(op, path)
         params, _ = self._engine.load(route, captures, request.data)
+        if op != "read":
+            logical_request.lift_time_limit()
         work = route_method(self._engine, route, route.handler)(request, params)
         result = await (work if op == "read" else run_to_completion(work))
         return result if isinstance(result, Response) else Response(data=result)

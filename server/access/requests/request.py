@@ -128,6 +128,12 @@ class LogicalRequest:
         """The path as the client spelled it. Clients compare it with the ``creation_path`` of a wrapping token."""
         return self.original_path or self.path
 
+    def lift_time_limit(self) -> None:
+        """Exempt the request from ``max_request_duration``, because it can no longer be stopped, and its response may
+        have keys that exist nowhere else."""
+        if self.connection is not None:
+            self.connection.has_no_limit = True
+
 
 class InFlightRequest(NamedTuple):
     """An in-flight request. ``began`` is in seconds since the epoch. ``client`` is the client's address and port."""

@@ -176,6 +176,10 @@ class _ServerConnector:
     def __init__(self, upstream: Upstream, listener: int) -> None:
         self._upstream, self._listener = upstream, listener
 
+    @property
+    def has_leader(self) -> bool:
+        return True  # a worker exits with its server
+
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Open a Unix socket connection to the server process for forwarding requests. Returns its transport, and the
         protocol that the factory ``protocol`` created.

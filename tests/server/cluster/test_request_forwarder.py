@@ -13,7 +13,7 @@ from caveau.server.http.listeners import Listener
 from caveau.server.http.parsing import MAX_HEADERS
 from caveau.server.process.edge.edge import Edge
 from caveau.storage.raft.interface import NotLeader
-from caveau.tests.server.cluster.fake import cluster
+from caveau.tests.server.cluster.fake import cluster, serving
 from caveau.tests.simulation.plugin import only_real
 from caveau.tests.support.waiting import eventually
 
@@ -259,3 +259,33 @@ async def test_a_request_does_not_wait_for_the_former_active_node(two, monkeypat
     await connecting.wait()
     two.set_leader(1)
     assert (await request).status == 200
+
+
+async def test_a_write_with_http_1_0_needs_no_host(two):
+    _, standby = two.nodes
+    host, port = standby.client.listener.address.rsplit(":", 1)
+    reader, writer = await asyncio.open_connection(host, int(port))
+    writer.write(b"DELETE /v1/kv-v2/data/a HTTP/1.0\r\nX-Vault-Token: %b\r\n\r\n" % standby.root.encode())
+    assert b" 204 " in await reader.readline()
+    writer.close()
+
+
+@pytest.mark.parametrize(
+    ("fate", "expected"),
+    [("commits", "client_token"), ("hangs", "max_request_duration, 5 seconds"), ("freezes", "max_request_duration")],
+)
+async def test_the_active_node_enforces_the_time_limit_of_a_standby(two, monkeypatch, fate, expected):
+    active, standby = two.nodes
+    handle = active.core.handle
+
+    async def slow(request):
+        if fate == "hangs":
+            await asyncio.Event().wait()
+        response = await handle(request)
+        monkeypatch.setattr(type(standby.link), "has_leader", fate != "freezes")
+        await asyncio.sleep(30)  # in simulated time
+        return response
+
+    monkeypatch.setattr(active.core, "handle", slow)
+    async with serving(standby, max_request_duration=5) as http:
+        assert expected in str((await http.request("POST", "/v1/auth/token/create", {})).json)

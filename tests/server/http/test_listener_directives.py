@@ -141,13 +141,7 @@ class BlockingStore(InmemStore):
         return later()
 
 
-async def wait_for_status(http: Client, expected: int, verb: str, path: str, body: object = None) -> None:
-    """Repeat a request until it returns the status ``expected``."""
-    async with asyncio.timeout(60):
-        while (await http.request(verb, path, body)).status != expected:  # noqa: ASYNC110
-            await asyncio.sleep(0.01)
-
-
+ONE_SHARE = {"secret_shares": 1, "secret_threshold": 1}
 LIMIT = 60.0  # The max_request_duration in seconds. The tests simulate exceeding it.
 TOO_LONG = "the request took longer than max_request_duration, 60 seconds, and was stopped"
 
@@ -244,40 +238,34 @@ async def test_a_commit_continues_after_the_time_limit_of_its_request(held):
         assert (await http.request("GET", "/v1/kv-v1/a")).json["data"] == {"b": "c"}
 
 
-async def test_mounting_and_unmounting_complete_after_a_timeout(held):
+@pytest.mark.parametrize(
+    ("path", "body", "field"),
+    [("auth/token/create", {}, "client_token"), ("sys/rotate/root/update", None, "keys_base64")],
+)
+async def test_a_response_with_new_keys_is_not_cut_off(held, path, body, field):
     server, store = held
     async with serving(server, max_request_duration=LIMIT) as http:
-        for body, verb, expected in (({"type": "kv"}, "POST", 200), (None, "DELETE", 400)):
-            store.hold()
-            response = await send_and_time_out(http, store.holds, verb, "/v1/sys/mounts/new", body)
-            assert response.errors[0].startswith(TOO_LONG)
-            store.released.set()
-            await wait_for_status(http, expected, "GET", "/v1/sys/mounts/new")
-        # The path is free again, so the mount was purged.
-        await wait_for_status(http, 204, "POST", "/v1/sys/mounts/new", {"type": "kv"})
+        if body is None:
+            started = await http.request("POST", "/v1/sys/rotate/root/init", ONE_SHARE)
+            body = {"key": server.keys[0], "nonce": started.json["data"]["nonce"]}
+        assert field in str((await outlast_the_limit(http, store, path, body)).json)
 
 
-async def test_sealing_completes_after_a_timeout(held, monkeypatch):
-    server, _ = held
-    begun, go_on, closed = asyncio.Event(), asyncio.Event(), asyncio.Event()
-    close = server.tenant.close
-
-    async def slow_close():
-        begun.set()
-        await go_on.wait()
-        await close()
-        closed.set()
-
-    monkeypatch.setattr(server.tenant, "close", slow_close)
+async def test_the_keys_of_a_new_server_are_not_cut_off():
+    server = Server(store := BlockingStore())
+    await server.core.start()
     async with serving(server, max_request_duration=LIMIT) as http:
-        response = await send_and_time_out(http, begun, "POST", "/v1/sys/seal")
-        assert response.errors[0].startswith(TOO_LONG)
-        go_on.set()
-        async with asyncio.timeout(60):
-            await closed.wait()
-        await wait_for_status(http, 503, "GET", "/v1/sys/health")
-        await server.unseal()
-        assert (await http.request("GET", "/v1/kv-v1/none")).status == 404
+        assert (await outlast_the_limit(http, store, "sys/init", ONE_SHARE)).json["root_token"]
+    await server.core.stop()
+
+
+async def outlast_the_limit(http: Client, store: BlockingStore, path: str, body: object) -> RawResponse:
+    store.hold()
+    pending = asyncio.create_task(http.request("POST", f"/v1/{path}", body))
+    await store.holds.wait()
+    pass_time(http, LIMIT + 1)
+    store.released.set()
+    return await pending
 
 
 async def test_every_response_can_name_the_host(server):
