@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Protocol
 from ..cli.client import Client
 from ..cli.client_settings import Settings
 from ..cli.reverse_proxy import proxy_headers
-from ..framework.clients import resolver
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
+from ..framework.clients import resolver
 from ..framework.host import memory
 from ..server.config import ConfigError
 from ..server.process.os_integration import notify_systemd, pid_file, set_limits, set_process_title, start_logging

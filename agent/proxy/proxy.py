@@ -15,8 +15,8 @@ from urllib.parse import parse_qs
 from multidict import CIMultiDictProxy
 
 from ...cli.client import Client
-from ...framework.concurrency import tasks
 from ...framework.clients.dialing import new_event_loop
+from ...framework.concurrency import tasks
 from ...framework.errors import InvalidRequest
 from ...framework.metrics import INTERVAL, Metrics, value
 from ...server.config import ConfigError, ListenerConfig

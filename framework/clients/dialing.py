@@ -40,7 +40,9 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
                     await asyncio.wrap_future(lookup.answer)
             return lookup.results(port, family, type, proto, flags)
 
-        async def create_connection(self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any) -> Any:  # type: ignore[override]
+        async def create_connection(
+            self, protocol_factory: Any, host: Any = None, port: Any = None, **options: Any
+        ) -> Any:
             return await _connect(super().create_connection, protocol_factory, host, port, **options)
 
     return Loop()
@@ -51,16 +53,17 @@ async def connect_tls(
 ) -> tuple[asyncio.Transport, P]:
     """Like ``loop.create_connection``, on any event loop. The caller must set a timeout. Raises OSError."""
     create_connection = asyncio.get_running_loop().create_connection
-    return await _connect(create_connection, protocol, host, port, ssl=context, server_hostname=host)
+    transport, instance = await _connect(create_connection, protocol, host, port, ssl=context, server_hostname=host)
+    return transport, instance
 
 
 async def _connect(
-    create_connection: Callable[..., Awaitable[tuple[asyncio.Transport, P]]],
-    protocol: Callable[[], P],
+    create_connection: Callable[..., Awaitable[Any]],
+    protocol: Callable[[], asyncio.BaseProtocol],
     host: Any,
     port: Any,
     **options: Any,
-) -> tuple[asyncio.Transport, P]:
+) -> Any:
     if not resolver.needs_lookup(host):
         return await create_connection(protocol, host, port, **options)
     if options.get("ssl") and options.get("server_hostname") is None:
@@ -72,7 +75,7 @@ async def _connect(
 async def connect_datagrams(protocol: asyncio.DatagramProtocol, host: str, port: int) -> asyncio.DatagramTransport:
     """Connect a UDP socket to the first address of ``host`` to which there is a route. Raises OSError."""
     loop = asyncio.get_running_loop()
-    *others, last = [address[:2] for *_, address in await loop.getaddrinfo(host, port, type=socket.SOCK_DGRAM)]
+    *others, last = [(str(each[4][0]), port) for each in await loop.getaddrinfo(host, port, type=socket.SOCK_DGRAM)]
     for address in others:
         with suppress(OSError):
             return (await loop.create_datagram_endpoint(lambda: protocol, remote_addr=address))[0]

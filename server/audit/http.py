@@ -139,7 +139,9 @@ class HttpDevice:
 
     def _connect(self, proxy: urllib.parse.SplitResult) -> http.client.HTTPConnection:
         """Create, store and return an HTTP connection object. The socket is opened by the first request."""
-        host, port = (proxy.hostname, proxy.port or 80) if proxy.hostname else (self._uri.hostname or "", self._uri.port)
+        host, port = (
+            (proxy.hostname, proxy.port or 80) if proxy.hostname else (self._uri.hostname or "", self._uri.port)
+        )
         if self._context is not None:
             self._connection = http.client.HTTPSConnection(host, port, timeout=self._timeout, context=self._context)
             if proxy.hostname:

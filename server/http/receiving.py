@@ -73,7 +73,7 @@ class RequestReceiver(ClientSocket):
         """Turn incoming bytes into a request, from the head cache if possible, or pass them to the upgraded protocol.
         Malformed HTTP is rejected.
         """
-        self._busy_poll.on_request(self)
+        self._busy_poll.on_request()
         if self.idle and (cached_request := self._head_cache.lookup(data, cast("RequestConnection", self))) is not None:
             self._arriving_since = 0.0
             self.set_next_request(cached_request)

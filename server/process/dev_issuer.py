@@ -16,8 +16,8 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import orjson
 
-from ...framework.clients.proxies import proxy_for_url
 from ...framework import Field, Params
+from ...framework.clients.proxies import proxy_for_url
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.formats.jsontext import parse_object

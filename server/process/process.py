@@ -20,9 +20,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ...framework.concurrency import tasks
 from ...framework.clients import resolver
 from ...framework.clients.dialing import new_event_loop
+from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.host import memory
 from ...framework.metrics import INTERVAL

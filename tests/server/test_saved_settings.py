@@ -139,11 +139,13 @@ async def test_the_certificate_of_a_kubernetes_host_is_verified(server, tls, is_
     assert ("connecting to kubernetes_host failed" not in warnings) is is_trusted
 
 
-@pytest.mark.parametrize(("no_proxy", "is_tried"), [("", False), ("127.0.0.1", True)])
+@pytest.mark.parametrize(("no_proxy", "is_tried"), [("", False), ("0.0.0.0/8", True)])
 async def test_a_trial_does_not_bypass_a_proxy(server, monkeypatch, no_proxy, is_tried):
-    monkeypatch.setenv("http_proxy", NOWHERE)
-    monkeypatch.setenv("no_proxy", no_proxy)
-    assert ("were saved, but" in await save(server, HOOK, url=NOWHERE, event_types="kv*")) is is_tried
+    monkeypatch.delenv("CAVEAU_TRY_SETTINGS")
+    monkeypatch.setenv("HTTP_PROXY", NOWHERE)
+    monkeypatch.setenv("NO_PROXY", no_proxy)
+    url = NOWHERE.replace("127.0.0.1", "0.0.0.0")  # this machine, but not a loopback address
+    assert ("were saved, but" in await save(server, HOOK, url=url, event_types="kv*")) is is_tried
 
 
 async def test_a_reviewer_that_may_not_review_tokens(server):

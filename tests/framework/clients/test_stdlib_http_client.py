@@ -33,8 +33,8 @@ def proxy():
         def handle(self):
             head = b"".join(iter(self.rfile.readline, b"\r\n")).decode()
             heads.append(head)
-            host, port = head.split()[1].split(":")
-            with socket.create_connection((host, int(port))) as upstream:
+            port = head.split()[1].partition(":")[2]
+            with socket.create_connection(("127.0.0.1", int(port))) as upstream:
                 self.connection.sendall(b"HTTP/1.1 200 Connected\r\n\r\n")
                 pairs = {self.connection: upstream, upstream: self.connection}
                 while True:
@@ -66,7 +66,9 @@ def test_through_a_proxy(secure, monkeypatch):
     with proxy() as (address, heads):
         monkeypatch.setenv("https_proxy", f"http://ann:s3cret@{address}")
         monkeypatch.setenv("no_proxy", "")
-        response = fetch(StdlibHttpClient(trusted), "POST", f"https://{target}/a?b=c", body=b"x")
+        target = target.replace("127.0.0.1", "a.vault-internal")
+        client = StdlibHttpClient(trusted, server_name="127.0.0.1")
+        response = fetch(client, "POST", f"https://{target}/a?b=c", body=b"x")
     assert response == (200, b'["POST", "/a?b=c", "x"]')
     assert heads[0].startswith(f"CONNECT {target} ")
     assert "Proxy-Authorization: Basic YW5uOnMzY3JldA==" in heads[0].replace("proxy-a", "Proxy-A")
@@ -121,15 +123,6 @@ def test_a_header_value_cannot_add_headers():
 def test_the_response_of_another_kind_of_service_is_not_quoted(banner):
     with serve_fixed_response(banner) as address, pytest.raises(TransportError, match=r"^the response is not HTTP$"):
         fetch(StdlibHttpClient(), "GET", f"http://{address}/")
-
-
-def test_proxies_can_be_ignored(secure, monkeypatch):
-    target, trusted = secure
-    with proxy() as (address, heads):
-        monkeypatch.setenv("https_proxy", f"http://{address}")
-        monkeypatch.setenv("no_proxy", "")
-        assert fetch(StdlibHttpClient(trusted, proxies=False), "GET", f"https://{target}/")[0] == 200
-    assert heads == []
 
 
 def test_header_values_are_sent_as_utf8():

@@ -38,7 +38,7 @@ def polling_turns(clock, cpus, monkeypatch, *pauses):
     poller, turns = busy_poll.BusyPoll(loop), []
     for pause in pauses:
         clock[0] += pause
-        poller.on_request(poller)
+        poller.on_request()
         loop.turns = 0
         poller.on_response()
         loop.run()
@@ -66,9 +66,9 @@ def test_the_loop_does_not_poll_while_a_request_is_in_flight(clock, monkeypatch)
     loop = Loop(clock)
     poller = busy_poll.BusyPoll(loop)
     poller.on_response()
-    poller.on_request(poller)
+    poller.on_request()
     poller.on_response()
     assert loop.waiting
-    poller.on_request(poller)
+    poller.on_request()
     loop.run()
     assert loop.turns == 1

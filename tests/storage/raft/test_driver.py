@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import OutcomeUnknown, StoreError
-from caveau.storage.raft import node_loop
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Overloaded, Role, Server
 from caveau.storage.raft.log.disk import Directory, File, OsFile
