@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import zlib
 from collections.abc import Callable
 from dataclasses import asdict, replace
 from typing import Annotated, Any
 
-from ...framework import Engine, Field, NoParams, Params, delete, list_, read, update
+from ...framework import Engine, Field, NoParams, Params, View, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import STRINGS
+from ...storage.transaction import unsettled_names
 from ..access.requests.privileged import root_view
 from ..access.requests.quotas import (
     CONFIG_KEY,
@@ -147,7 +149,7 @@ class QuotaRoutes(RouteGroup):
         has the same scope.
         """
         quota = await self._resolve_scope(req, quota, p)
-        await self.quotas().claim_scope(root_view(req), quota)
+        await _claim_scope(root_view(req), self.quotas(), quota)
         root_view(req).put(quota.key, quota.dump())
         req.on_commit(lambda: self.quotas().put(quota))
 
@@ -188,6 +190,22 @@ class QuotaRoutes(RouteGroup):
         return replace(
             quota, name=p.name, namespace=namespace.path, mount=mount, suffix=suffix, inheritable=inheritable
         )
+
+
+async def _claim_scope(view: View, quotas: Quotas, quota: Quota) -> None:
+    """Raise InvalidRequest if another quota of this kind has the same scope, also in a concurrent transaction."""
+    conflict_key = f"core/quota-scope/{zlib.crc32(ascii(quota.scope).encode()):x}"  # never stored
+    await view.get(conflict_key)
+    view.delete(conflict_key)
+    folder = f"{FOLDER}{quota.kind}/"
+    names = await unsettled_names(view, folder)
+    index = quotas.rates if quota.kind == RateLimit.kind else quotas.leases
+    if (active := index.with_scope(quota.scope)) is not None:
+        names.append(active.name)
+    for name in names:
+        raw = await view.get(folder + name) if name != quota.name else None
+        if raw is not None and type(quota).load(raw).scope == quota.scope:
+            raise InvalidRequest(f'quota rule with similar properties exists under the name "{name}"')
 
 
 def _quota_kind(req: CoreRequest) -> str:

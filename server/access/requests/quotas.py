@@ -7,7 +7,6 @@ first), mount, namespace.
 from __future__ import annotations
 
 import math
-import zlib
 from bisect import insort
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -23,7 +22,7 @@ from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, later_field
 from ....framework.wire import NUMBER, SECONDS
-from ....storage.transaction import on_commit, unsettled_names
+from ....storage.transaction import on_commit
 from ...mounts.path_names import PathName, respell
 
 FOLDER: Final = "core/quotas/"
@@ -371,21 +370,6 @@ class Quotas:
                 self.on_remove(old)
             self.leases.remove(name)
             self.limits_leases = len(self.leases) > 0
-
-    async def claim_scope(self, view: View, quota: Quota) -> None:
-        """Raise InvalidRequest if another quota of this kind has the same scope, also in a concurrent transaction."""
-        conflict_key = f"core/quota-scope/{zlib.crc32(ascii(quota.scope).encode()):x}"  # never stored
-        await view.get(conflict_key)
-        view.delete(conflict_key)
-        folder = f"{FOLDER}{quota.kind}/"
-        names = await unsettled_names(view, folder)
-        index = self.rates if quota.kind == RateLimit.kind else self.leases
-        if (active := index.with_scope(quota.scope)) is not None:
-            names.append(active.name)
-        for name in names:
-            raw = await view.get(folder + name) if name != quota.name else None
-            if raw is not None and type(quota).load(raw).scope == quota.scope:
-                raise InvalidRequest(f'quota rule with similar properties exists under the name "{name}"')
 
     async def move_mount(self, view: View, namespace: str, mount: str, to: str) -> None:
         """Move the quotas of a mount to the mount point ``to``, or delete them if that is empty.

@@ -6,11 +6,13 @@ import asyncio
 from unittest.mock import create_autospec
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.framework.errors import DamagedEntry, InvalidRequest, StoreError
+from caveau.server.mounts.layout import ROOT
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.namespaces.mount_points import MountPoints
 from caveau.storage.transaction import Transaction
 from caveau.tests.server.cluster.fake import cluster
+from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.http.test_listener_directives import BlockingStore
 from caveau.tests.support.waiting import eventually
@@ -98,3 +100,17 @@ def test_an_entry_that_is_being_changed_is_ignored():
     points = MountPoints([first, second])
     assert points.find_overlap("a/", {first.key}) is second
     assert points.find_overlap("a/b/c/", {first.key}) is None
+
+
+async def test_no_path_is_given_away_while_an_entry_is_damaged(held):
+    server, _ = held
+    await create(server, "mounts/a")
+    await damage(server, key := ROOT.prefix + server.tenant.router["a/"].entry.key)
+    await server.seal()
+    await server.unseal()
+    with pytest.raises(DamagedEntry):
+        await create(server, "mounts/b")
+    await server.tenant.store.remove(key)
+    await create(server, "mounts/b")
+    with pytest.raises(InvalidRequest):
+        await create(server, "mounts/b/c")

@@ -7,6 +7,7 @@ import contextlib
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.server.access.requests.quotas import Quotas
+from caveau.server.sys import quotas as quotas_module
 
 RATE = "sys/quotas/rate-limit"
 
@@ -90,14 +91,14 @@ async def test_the_configuration(server):
 
 
 async def test_a_quota_for_a_mount_that_has_just_moved_is_rejected(server, monkeypatch):
-    claim = Quotas.claim_scope
+    claim = quotas_module._claim_scope
 
     async def late(*arguments):
-        monkeypatch.setattr(Quotas, "claim_scope", claim)
+        monkeypatch.setattr(quotas_module, "_claim_scope", claim)
         await server.call("update", "sys/remount", {"from": "kv-v1", "to": "moved"})
         await claim(*arguments)
 
-    monkeypatch.setattr(Quotas, "claim_scope", late)
+    monkeypatch.setattr(quotas_module, "_claim_scope", late)
     with pytest.raises(InvalidRequest, match="kv-v1/"):
         await server.call("update", f"{RATE}/q", {"rate": 7, "path": "kv-v1"})
     with pytest.raises(NotFound):
@@ -120,12 +121,12 @@ async def test_a_limit_that_is_changed_while_its_mount_moves(server, monkeypatch
 
 
 @pytest.mark.simulated  # The second request waits for the first until a timeout.
-@pytest.mark.parametrize(("owner", "name"), [(Quotas, "claim_scope"), (Quotas, "delete_for_namespace")])
+@pytest.mark.parametrize(("owner", "name"), [(quotas_module, "_claim_scope"), (Quotas, "delete_for_namespace")])
 async def test_a_quota_created_while_its_namespace_is_deleted_does_not_remain(server, monkeypatch, owner, name):
     """This holds whichever of the two requests starts first."""
     limit = "update", f"{RATE}/q", {"rate": 7, "path": "a/"}
     delete = "delete", "sys/namespaces/a"
-    first, second = (limit, delete) if name == "claim_scope" else (delete, limit)
+    first, second = (limit, delete) if name == "_claim_scope" else (delete, limit)
     original = getattr(owner, name)
 
     async def slowly(*arguments):
@@ -143,13 +144,13 @@ async def test_a_quota_created_while_its_namespace_is_deleted_does_not_remain(se
 
 
 async def test_one_of_two_concurrent_quotas_gets_the_scope(server, monkeypatch):
-    claim = Quotas.claim_scope
+    claim = quotas_module._claim_scope
 
     async def overtaken(*arguments):
-        monkeypatch.setattr(Quotas, "claim_scope", claim)
+        monkeypatch.setattr(quotas_module, "_claim_scope", claim)
         await claim(*arguments)
         await server.call("update", f"{RATE}/fast", {"rate": 7, "path": "kv-v1"})
 
-    monkeypatch.setattr(Quotas, "claim_scope", overtaken)
+    monkeypatch.setattr(quotas_module, "_claim_scope", overtaken)
     with pytest.raises(InvalidRequest, match='under the name "fast"'):
         await server.call("update", f"{RATE}/slow", {"rate": 7, "path": "kv-v1"})

@@ -7,7 +7,13 @@ from caveau.storage.raft.consensus import membership
 from caveau.storage.raft.consensus.proposals import Proposal
 from caveau.storage.raft.consensus.raft import RemovedFromCluster
 from caveau.storage.raft.interface import Configuration, MembershipRefused, Server
-from caveau.storage.raft.transport.messages import NodeRemoved, PreVote, RecoveryRequest, RecoveryResponse
+from caveau.storage.raft.transport.messages import (
+    NodeRemoved,
+    PreVote,
+    RecoveryRequest,
+    RecoveryResponse,
+    StaleTermResponse,
+)
 
 from .node import Node, make_configuration, of_type
 
@@ -122,3 +128,21 @@ def test_a_leader_without_a_lease_tells_a_removed_node_once_a_quorum_has_respond
     leader.step("z", PreVote(5, 1, 0))
     assert of_type(NodeRemoved, leader.sent + leader.run_cycle()) == []
     assert of_type(NodeRemoved, leader.replicate() + leader.advance_time(0)) == [("z", NodeRemoved(1))]
+
+
+def test_a_follower_tells_a_removed_node_only_while_it_has_a_leader():
+    node = Node()
+    node.step("z", PreVote(5, 1, 0))
+    assert of_type(NodeRemoved, node.sent) == []
+    node.receive_append(prev=1, prev_term=0, term=1)
+    node.step("z", PreVote(5, 1, 0))
+    assert of_type(NodeRemoved, node.sent) == [("z", NodeRemoved(1))]
+
+
+@pytest.mark.parametrize("is_connected", [False, True])
+def test_a_leader_that_has_been_replaced_tells_no_node_of_its_removal(leader, is_connected):
+    leader.raft.replication.revoke_lease()
+    leader.raft.on_connection_change("z", is_connected)
+    leader.step("z", PreVote(5, 1, 0))
+    leader.step("b", StaleTermResponse(9))
+    assert of_type(NodeRemoved, leader.sent + leader.run_cycle()) == []
