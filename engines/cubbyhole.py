@@ -5,6 +5,7 @@ Entries are stored at ``<name of the token's cubbyhole>/<path>``, as JSON text t
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Any
 
 import orjson
@@ -14,6 +15,7 @@ from ..framework.errors import InvalidRequest, MultipleErrors, NotFound, existin
 from ..framework.messages import Request, Response
 from ..framework.params import Field, Params
 from ..framework.routes import delete, list_, read, update
+from ..framework.toolkit.large_responses import load_for_response
 from .kv import paths
 from .kv.serialization import serialize_data
 
@@ -41,7 +43,7 @@ class Cubbyhole(Engine):
     async def read_entry(self, req: Request, p: EntryPath) -> Response:
         """Read a secret from the calling token's cubbyhole."""
         key = _storage_key(req, p.path)
-        entry = await req.storage.get(key) if paths.is_secret(key) else None
+        entry = await load_for_response(req, partial(req.storage.get, key)) if paths.is_secret(key) else None
         if entry is None:
             raise NotFound
         return Response(

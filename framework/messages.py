@@ -138,6 +138,14 @@ class Request:
         """Whether the client has closed its connection and is no longer waiting for the response."""
         return False
 
+    def reserve_memory(self, size: int) -> Awaitable[None] | None:
+        """Reserve memory for a large response of about ``size`` bytes, before a read builds it.
+
+        Unless the result is None, the handler must drop what it has loaded and await it. That raises CaveauError if no
+        memory becomes available, or the client has lost access in the meantime.
+        """
+        return None
+
     async def intend(self, kind: str, details: Mapping[str, Any]) -> None:
         """Record an intent: what the handler of an ``external`` route is about to create or change outside the store.
 

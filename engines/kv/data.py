@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from sys import intern
 from typing import Annotated, Any
 
@@ -15,6 +16,7 @@ from ...framework.messages import NOT_ASKED, Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, patch, read, update
 from ...framework.toolkit.kv_backend import noop_handler
+from ...framework.toolkit.large_responses import load_for_response
 from ...framework.wire import INT, MAP, Wire
 from .authors import author, prune_authors
 from .paths import check_writable
@@ -157,7 +159,7 @@ class DataRoutes(SecretStore):
                 break
             if not is_readable(version, self.clock.time()):
                 return secret.describe_version(number), None
-            data = await self.load_data(req.storage, p.path, number)
+            data = await load_for_response(req, partial(self.load_data, req.storage, p.path, number))
             if data is not None:
                 return secret.describe_version(number), data
             # Reads are not transactional, so the version may have been destroyed or pruned between the two reads.

@@ -16,6 +16,7 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, list_, patch, read, scan, update
 from ...framework.storage import View
+from ...framework.toolkit.large_responses import SMALL_RESPONSE_BYTES
 from ...framework.wire import STRING
 from . import paths, reminders
 from .data import NULLABLE_MAP, merge_patch
@@ -24,6 +25,7 @@ from .records import Config, Secret, is_deleted
 from .secrets import FolderParams, SecretPath
 
 _MAX_KEYS, _MAX_KEY_BYTES, _MAX_VALUE_BYTES = 64, 128, 512
+_KEY_INFO_BYTES = 512  # about the size of the metadata of a secret with one version
 
 
 class SecretSettings(SecretPath, fields_of=Secret):
@@ -148,11 +150,15 @@ class MetadataRoutes(DeletedRoutes):
 
     async def _key_info(self, req: Request, p: FolderParams, keys: list[str]) -> dict[str, Any]:
         """Return the ``key_info`` of a detailed listing: the metadata of each key, or an empty dict for a folder."""
+        size = len(keys) * _KEY_INFO_BYTES
+        if size > SMALL_RESPONSE_BYTES and (waiting := req.reserve_memory(size)) is not None:
+            await waiting
         details, yielder = dict[str, Any](), CooperativeYield()
         for key in keys:
             secret = await self.load_secret(req.storage, paths.folder_prefix(p.path) + key)
-            # Encode each entry now, because encoding them all in one orjson call would block the event loop.
-            details[key] = orjson.Fragment(dumps(secret.describe())) if secret else {}
+            # Encode each entry now, because encoding them all in one orjson call would block the event loop. Copy the
+            # result, which holds a buffer of 4 KiB.
+            details[key] = orjson.Fragment(bytes(memoryview(dumps(secret.describe())))) if secret else {}
             await yielder.maybe_yield()  # A hundred thousand secrets take seconds.
         return details
 

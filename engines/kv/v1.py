@@ -9,6 +9,7 @@ the data as JSON text, which is copied into responses.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import Annotated, Any
 
 import orjson
@@ -24,6 +25,7 @@ from ...framework.routes import delete, list_, read, scan, update
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact, is_stored
 from ...framework.toolkit.kv_backend import ExportedSecret, KvBackend
+from ...framework.toolkit.large_responses import load_for_response
 from ...framework.wire import parse_duration
 from . import paths
 from .records import Secret, SecretWithHistory
@@ -67,7 +69,8 @@ class KvV1(KvBackend):
         The lease duration in the response only suggests when to read the secret again. It is the secret's ttl (or
         lease) field, or the default of the mount. The secret does not expire.
         """
-        entry = await req.storage.get(PREFIX + p.path) if paths.is_secret(p.path) else None
+        load = partial(req.storage.get, PREFIX + p.path)
+        entry = await load_for_response(req, load) if paths.is_secret(p.path) else None
         if entry is None:
             raise NotFound
         hint, _, data = entry.partition(b"\n")

@@ -73,14 +73,14 @@ class CertRoutes(CrlStore):
     async def read_default_crl(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the CRL of the default issuer (no token needed)."""
         issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT)
-        return _pem_data(crl_builder.pem(await self.crl(req.storage, issuer, WHOLE)))
+        return _pem_data(crl_builder.pem(await self.crl_to_send(req, issuer, WHOLE)))
 
     @read("cert/delta-crl", auth=False)
     @conditional(DELTA)
     async def read_default_delta(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the delta CRL of the default issuer (no token needed)."""
         issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT)
-        return _pem_data(crl_builder.pem(await self.crl(req.storage, issuer, DELTA)))
+        return _pem_data(crl_builder.pem(await self.crl_to_send(req, issuer, DELTA)))
 
     @read("cert/{serial:segment}", auth=False)
     async def read_certificate(self, req: Request, p: Serial) -> dict[str, Any]:

@@ -139,14 +139,14 @@ class CrlRoutes(CrlStore):
         """Return the default issuer's CRL, or 204 if there is no default issuer or it cannot sign CRLs."""
         issuer = (await self.authorities(req.storage)).issuer(DEFAULT)
         try:
-            der = await self.crl(req.storage, issuer, kind) if issuer else b""
+            der = await self.crl_to_send(req, issuer, kind) if issuer else b""
         except CannotSign:
             der = b""
         return _crl_response(der, pem=pem)
 
     async def _issuer_crl(self, req: Request, ref: str, kind: str) -> bytes:
         """Return the complete or delta CRL of the issuer ``ref``, in DER."""
-        return await self.crl(req.storage, (await self.authorities(req.storage)).require_issuer(ref), kind)
+        return await self.crl_to_send(req, (await self.authorities(req.storage)).require_issuer(ref), kind)
 
 
 def _crl_response(der: bytes, *, pem: bool, end: str = "") -> Response:

@@ -26,8 +26,10 @@ from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.offload import run_in_thread
 from ...framework.engine import Context
 from ...framework.errors import CaveauError, CorruptEntry, InvalidRequest
+from ...framework.messages import Request
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact
+from ...framework.toolkit.large_responses import load_for_response
 from ...framework.wire import parse_duration
 from . import crl_builder
 from .authorities import CRL_SIGNING, Authorities, Issuer
@@ -64,6 +66,10 @@ class CrlStore(IssuanceBase):
 
     async def crl_settings(self, storage: ReadView) -> dict[str, Any]:
         return {**DEFAULTS, **await self.settings(storage, SETTINGS)}
+
+    async def crl_to_send(self, req: Request, issuer: Issuer, kind: str) -> bytes:
+        """Return the result of ``crl``, once there is memory to send it to the client."""
+        return await load_for_response(req, partial(self.crl, req.storage, issuer, kind))
 
     async def crl(self, storage: ReadView, issuer: Issuer, kind: str, *, force: bool = False) -> bytes:
         """Return an issuer's complete or delta CRL (``kind``) in DER, rebuilding it if it is stale or ``force`` is set.

@@ -13,11 +13,11 @@ import base64
 import math
 import socket
 import struct
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol, TypeVar, cast
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
@@ -27,6 +27,7 @@ from ...framework.records import dataclass
 from ..access.requests.request import LogicalRequest
 from ..config import ListenerConfig
 from ..config.directives import settings_when_forwarded
+from ..http import response_memory
 from ..http.connection import Server
 from ..http.http_request import HttpRequest
 from ..http.response import NOT_STARTED, OUTCOME, Handle, HttpResponse, build_error_response
@@ -139,7 +140,8 @@ class RequestForwarder:
             connection = await (self._acquire_connection() if stream is None else self._connect())
             had_no_limit, request.protocol.has_no_limit = request.protocol.has_no_limit, True
             try:
-                response = await self._exchange(connection, request, raw_request, stream)
+                reserve = partial(_reserve, request, logical_request)
+                response = await self._exchange(connection, request, raw_request, stream, reserve)
             except (OSError, EOFError, TimeoutError, ValueError) as error:
                 if logical_request.op not in READ_OPERATIONS:
                     raise OutcomeUnknown("the active node did not respond") from error
@@ -190,11 +192,12 @@ class RequestForwarder:
         request: HttpRequest,
         raw_request: bytes,
         request_stream: AsyncIterator[bytes] | None,
+        reserve: Callable[[int], Awaitable[None] | None],
     ) -> Response:
         """Send a serialized request and return the response, then release or abort the connection.
 
         ``request_stream`` is a streamed request body, and the response may arrive before it ends. Raises OSError,
-        EOFError, TimeoutError or ValueError.
+        EOFError, TimeoutError or ValueError, or the error of ``reserve``.
         """
         expect_body = request.method != "HEAD"
         reader, writer = connection.reader, connection.writer
@@ -214,6 +217,12 @@ class RequestForwarder:
                 await anext(chunks := self._read_chunks(connection))
                 return Response(status=status, stream=chunks, headers=_end_to_end_headers(headers))
             length = int(headers.get("content-length", 0))
+            if headers.popone(response_memory.REPEATABLE, "") and (waiting := reserve(length)) is not None:
+                transport = cast("asyncio.Transport", writer.transport)
+                transport.pause_reading()  # the body stays on the active node meanwhile
+                await waiting
+                if not transport.is_closing():
+                    transport.resume_reading()
             content = await reader.readexactly(length) if expect_body else bytes(length)  # HEAD only reports the length
             if headers.get("connection") != "close" and sending is None:
                 keep_open = True
@@ -309,6 +318,11 @@ class RequestForwarder:
         if self._server is not None:
             await self._server.drain(_DRAIN_SECONDS)
         self.reset(graceful=False)
+
+
+def _reserve(request: HttpRequest, logical_request: LogicalRequest, size: int) -> Awaitable[None] | None:
+    owner = response_memory.presumed_owner(logical_request)
+    return response_memory.reserve(request, owner, logical_request.remote_address, size)
 
 
 def _reset_connection(connection: _Connection) -> None:

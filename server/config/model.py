@@ -259,7 +259,7 @@ class ServerConfig:
     storage_scrub_interval: float = directive(SECONDS, 86400.0, example='"7d"')
     """Time between [background checks of the storage](backup.md#background-scrub). 0 disables them."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
-    """Maximum [combined size of all request bodies](limits.md#memory-limit-for-request-bodies) in memory, in bytes. 0
+    """Maximum [combined size of requests and responses](limits.md#memory-limits) in memory, in bytes. 0
     means one eighth of the machine's or container's memory, up to 512 MiB."""
 
     log_level: str = directive(LOG_LEVEL, "", example='"debug"', reloads=True)

@@ -9,6 +9,8 @@ from typing import Any, cast
 
 from .tls import sent_certificates
 
+_MAX_UNSENT_BYTES = 64 << 10
+
 
 class ClientSocket(asyncio.Protocol):
     """The asyncio protocol underneath an HTTP connection.
@@ -61,6 +63,17 @@ class ClientSocket(asyncio.Protocol):
         if self.transport is not None:
             self.transport.close()
             self.transport = None
+
+    def limit_unsent_data(self) -> None:
+        """Keep the buffers for unsent data small, so that ``drained`` returns whenever the client has read a little.
+
+        The kernel would otherwise accept megabytes at a time, and a slow client would look like one that has stopped.
+        """
+        assert self.transport is not None
+        self.transport.set_write_buffer_limits(_MAX_UNSENT_BYTES)
+        if (connected := self.transport.get_extra_info("socket")) is not None:
+            with contextlib.suppress(OSError, AttributeError):  # a Unix socket, or a system without this option
+                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _MAX_UNSENT_BYTES)
 
     def pause_writing(self) -> None:
         self.writing_paused, self._slow_since = True, self.loop.time()

@@ -16,6 +16,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from ..access.requests.request import InFlightRequest
 from ..config import ListenerConfig
+from . import response_memory
 from .busy_poll import BusyPoll
 from .head_cache import HeadCache
 from .http_request import HTTP_1_1, HttpRequest
@@ -79,6 +80,10 @@ class Connection(RequestReceiver):
     def disconnected(self) -> bool:
         """Whether the client has closed the connection. TCP does not distinguish that from closing only its half."""
         return self.transport is None or self.half_closed
+
+    def reserve_memory(self, owner: str, address: str, size: int) -> Awaitable[None] | None:
+        """Reserve memory for the response to the current request. See ``response_memory.reserve``."""
+        return None if self._request is None else response_memory.reserve(self._request, owner, address, size)
 
     # Event loop callbacks
 
@@ -154,11 +159,15 @@ class Connection(RequestReceiver):
             return False
         finally:
             self.is_handling, self.exceeded_timeout, self.has_no_limit = False, 0.0, False
+            if request.held is not None:
+                request.held.release()
         if not response.keep_alive or not (self._body.is_eof() or await self.discard_body()):
             return False
         self._idle_since = self.loop.time()
         if self.on_idle is not None:
             self.loop.call_soon(self.on_idle, self)
+        if self._unread:
+            self.outbox.flush()  # otherwise the responses to pipelined requests would pile up without backpressure
         self.process_buffered()
         return not self.half_closed or self.next_request is not None
 

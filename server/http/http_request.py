@@ -17,7 +17,7 @@ from .request_body import RequestBody
 from .request_headers import RequestHeaders
 
 if TYPE_CHECKING:
-    from .body_budget import BodyReservation
+    from .body_budget import BodyBudgets, BodyReservation, HeldResponse
 
 
 HTTP_1_0, HTTP_1_1 = (1, 0), (1, 1)
@@ -76,6 +76,7 @@ class RequestConnection(ClientConnection, Protocol):
     half_closed: bool
 
     async def drained(self) -> None: ...
+    def limit_unsent_data(self) -> None: ...
     def switch_protocol(self, receiver: Callable[[bytes], object]) -> None: ...
 
     # The current request and its timeout
@@ -96,8 +97,8 @@ class HttpRequest:
     ``content`` is the body as a stream. ``inline_body`` is the body if it arrived together with a cached head, and
     ``body`` is the part that has been read. ``cached_head`` is the entry in the head cache. ``response_started`` is
     true once a response has begun, so that no other can be sent. ``expects_continue`` is true while the client may be
-    waiting for ``100 Continue``. ``reservation`` is the memory reserved for a large body. ``term`` is the leadership
-    term for which a node has forwarded it.
+    waiting for ``100 Continue``. ``reservation`` is the memory reserved in ``budgets`` for a large body or for building
+    a large response, and ``held`` is that response. ``term`` is the leadership term for which a node has forwarded it.
     """
 
     method: str
@@ -114,6 +115,8 @@ class HttpRequest:
     body: bytes = b""
     reservation: BodyReservation | None = None
     term: int | None = None
+    budgets: BodyBudgets | None = None
+    held: HeldResponse | None = None
 
     def send_continue(self) -> None:
         """Send ``100 Continue`` if the client is waiting for it (RFC 9110 section 10.1.1).

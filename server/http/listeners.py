@@ -111,7 +111,8 @@ class Listener:
         loop, server = asyncio.get_running_loop(), self._server
         assert server is not None
         if self._tls is not None or self.try_hand_off is not None or self._uses_proxy_protocol:
-            self._accepting = loop.create_task(self._accept(self._socket, server), name=f"accept {self.url}")
+            accepting = loop.create_task(self._accept(self._socket, server), name=f"accept {self.url}")
+            self._accepting = tasks.essential(accepting)
         elif self.config.type == "unix":
             self._accepting = await loop.create_unix_server(server, sock=self._socket, backlog=BACKLOG)
         else:

@@ -1,23 +1,26 @@
-"""HTTP/1.1 responses, each sent in a single write.
-
-A response is complete when it is created, so its status line, headers and body are written together.
-"""
+"""HTTP/1.1 responses. A small one is sent in a single write, and a large one in pieces, as its client reads them."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
+from typing import TYPE_CHECKING
 
 import orjson
 
 from ...framework.clock import system_time
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.toolkit.large_responses import SMALL_RESPONSE_BYTES
 from ..config import ListenerConfig
 from .http_request import HTTP_1_0, HttpRequest
+
+if TYPE_CHECKING:
+    from .body_budget import HeldResponse
 
 HSTS = "max-age=31536000; includeSubDomains"
 
@@ -46,7 +49,7 @@ _COMMON_HEADER_NAMES = frozenset(
     line.partition(":")[0].lower() for line in (_JSON_CONTENT_TYPE + _COMMON_HEADERS).splitlines()
 )
 _CONTROL_CHARACTERS = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")  # RFC 9110 section 5.5
-_SMALL_BODY_BYTES = 64 << 10  # larger responses are written directly, with backpressure
+PIECE_BYTES = 64 << 10
 _STREAM_WRITE_TIMEOUT_SECONDS = 10.0  # how long a stream waits for its client to read
 _BODILESS_STATUSES = frozenset({204, 304})
 _REDACTED_FIELDS = {
@@ -78,10 +81,10 @@ class HttpResponse:
     def try_enqueue(self, request: HttpRequest) -> bool:
         """Queue the response to be sent with the others from this event loop iteration.
 
-        Returns False if it must be sent with ``send`` instead, because it is large or the last on its connection.
-        Raises ConnectionError if the client has disconnected.
+        Returns False if it must be sent with ``send`` instead, because it is large or the last on its connection, or
+        the client has not read the previous ones. Raises ConnectionError if the client has disconnected.
         """
-        if len(self.body) > _SMALL_BODY_BYTES:
+        if len(self.body) > SMALL_RESPONSE_BYTES or request.protocol.writing_paused:
             return False
         text, transport = self._serialize(request), self._require_transport(request)
         if not self.keep_alive:
@@ -93,19 +96,32 @@ class HttpResponse:
         """Send the response, waiting if the client reads slowly. Raises ConnectionError if the client has
         disconnected.
         """
-        large = len(self.body) > _SMALL_BODY_BYTES and self.status not in _BODILESS_STATUSES
-        if large:
-            await asyncio.sleep(0)  # building the body was slow and copying it will be too, so let others run
-            text = self._serialize_head(request, f"Content-Length: {len(self.body)}\r\n")
-        else:
-            text = self._serialize(request)
-        transport = self._require_transport(request)
+        if (size := len(self.body)) > SMALL_RESPONSE_BYTES and self.status not in _BODILESS_STATUSES:
+            pieces = (self.body[start : start + PIECE_BYTES] for start in range(0, size, PIECE_BYTES))
+            await self._send_pieces(request, size, pieces)
+            return
+        text, transport = self._serialize(request), self._require_transport(request)
         request.protocol.outbox.flush()  # send earlier pipelined responses first
         transport.write(text)
-        if large and request.method != "HEAD":
-            transport.write(self.body)
         if request.protocol.writing_paused:
             await request.protocol.drained()
+
+    async def _send_pieces(self, request: HttpRequest, size: int, pieces: Iterable[bytes]) -> None:
+        """Send the headers and a body of ``size`` bytes, taking each piece only when the client is ready for it."""
+        transport, connection, yielder = self._require_transport(request), request.protocol, CooperativeYield()
+        connection.outbox.flush()
+        connection.limit_unsent_data()
+        transport.write(self._serialize_head(request, f"Content-Length: {size}\r\n"))
+        try:
+            async with asyncio.timeout(connection.listener.http_write_timeout or None):
+                for piece in () if request.method == "HEAD" else pieces:
+                    if transport.is_closing():
+                        raise ConnectionResetError("the client has closed the connection")
+                    transport.write(piece)
+                    await (connection.drained() if connection.writing_paused else yielder.maybe_yield())
+        except TimeoutError:
+            transport.abort()
+            raise ConnectionResetError("timed out waiting for the client to read the response") from None
 
     def _serialize(self, request: HttpRequest) -> bytes:
         """Serialize the status line, headers and body."""
@@ -133,9 +149,25 @@ class HttpResponse:
     def _require_transport(request: HttpRequest) -> asyncio.Transport:
         """Return the request's transport. Raises ConnectionResetError if the connection is closed."""
         transport = request.protocol.transport
-        if transport is None:
+        if transport is None or transport.is_closing():
             raise ConnectionResetError("the client has closed the connection")
         return transport
+
+
+class BudgetedResponse(HttpResponse):
+    """A large response whose body is held in the memory budget."""
+
+    __slots__ = ("_held",)
+
+    def __init__(self, status: int, held: HeldResponse, headers: Mapping[str, str]) -> None:
+        super().__init__(status, headers=headers)
+        self._held = held
+
+    def try_enqueue(self, request: HttpRequest) -> bool:
+        return False
+
+    async def send(self, request: HttpRequest) -> None:
+        await self._send_pieces(request, self._held.size, self._held)
 
 
 class StreamingResponse(HttpResponse):

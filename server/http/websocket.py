@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 _HANDSHAKE_GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"  # section 1.3
 _GOING_AWAY: Final = 1001  # section 7.4.1
 _MAX_MESSAGE_BYTES: Final = 4096  # clients are not expected to send messages
+_MAX_UNSENT_BYTES: Final = 1 << 20
 _PING_SECONDS: Final = 30.0  # proxies close connections that are idle for longer
 
 
@@ -69,6 +70,8 @@ class WebSocket(StreamingResponse):
                 websocket.receive_eof()
             websocket.events_received()  # discard them: pings already have their pongs, and messages are ignored
             transmit()
+            if not transport.is_closing() and transport.get_write_buffer_size() > _MAX_UNSENT_BYTES:
+                transport.abort()  # the client sends pings, and does not read the pongs
 
         connection.outbox.flush()
         self.keep_alive = True  # the head must not say that the connection closes

@@ -35,6 +35,7 @@ class ClientConnection(Protocol):
     def disconnected(self) -> bool: ...
     @property
     def remaining_seconds(self) -> float: ...
+    def reserve_memory(self, owner: str, address: str, size: int) -> Awaitable[None] | None: ...
 
 
 class AuditRecord(Protocol):
@@ -180,6 +181,21 @@ class CoreRequest(Request):
     @property
     def client_disconnected(self) -> bool:
         return self.logical_request.connection is not None and self.logical_request.connection.disconnected
+
+    def reserve_memory(self, size: int) -> Awaitable[None] | None:
+        request, token = self.logical_request, self.token
+        # Only a read that the client can repeat may wait, because the wait can fail.
+        is_single_use = request.parent or request.approved or request.wrap_ttl or (token and token.num_uses)
+        if request.connection is None or request.op not in ("read", "list", "scan") or is_single_use:
+            return None
+        owner = "" if token is None else token.entity_id or token.key or token.parent or "batch"
+        waiting = request.connection.reserve_memory(owner, request.remote_address, size)
+        return waiting if waiting is None or token is None else self._authorize_after(waiting)
+
+    async def _authorize_after(self, waiting: Awaitable[None]) -> None:
+        """A client can make its own request wait, and must not get data that was written after it lost access."""
+        await waiting
+        await self.authorize_again()
 
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` when the request is committed, if it writes."""

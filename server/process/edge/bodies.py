@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from ....framework.concurrency.cooperative_yield import long_step
@@ -13,7 +12,7 @@ from ....framework.host import memory
 from ...access.requests.request import LogicalRequest
 from ...cluster.role import Role
 from ...config import ListenerConfig
-from ...http.body_budget import BodyBudgets
+from ...http.body_budget import BodyBudgets, anonymous_client_key
 from ...http.http_request import HttpRequest
 
 if TYPE_CHECKING:
@@ -78,7 +77,7 @@ class BodyReader:
         length = content.total_bytes if content.is_eof() else length
         budget = self._budgets.for_body(length or max_bytes, authenticated=bool(owner))
         share = request.reservation = await budget.acquire(
-            owner or _anonymous_client_key(logical_request.remote_address),
+            owner or anonymous_client_key(logical_request.remote_address),
             length or int(min(max_bytes, _UNKNOWN_LENGTH_BYTES)),
             content.set_exception,
             request.protocol.reset_timeouts,
@@ -154,13 +153,6 @@ def _size_limit(listener: ListenerConfig, name: str) -> float:
     """Return a size limit of the listener: the default if it is 0, and infinity if it is negative."""
     limit: int = getattr(listener, name) or getattr(ListenerConfig(), name)
     return math.inf if limit < 0 else limit
-
-
-def _anonymous_client_key(address: str) -> str:
-    """Return the budget key for an anonymous client: its IPv4 address, or its /64, since IPv6 clients have many
-    addresses.
-    """
-    return ip_address(address).packed[:8].hex() if ":" in address else address
 
 
 def _too_large_without_token(max_bytes: float) -> RequestTooLarge:

@@ -27,10 +27,12 @@ from ....framework.formats import jsonpieces
 from ....framework.formats.jsonlimits import LimitExceeded, Limits, Reader
 from ....framework.messages import AS_SENT, NOTHING
 from ....framework.metrics import Counter
+from ....framework.toolkit.large_responses import SMALL_RESPONSE_BYTES
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...config import ListenerConfig
 from ...config.public_address import UI_PATH
 from ...core import Core
+from ...http import response_memory
 from ...http.forwarded import client_address, client_certificates
 from ...http.http_request import HttpRequest, Target
 from ...http.request_headers import RequestHeaders
@@ -87,7 +89,7 @@ class Edge:
     async def handle(self, request: HttpRequest, request_id: str = "") -> HttpResponse:
         """Handle an HTTP request and return its response. Errors are returned as responses, never raised."""
         request_id = request_id or new_request_id()
-        request.protocol.request_id = request_id
+        request.protocol.request_id, request.budgets = request_id, self._core.bodies
         cors: dict[str, str] = {}
         logical_request: LogicalRequest | None = None
         try:
@@ -115,6 +117,9 @@ class Edge:
             if self._redacted and isinstance(response.data, Mapping) and self._is_status_request(logical_request):
                 response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
             http_response = render(response, request_id, request)
+            if len(http_response.body) > SMALL_RESPONSE_BYTES and request.protocol.transport is not None:
+                del response  # its data is as large as the body
+                http_response = await response_memory.hold(request, logical_request, http_response)
         except asyncio.CancelledError:
             if not (seconds := request.protocol.exceeded_timeout):
                 raise
