@@ -10,10 +10,13 @@ from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
 from ..backoff import Backoff
-from ..errors import forget_traceback
+from ..errors import CaveauError, forget_traceback
 from ..problems import Job, Problems
 
 T = TypeVar("T")
+
+FATAL = "fatal"
+"""The key that marks a failure as one that must stop the server, in the context of the loop's exception handler."""
 
 
 class Group(set[asyncio.Task[Any]]):
@@ -29,6 +32,19 @@ class Group(set[asyncio.Task[Any]]):
         self.add(task)
         task.add_done_callback(self.discard)
         return task
+
+
+def essential(task: asyncio.Task[T]) -> asyncio.Task[T]:
+    """Mark a long-running task that nothing restarts. If it fails unexpectedly, the server exits."""
+    task.add_done_callback(_report_failure)
+    return task
+
+
+def _report_failure(task: asyncio.Task[Any]) -> None:
+    if not task.cancelled() and (error := task.exception()) is not None:
+        is_fatal = not isinstance(error, CaveauError)  # such as Sealed, after which the task is no longer needed
+        message = f"the task {task.get_name()!r} failed"
+        task.get_loop().call_exception_handler({"message": message, "exception": error, FATAL: is_fatal})
 
 
 async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:

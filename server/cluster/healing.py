@@ -70,7 +70,7 @@ class Healer:
     def start(self) -> None:
         """Start to watch the repair if this node is damaged."""
         if self._watch_task is None and not self._closed and self._engine.is_damaged:
-            self._watch_task = self._tasks.spawn(self._watch())
+            self._watch_task = tasks.essential(self._tasks.spawn(self._watch()))
 
     async def close(self) -> None:
         self._closed, self._root_key = True, None

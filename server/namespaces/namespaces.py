@@ -115,7 +115,7 @@ class Namespaces(SharedServices):
         await self.tokens.trees.open(self.store)
         if not self.active:
             return
-        self.reaper.task = asyncio.create_task(self.reaper.run(), name="expiry")
+        self.reaper.task = tasks.essential(asyncio.create_task(self.reaper.run(), name="expiry"))
         self._revoker = asyncio.create_task(self.tokens.trees.work(self.store), name="revoke token trees")
         self._deleter = asyncio.create_task(self.deletions.work(), name="delete data")
         for namespace in [namespace for namespace in self.tree if namespace.tainted]:

@@ -9,12 +9,12 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
+from ...framework.concurrency import tasks
 from ..config.acme import is_remote
 from ..http.listeners import Listener
 from .reload import reload, watch_certificate
 
 if TYPE_CHECKING:
-    from ...framework.concurrency import tasks
     from ..config import ListenerConfig
     from ..core import Core
     from ..http.connection import Handler
@@ -62,7 +62,7 @@ class Frontend:
             await listener.serve(self._create_handler(core, listener))
         self._start_certificate_renewal(core)
         core.on_public_address = self._check_certificate_names
-        self._tasks.spawn(self._reload_on_request(core))
+        tasks.essential(self._tasks.spawn(self._reload_on_request(core)))
         self._tasks.spawn(authorities.watch_expiry(core, self._reloaded))
         for listener in self.listeners:
             self._tasks.spawn(watch_certificate(listener, self._restart_workers))
@@ -90,7 +90,7 @@ class Frontend:
                 renewer = self._renewers[listener] = CertificateRenewer(
                     core, listener, self._restart_workers, self._renewal_lock
                 )
-                self._tasks.spawn(renewer.run())
+                tasks.essential(self._tasks.spawn(renewer.run()))
 
     def _check_certificate_names(self) -> None:
         """Wake the renewers whose certificates include the public address."""

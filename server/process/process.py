@@ -25,7 +25,6 @@ from ...framework.clients.dialing import new_event_loop
 from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.host import memory
-from ...framework.metrics import INTERVAL
 from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
 from ...storage.repair.location import RepairNeeded, location_of, repair_advice
 from ..clock.server_clock import ServerClock
@@ -48,6 +47,7 @@ from .os_integration import (
     start_logging,
 )
 from .signals import SHUTDOWN_SIGNALS, Signals
+from .supervision import ExitOnFailure, roll_metrics_periodically
 
 if TYPE_CHECKING:
     from ...framework.clock import Clock
@@ -192,6 +192,7 @@ class _Process:
     async def serve(self, signals: Signals) -> None:
         """Open storage and serve requests until a signal arrives or the storage lock is lost, then shut down."""
         self.install_signal_handlers(signals)
+        failures = ExitOnFailure(self.shutdown_requested)
         if self.shutdown_requested.is_set():
             return
         core = self.new_core() if self.serves_while_waiting else None
@@ -225,8 +226,8 @@ class _Process:
             await self.close_seals()
             if self.ha is not None:
                 await self.ha.close()
-        if self.deposed is not None:
-            raise self.deposed
+        if (error := self.deposed or failures.error) is not None:
+            raise error
 
     async def attach_storage(self, core: Core) -> None:
         """Attach the core to the opened storage. Raises StoreError if the storage has an unfinished migration."""
@@ -260,13 +261,13 @@ class _Process:
 
     def start_background_tasks(self, core: Core) -> None:
         """Start the background tasks: metrics, usage gauges, the storage lock watcher and declarative configuration."""
-        self.tasks.spawn(_roll_metrics_periodically(core))
+        tasks.essential(self.tasks.spawn(roll_metrics_periodically(core)))
         self.tasks.spawn(core.problem_reports.refresh_periodically())
         self.tasks.spawn(core.lost_writes.remind())
         if self.usage_period:
             self.tasks.spawn(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
         if isinstance(self.physical, LockedStore):
-            self.tasks.spawn(self.watch_storage_lock(self.physical, core))
+            tasks.essential(self.tasks.spawn(self.watch_storage_lock(self.physical, core)))
         for applied_config in self.config.applied:
             from ..maintenance.apply.watcher import Watcher
 
@@ -502,14 +503,3 @@ def _storage_path_hint(config: ServerConfig) -> str:
     """Return a log message suffix with the absolute storage path, since a relative path may now resolve elsewhere."""
     path = config.storage.options.get("path") if config.storage else None
     return f": there is no data in {Path(path).absolute()} yet" if path else ""
-
-
-async def _roll_metrics_periodically(core: Core) -> None:
-    """Roll the metrics over at each interval boundary and call ``memory.tune_gc``, until cancelled."""
-    from ..telemetry.runtime import measure_gc_pauses
-
-    with measure_gc_pauses(core.metrics):
-        while True:
-            await asyncio.sleep(INTERVAL - core.clock.time() % INTERVAL)
-            core.metrics.end_interval(core.clock.time())
-            memory.tune_gc(core.namespaces)

@@ -84,7 +84,7 @@ class Writer:
             connection.terminate()
             raise
         self._use_connection(connection, self._last_group)
-        self._monitor_task = asyncio.create_task(self._monitor_connection())
+        self._monitor_task = tasks.essential(asyncio.create_task(self._monitor_connection()))
 
     async def close(self) -> None:
         """Release the leader lock, so that another server can acquire it."""

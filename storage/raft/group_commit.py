@@ -75,9 +75,9 @@ class GroupCommit:
             group = self._groups.popleft()
             try:
                 command = commands.encode_batch(group.rows)
-            except (StoreError, ValueError) as error:
+            except (StoreError, ValueError, MemoryError) as error:
                 self._groups.appendleft(group)
-                self.fail_queued(StoreError(str(error)))  # later groups may depend on it
+                self.fail_queued(StoreError(str(error) or "out of memory"))  # later groups may depend on it
                 return
             raft.propose(Proposal(command, partial(self._complete_group, group), group.queued_at, group.rows))
 

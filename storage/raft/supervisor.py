@@ -8,6 +8,7 @@ from collections.abc import Callable
 from math import inf
 from pathlib import Path
 
+from ...framework.concurrency import tasks
 from ...framework.errors import StorageDamaged, StoreError
 from ..table import sqlite_store_error
 from .consensus.election import LogDiverged
@@ -74,7 +75,7 @@ class Supervisor:
             self._fail_as_removed()
             return
         await self._transport.start(node_loop)
-        self._task = asyncio.create_task(self._run())
+        self._task = tasks.essential(asyncio.create_task(self._run(), name="raft"))
         if node_loop.raft.election.is_sole_voter:
             await self._events.ready_or_failed.wait()
 
@@ -83,7 +84,7 @@ class Supervisor:
         self.closing.set()
         self.open_node_loop.wake()
         if self._task is not None:
-            await self._task
+            await asyncio.wait([self._task])  # a failure has been reported
         await self._transport.close()
         raft = self.open_node_loop.raft
         raft.fail(StoreError(self.failure or "this node is shutting down"))
@@ -93,7 +94,7 @@ class Supervisor:
 
     async def _run(self) -> None:
         """Run the node until it is closed or fails. It resumes after a full disk, and after damage that can be
-        healed. Other failures are permanent."""
+        healed. After an unexpected error, its state in memory is unknown, so the server must exit."""
         while True:
             can_resume, damage = False, None
             try:
@@ -113,8 +114,9 @@ class Supervisor:
                 await self._storage.mark_removed(error.index)
                 self._fail_as_removed()
             except Exception as error:
-                _log.exception("the Raft loop failed")
                 self._fail(f"{type(error).__name__}: {error}")
+                await self._transport.close()
+                raise
             await self._transport.close()
             log = None
             if damage is not None:

@@ -145,7 +145,7 @@ class TransitSeal:
                     return
                 delay = min(max(auth["lease_duration"] * _RENEWAL_FRACTION, _MIN_RENEWAL_SECONDS), _MAX_RENEWAL_SECONDS)
                 failures = 0
-            except StoreError as error:
+            except Exception as error:  # an unexpected error must not stop future renewals
                 if isinstance(error, VaultApiError) and error.response_status == 400:
                     self.renewal_error = ""
                     return  # this token cannot be renewed, for example a root token

@@ -77,7 +77,8 @@ class StorageMonitor:
         if self._scheduled:
             await self.seal_check.remember()
         if self._scheduled and self._scheduler is None and self._current.config.storage_scrub_interval:
-            self._scheduler = asyncio.create_task(self._run_schedule(is_checked), name="storage scrub schedule")
+            scheduler = asyncio.create_task(self._run_schedule(is_checked), name="storage scrub schedule")
+            self._scheduler = tasks.essential(scheduler)
 
     async def stop(self) -> None:
         await tasks.cancel_and_wait(self._scheduler, self._scrubbing)

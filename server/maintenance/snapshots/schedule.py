@@ -119,7 +119,7 @@ class Schedules:
     def start(self) -> None:
         """Start taking snapshots in the background. The server must be unsealed."""
         self._metrics.gauges("snapshots", self._gauges)
-        self._task = asyncio.create_task(self._run(), name="scheduled snapshots")
+        self._task = tasks.essential(asyncio.create_task(self._run(), name="scheduled snapshots"))
 
     async def close(self) -> None:
         """Stop taking snapshots, unregister the metrics, and drop the schedules from memory. The stored schedules are

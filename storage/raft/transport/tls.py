@@ -257,7 +257,7 @@ class TlsTransport:
                 continue
             try:
                 await self._connect(peer, address)
-            except (OSError, ValueError, TimeoutError) as error:  # includes ssl.SSLError
+            except Exception as error:  # nothing else would connect to this peer again
                 _log.debug("node %s at %s cannot be reached: %s", peer, address, error)
                 if isinstance(error, ssl.SSLCertVerificationError) and error.verify_message != logged_rejection:
                     logged_rejection = error.verify_message
