@@ -92,7 +92,7 @@ class Commits(DurableView):
             if loads:
                 self._invalidate_read(key)
         if created_or_deleted is not None:
-            self._history.record(self._sequence, writes, created_or_deleted)
+            self._history.record(self._sequence, [*writes], created_or_deleted)  # the values must not be kept
         shares_future = bool(self._pending_commits) and self._pending_commits[-1].done is done
         self._pending_commits.append(pending_commit)
         if done.done():

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from ..framework.batches import BATCH_BYTES, in_batches, row_size
 from ..framework.formats.protobuf import Message, field
 from ..framework.formats.varint import decode_varint, encode_varint
 
-_CHUNK_BYTES = 1 << 20
 _MAX_ENTRY_BYTES = 1 << 30
+_VALUE_TAG = b"\x12"  # field 2, with a length
 
 
 class StorageEntry(Message):
@@ -31,18 +32,18 @@ def _varint_size(number: int) -> int:
 
 
 def encode_entries(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[bytes]:
-    """Yield keys and values as a stream, in chunks of about a megabyte."""
-    buffer: list[bytes] = []
-    size = 0
-    for key, value in entries:
-        entry = StorageEntry(key=key, value=value).encode()
-        buffer += (encode_varint(len(entry)), entry)
-        size += len(entry)
-        if size >= _CHUNK_BYTES:
-            yield b"".join(buffer)
-            buffer, size = [], 0
-    if buffer:
-        yield b"".join(buffer)
+    """Yield keys and values as a stream, in chunks of about a batch."""
+    for batch in in_batches(entries, row_size):
+        *parts, last_value = (part for key, value in batch for part in (_encode_head(key, len(value)), value))
+        yield b"".join(parts)
+        for start in range(0, len(last_value), BATCH_BYTES):  # only this value can be large, so it is not copied whole
+            yield last_value[start : start + BATCH_BYTES]
+
+
+def _encode_head(key: bytes, value_size: int) -> bytes:
+    """Encode an entry up to its value."""
+    head = StorageEntry(key=key).encode() + (_VALUE_TAG + encode_varint(value_size) if value_size else b"")
+    return encode_varint(len(head) + value_size) + head
 
 
 def decode_entries(blocks: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:

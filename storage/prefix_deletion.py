@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 
 from .store import MAX_ATTEMPTS, Store, Transaction
+from .walk import key_batches
 
 DELETE_BATCH_SIZE = 250
 """Number of keys that are deleted in one transaction. This delays others by about a millisecond."""
@@ -16,19 +17,17 @@ async def delete_prefix(store: Store, prefix: str, max_keys: int = 0) -> bool:
 
     There must be no new writers under the prefix. Each batch is durable, so this can be repeated after a crash.
     """
-    after, deleted = "", 0
-    while not max_keys or deleted < max_keys:
-        keys = await store.keys(prefix, after, DELETE_BATCH_SIZE)
-        if keys:
+    deleted = 0
+    while True:  # walk again, for keys from requests that were still in flight
+        deleted_before = deleted
+        async for keys in key_batches(store, prefix, limit=DELETE_BATCH_SIZE):
             await store.run(_delete, MAX_ATTEMPTS, keys)
             deleted += len(keys)
-            after = keys[-1]  # otherwise the store would scan the deleted range again
             await asyncio.sleep(0)
-        elif after:
-            after = ""  # rescan for keys from requests that were still in flight
-        else:
+            if max_keys and deleted >= max_keys:
+                return False
+        if deleted == deleted_before:
             return True
-    return False
 
 
 async def _delete(txn: Transaction, keys: Sequence[str]) -> None:

@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, Protocol
 
 from ..framework.concurrency.cooperative_yield import LoopIterationBudget
 from ..framework.errors import CorruptEntry, DamagedEntry, DamagedFile, ReadOnlyStorage
-from ..framework.listing import list_recursive
 from ..framework.metrics import Metrics
-from ..framework.storage import Batch, ListsKeys, Physical, ReadsAhead
+from ..framework.storage import Batch, Physical, ReadsAhead
 from .barrier import Barrier
 from .cache import MISSING, Cache, Watch
 from .damaged_keys import find_hidden_entry
@@ -22,6 +21,7 @@ from .health import health_of
 from .listing import merge_changes, prefix_end
 from .pending_commit import PendingKey, PendingListing, PendingRead
 from .transaction import LARGE_VALUE_BYTES, Names, validate_key
+from .walk import list_keys
 
 if TYPE_CHECKING:
     from .transaction import Transaction
@@ -146,14 +146,9 @@ class DurableView:
         return await self._list(prefix, after, limit, None)
 
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        """Return up to ``limit`` full keys under ``prefix``, at any depth, ignoring commits in flight.
-
-        ``after`` is the last key from the previous call, whose keys must have been deleted by now.
-        """
-        if not isinstance(self._physical, ListsKeys):
-            return await list_recursive(self, prefix, limit)
+        """Implement ``ListsKeys.keys``, ignoring commits in flight."""
         try:
-            return await self._physical.keys(prefix, after, limit)
+            return await list_keys(self._physical, prefix, after, limit)
         except DamagedFile as error:
             self.health.report("file", error.path, str(error))
             raise

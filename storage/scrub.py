@@ -4,20 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import AsyncIterator, Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
 from ..framework.concurrency.cooperative_yield import CooperativeYield
-from ..framework.errors import CorruptEntry, DamagedFile
-from ..framework.listing import list_recursive
-from ..framework.storage import ListsKeys, ReadsAhead
+from ..framework.errors import DamagedFile
+from ..framework.toolkit.intact_reads import decrypt_intact
 from .barrier import Barrier
 from .data_file import HasDataFile, HasLog, evict_from_page_cache
 from .digest import DigestMismatch
+from .walk import KeysOutOfOrder, key_batches, row_batches
 
-_PAGE_SIZE = 32  # entries between two pauses
-_COUNT_PAGE_SIZE = 500
 _PAUSE_FACTOR = 9
 """A throttled scrub pauses this many times as long as it has worked."""
 _MAX_PAUSE_SECONDS = 1.0
@@ -49,11 +47,12 @@ class Scrub:
         await self._health.heal()
         await self._check_log()
         try:
-            with suppress(DamagedFile):  # the entries before the damage can still be checked
-                self.total = sum([len(keys) async for keys in self._pages(_COUNT_PAGE_SIZE)])
-            async for keys in self._pages(_PAGE_SIZE):
-                await self._check_entries([key for key in keys if key not in self._skip_keys])
-                self.checked += len(keys)
+            with suppress(DamagedFile, KeysOutOfOrder):  # the entries before the damage can still be checked
+                self.total = await self._count()
+            with suppress(KeysOutOfOrder):  # ``check_file`` has reported it
+                async for keys in key_batches(self._physical):
+                    await self._check_entries([key for key in keys if key not in self._skip_keys])
+                    self.checked += len(keys)
         except DamagedFile as error:
             self._health.report("file", error.path, str(error))
         for finding in self._health.findings("entry"):  # it may have been deleted since
@@ -107,33 +106,31 @@ class Scrub:
         worked = time.monotonic() - self._working_since
         return min(worked * _PAUSE_FACTOR, _MAX_PAUSE_SECONDS) if self.throttled else 0.0
 
-    async def _pages(self, size: int) -> AsyncIterator[Sequence[str]]:
-        """Yield all keys in pages of ``size``, with a pause after each page."""
-        store, after, start = self._physical, "", 0
-        all_keys = () if isinstance(store, ListsKeys) else await list_recursive(store, "")
-        while keys := await store.keys("", after, size) if isinstance(store, ListsKeys) else all_keys[start:][:size]:
-            yield keys
-            if isinstance(store, ListsKeys) and keys[-1] <= after:
-                return  # keys that are out of order must not cause an endless loop; ``check_file`` reports them
-            after, start = keys[-1], start + size
-            await asyncio.sleep(self._pause_seconds())
-            self._working_since = time.monotonic()
+    async def _pause(self) -> None:
+        await asyncio.sleep(self._pause_seconds())
+        self._working_since = time.monotonic()
+
+    async def _count(self) -> int:
+        total = 0
+        async for keys in key_batches(self._physical):
+            total += len(keys)
+            await self._pause()
+        return total
 
     async def _check_entries(self, keys: Sequence[str]) -> None:
-        """Decrypt the entries at ``keys``. They are read one at a time, because each can have many megabytes."""
+        """Decrypt the entries at ``keys``, with a pause after each batch."""
         yielder = CooperativeYield()
-        for key in keys:
-            if not await self._decrypts(key):
+        try:
+            async for rows in row_batches(self._physical, keys):
+                for key, value in rows:
+                    if value is not None and decrypt_intact(self._barrier.decrypt, key, value) is None:
+                        await self._check_entry(key)
+                    await yielder.maybe_yield()
+                await self._pause()
+        except DamagedFile:  # find out which entries are affected
+            for key in keys:
                 await self._check_entry(key)
-            await yielder.maybe_yield()
-
-    async def _decrypts(self, key: str) -> bool:
-        """Return whether a read ahead shows that the entry is intact. Unlike ``get``, it never blocks on the disk."""
-        if isinstance(self._physical, ReadsAhead):
-            with suppress(DamagedFile, KeyError, CorruptEntry):
-                self._barrier.decrypt(key, (await self._physical.read_ahead([key]))[key])
-                return True
-        return False
+                await yielder.maybe_yield()
 
     async def _check_entry(self, key: str) -> None:
         try:

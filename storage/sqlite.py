@@ -14,7 +14,7 @@ import asyncio
 import fcntl
 import os
 import sqlite3
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from threading import Thread
@@ -50,6 +50,7 @@ from .table import (
     MAX_STATEMENT_ROWS,
     PUT_SQL,
     SECURE_DELETE_PRAGMA,
+    VALUE_SIZE,
     Table,
     as_ciphertext,
     build_insert,
@@ -59,6 +60,7 @@ from .table import (
 from .unknown_settings import warn_of_unknown
 
 _GET_MANY_SQL = "SELECT k, v FROM entries WHERE k IN (SELECT value FROM json_each(?))"
+_SIZES_SQL = f"SELECT k, {VALUE_SIZE} FROM kv WHERE k IN (SELECT value FROM json_each(?))"  # noqa: S608 - a constant
 
 
 class SqliteStore:
@@ -82,6 +84,7 @@ class SqliteStore:
         self._checkpoints: CheckpointScheduler | None = None
         self._prefetch_reader: aiosqlite.Connection | None = None  # opened when it is first needed
         self._prefetch_open_lock = asyncio.Lock()
+        self._large_read_lock = asyncio.Lock()
         self._groups = GroupCommitter(self._write_group, lambda error: sqlite_store_error(self._path, error))
         self._commits, self._rows = Timing(Key("sqlite.commit")), Timing(Key("sqlite.commit_entries"), scale=1.0)
         self._checkpoint_timing = Timing(Key("sqlite.checkpoint"))
@@ -139,7 +142,10 @@ class SqliteStore:
         blocking the event loop.
         """
         value = self._require_table().get(key)
-        return (await self.read_ahead([key])).get(key) if isinstance(value, int) else value
+        if not isinstance(value, int):
+            return value
+        async with self._large_read_lock:  # otherwise the thread would load values faster than they are used
+            return (await self.read_ahead([key])).get(key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit."""
@@ -153,13 +159,18 @@ class SqliteStore:
 
         Reading a page takes milliseconds if it is not in memory or the disk is busy writing it.
         """
+        return {key: as_ciphertext(value) for key, value in await self._select_keys(_GET_MANY_SQL, keys)}
+
+    async def sizes(self, keys: Sequence[str]) -> dict[str, int]:
+        return {row[0]: row[1] for row in await self._select_keys(_SIZES_SQL, keys)}
+
+    async def _select_keys(self, statement: str, keys: Sequence[str]) -> Iterable[sqlite3.Row]:
         try:
             if (prefetch_reader := self._prefetch_reader) is None:
                 prefetch_reader = await self._open_prefetch_reader()
-            rows = await prefetch_reader.execute_fetchall(_GET_MANY_SQL, (orjson.dumps(keys).decode(),))
+            return await prefetch_reader.execute_fetchall(statement, (orjson.dumps(keys).decode(),))
         except (sqlite3.Error, ValueError) as error:  # ValueError: it was closed in the meantime
             raise sqlite_store_error(self._path, error) from error
-        return {key: as_ciphertext(value) for key, value in rows}
 
     def data_file(self) -> Path:
         return self._require_table().path

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TypeVar, TypeVarTuple
 
-from ..framework.errors import Conflict, InvalidRequest, NeedsLeader, Sealed, Unavailable
+from ..framework.errors import Conflict, InvalidRequest, NeedsLeader, RequestTooLarge, Sealed, Unavailable
 from ..framework.metrics import Metrics
 from ..framework.storage import Physical
 from .cache import Watch, unchanged
@@ -60,6 +60,7 @@ class Store(Commits):
         """
         super().__init__(physical, cipher, cache_bytes, metrics or Metrics())
         self._key_limit: int = getattr(physical, "key_limit", 0)
+        self._commit_limit: int = getattr(physical, "commit_limit", 0)
         self._admit: Callable[[], None] | None = getattr(physical, "admit", None)
         self._is_standby = follows
         self._closed: type[Unavailable] | None = None
@@ -158,6 +159,8 @@ class Store(Commits):
         try:
             if self.before_commit is not None:
                 self.before_commit(txn)
+            if self._commit_limit and sum(map(len, filter(None, txn._writes.values()))) > self._commit_limit:
+                raise RequestTooLarge(f"a request can write at most {self._commit_limit >> 20} MiB to this storage")
             encrypted = await self._encrypt_large(txn) if txn._large else {}
             if self._conflict_queue.preceding:
                 await self._conflict_queue.give_way(txn, txn._writes)

@@ -19,6 +19,8 @@ MAX_STATEMENT_ROWS, MAX_STATEMENT_BYTES = 1000, 64 << 10
 be able to undo a larger statement."""
 PUT_SQL = "INSERT INTO entries VALUES (?, ?)"
 """Writes or deletes one entry."""
+VALUE_SIZE = "CASE typeof(v) WHEN 'integer' THEN (SELECT length(v) FROM large WHERE id = kv.v) ELSE length(v) END"
+"""The size of the value of a row of ``kv``. SQLite does not read the value for it."""
 DATABASE_FILE_NAME = "caveau.sqlite3"
 """Name of the file in the directory of a ``storage "sqlite"``."""
 CACHE_SIZE_PRAGMA = "PRAGMA cache_size = -256"

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -13,17 +15,20 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.maintenance.apply.exporter import Files
+    from ...server.maintenance.apply.exporter import FilePart
 
 
 def export(run: Invocation) -> int:
     """Export the server's configuration, and optionally its KV secrets, to a new or empty directory."""
+    import shutil
+
     from ...framework.host.paths import exists, is_directory
     from ...server.maintenance.apply import sops
     from ...server.maintenance.apply.api import ApiError
     from ...server.maintenance.apply.entry import ConfigFilesError
-    from ...server.maintenance.apply.exporter import write_files
+    from ...server.maintenance.apply.exporter import Exporter, write_files
     from ...server.maintenance.apply.references import escape_references
+    from ..http_api import HttpApi
 
     directory = Path(run.args[0])
     if exists(directory) and not (is_directory(directory) and not any(directory.iterdir())):
@@ -32,34 +37,31 @@ def export(run: Invocation) -> int:
             1,
         )
     encrypt = run.flags.get_bool("sops")
-    secrets: Files = {}
+    secret_count = file_count = 0
+
+    def secrets() -> Iterator[FilePart]:
+        nonlocal secret_count
+        parts = exporter.secrets()
+        while (part := runner.get_loop().run_until_complete(anext(parts, None))) is not None:
+            secret_count += len(part[1])
+            yield part[0], part[1] if encrypt else escape_references(part[1])
+
     try:
-        files, secrets = asyncio.run(_fetch_files(run, secrets=encrypt or run.flags.get_bool("secrets")))
-        write_files(directory, files, 0o644)
-        if encrypt:
-            write_files(directory, secrets, 0o600, sops.encrypt_file)
-        else:
-            write_files(directory, escape_references(secrets), 0o600)
+        with asyncio.Runner() as runner, closing(HttpApi(run.client)) as api:
+            exporter = Exporter(api, in_namespace=api.namespace not in ("", "root/"))
+            files = runner.run(exporter.files())
+            for warning in exporter.warnings:
+                terminal.warn(warning)
+            if encrypt or run.flags.get_bool("secrets"):
+                file_count = write_files(directory, secrets(), 0o600, sops.encrypt_file if encrypt else None)
+        file_count += write_files(directory, files.items(), 0o644)
     except (ConfigFilesError, ApiError) as error:
         raise CommandError(str(error), 1) from None
-    count = sum(map(len, [*files.values(), *secrets.values()]))
-    return run.echo(f"Success! Exported {count} objects to {len(files) + len(secrets)} files in {directory}")
-
-
-async def _fetch_files(run: Invocation, *, secrets: bool) -> tuple[Files, Files]:
-    """Fetch the contents of the configuration files and of the secret files (empty unless ``secrets`` is set)."""
-    from ...server.maintenance.apply.exporter import Exporter
-    from ..http_api import HttpApi
-
-    api = HttpApi(run.client)
-    try:
-        exporter = Exporter(api, in_namespace=api.namespace not in ("", "root/"))
-        files = await exporter.files()
-        for warning in exporter.warnings:
-            terminal.warn(warning)
-        return files, await exporter.secrets() if secrets else {}
     finally:
-        api.close()
+        if not file_count:  # some of the secrets could be mistaken for all of them
+            shutil.rmtree(directory / "secrets", ignore_errors=True)
+    count = secret_count + sum(map(len, files.values()))
+    return run.echo(f"Success! Exported {count} objects to {file_count} files in {directory}")
 
 
 EXPORT = Command(

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator
-from itertools import islice
 
 from ...framework.adoption import NewMount, OldMount
+from ...framework.batches import in_batches, row_size
 from ...framework.clock import exact_rfc3339
 from ...framework.formats.jsontext import loads
 from ...framework.formats.protobuf import Timestamp
@@ -22,8 +22,6 @@ from .paths import is_secret
 from .records import Config, Secret, Version, make_version
 from .secrets import CONFIG, metadata_key, version_key
 from .v2 import KvV2
-
-_BATCH_SIZE = 500
 
 
 async def adopt(engine: v1.KvV1 | KvV2, old: OldMount, new: NewMount) -> None:
@@ -77,8 +75,8 @@ async def _adopt_v2(old: OldMount, new: NewMount) -> None:
 
 async def _adopt_unconverted(old: OldMount, new: NewMount) -> None:
     """Migrate the version 1 secrets that remain because the old server's upgrade to version 2 was interrupted."""
-    secrets, migrated = _version_1_secrets(old, new), set[str]()
-    while batch := [*islice(secrets, _BATCH_SIZE)]:
+    migrated = set[str]()
+    for batch in in_batches(_version_1_secrets(old, new), row_size):
 
         async def store_batch(storage: View, batch: list[tuple[str, bytes]] = batch) -> None:
             for path, entry in batch:

@@ -8,6 +8,7 @@ import os
 import stat
 import sys
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
+from collections.abc import Iterator
 from pathlib import Path
 from threading import get_native_id
 
@@ -28,14 +29,16 @@ def decode_file_text(raw: bytes) -> str:
     return raw.decode("utf-16" if raw.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8-sig")
 
 
-def write_private(path: Path, content: bytes, mode: int = 0o600, user: int = -1, group: int = -1) -> None:
+def write_private(
+    path: Path, content: bytes | Iterator[bytes], mode: int = 0o600, user: int = -1, group: int = -1
+) -> None:
     """Write a file atomically. By default, only this process's user can read it. Raises OSError on failure."""
     temp_path = path.with_name(f"{path.name}.{get_native_id()}.new")  # no other thread has this id
     try:
         temp_path.unlink(missing_ok=True)  # left by a killed process; IDs often repeat in containers
         handle = os.open(temp_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
         with os.fdopen(handle, "wb") as file:
-            file.write(content)
+            file.writelines(content if isinstance(content, Iterator) else [content])
             file.flush()
             if sys.platform != "win32":
                 if (user, group) != (-1, -1):
@@ -44,7 +47,7 @@ def write_private(path: Path, content: bytes, mode: int = 0o600, user: int = -1,
                     os.fchmod(file.fileno(), mode)
             sync(file.fileno())
         temp_path.replace(path)
-    except OSError:
+    except BaseException:
         with contextlib.suppress(OSError):
             temp_path.unlink()
         raise

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import secrets
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
@@ -21,7 +21,9 @@ from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats.hcl import HclError, parse
 from ...framework.host.files import decode_file_text
 from ...framework.records import dataclass
-from ...framework.storage import Physical, ReadsAhead
+from ...framework.storage import Physical
+from ...storage.data_file import HasDataFile
+from ...storage.walk import key_batches, row_batches
 from ..config import ConfigError, StorageConfig, env_variable
 from ..config.values import OPTIONS
 from ..mounts.entry_names import kind_of
@@ -30,9 +32,6 @@ from .parts import make_store
 MARKER_KEY = "core/migration"
 """The key of the marker for an unfinished migration. It holds JSON with ``id``, plus ``after`` in the destination, and
 ``adoption`` while the data of a Vault or OpenBao server is being imported."""
-_PAGE_SIZE = 1000  # names per listing
-_BATCH_SIZE = 200  # entries per read
-_MAX_BATCH_BYTES = 4 << 20
 _BLOCKS = ("storage_source", "storage_destination")
 _MAX_REPORTED_KEYS = 5  # listed in the error message
 
@@ -95,9 +94,9 @@ async def run(
 ) -> Counter[str]:
     """Copy all entries, resuming an interrupted migration, and verify that the destination has every key.
 
-    Keys before ``start`` are skipped. ``parallel`` is the number of concurrent reads. ``on_progress`` is called after
-    each batch, with the number of copied entries and the last key. Returns the number of entries of each kind. Raises
-    StoreError on failure.
+    Keys before ``start`` are skipped. ``parallel`` is the number of concurrent reads from a third-party store.
+    ``on_progress`` is called after each batch, with the number of copied entries and the last key. Returns the number
+    of entries of each kind. Raises StoreError on failure.
     """
     async with AsyncExitStack() as stack:
         source, destination = await _open_stores(plan, stack)
@@ -124,17 +123,12 @@ async def run(
             )
         copied = 0
         async for keys in _key_batches(source, start or "", destination_marker["after"]):
-            entries = await _read_entries(source, keys, parallel)
-            batch: dict[str, bytes | None] = {}
-            size, last = 0, next(reversed(entries))
-            for key, value in entries.items():
-                batch[key] = value
-                size += len(value)
-                if size >= _MAX_BATCH_BYTES or key == last:
-                    copied += len(batch)
-                    await destination.commit({**batch, MARKER_KEY: orjson.dumps(destination_marker | {"after": key})})
-                    on_progress(copied, key)
-                    batch, size = {}, 0
+            async for rows in row_batches(source, keys, 1 if isinstance(source, HasDataFile) else parallel):
+                if any(value is None for _, value in rows):
+                    raise StoreError("a listed entry cannot be read from the source: the store may be corrupt")
+                last = rows[-1][0]
+                await destination.commit({**dict(rows), MARKER_KEY: orjson.dumps(destination_marker | {"after": last})})
+                on_progress(copied := copied + len(rows), last)
         counts = await _verify_copy(source, destination, start or "")
         await destination.commit({MARKER_KEY: None})
         await source.commit({MARKER_KEY: None})
@@ -146,13 +140,11 @@ async def _verify_copy(source: Physical, destination: Physical, start: str) -> C
     source.
     """
     counts, missing, examples = Counter[str](), Counter[str](), list[str]()
-    destination_keys = _walk_keys(destination, "", start)
+    destination_keys = _keys(destination, start)
     present = await anext(destination_keys, None)
-    async for key in _walk_keys(source, "", start):
+    async for key in _keys(source, start):
         while present is not None and present < key:
             present = await anext(destination_keys, None)
-        if key < start or key == MARKER_KEY:
-            continue
         (counts if present == key else missing)[kind_of(key)] += 1
         if present != key and len(examples) < _MAX_REPORTED_KEYS:
             examples.append(key)
@@ -231,51 +223,10 @@ async def _key_batches(store: Physical, start: str, after: str) -> AsyncIterator
     """Yield the store's keys in sorted batches, from ``start`` (inclusive) and ``after`` (exclusive), without the
     marker.
     """
-    batch: list[str] = []
-    async for key in _walk_keys(store, "", max(start, after)):
-        if key >= start and key > after and key != MARKER_KEY:
-            batch.append(key)
-            if len(batch) == _BATCH_SIZE:
-                yield batch
-                batch = []
-    if batch:
-        yield batch
+    async for keys in key_batches(store, after=max(start[:-1], after)):
+        if wanted := [key for key in keys if key >= start and key != MARKER_KEY]:
+            yield wanted
 
 
-async def _walk_keys(store: Physical, prefix: str, lower_bound: str) -> AsyncIterator[str]:
-    """Yield the keys under ``prefix`` in order, skipping most of those before ``lower_bound``."""
-    name = ""
-    while True:
-        names = await store.list(prefix, name, _PAGE_SIZE)
-        for name in names:
-            path = prefix + name
-            if path < lower_bound and not lower_bound.startswith(path):
-                continue
-            if name.endswith("/"):
-                if await store.get(path) is not None:  # the name of an entry can end in a slash, too
-                    yield path
-                async for key in _walk_keys(store, path, lower_bound):
-                    yield key
-            else:
-                yield path
-        if len(names) < _PAGE_SIZE:
-            return
-
-
-async def _read_entries(store: Physical, keys: Sequence[str], parallel: int) -> dict[str, bytes]:
-    """Read ``keys`` with up to ``parallel`` concurrent readers, keeping their order. Raises StoreError if one is
-    missing.
-    """
-
-    async def read_part(keys: Sequence[str]) -> Mapping[str, bytes | None]:
-        if isinstance(store, ReadsAhead):
-            return await store.read_ahead(keys)
-        return {key: await store.get(key) for key in keys}
-
-    size = -(-len(keys) // parallel)
-    parts = await asyncio.gather(*(read_part(keys[offset : offset + size]) for offset in range(0, len(keys), size)))
-    values = {key: value for entries in parts for key, value in entries.items()}
-    entries = {key: value for key in keys if (value := values.get(key)) is not None}
-    if len(entries) != len(keys):
-        raise StoreError("a listed entry cannot be read from the source: the store may be corrupt")
-    return entries
+def _keys(store: Physical, start: str) -> AsyncIterator[str]:
+    return (key async for keys in _key_batches(store, start, "") for key in keys)

@@ -18,7 +18,7 @@ from secrets import token_hex
 from time import perf_counter
 from typing import Any
 
-from sqlalchemy import any_, select
+from sqlalchemy import any_, func, select
 
 from ...framework.errors import StoreError
 from ...framework.metrics import Key, Timing
@@ -57,6 +57,7 @@ class BaseStore(ABC):
         name, key, value = database.name, database.entries.c.key, database.entries.c.value
         self._get_sql = to_sql(select(value).where(key == argument(1)))
         self._get_many_sql = to_sql(select(key, value).where(key == any_(argument(1))))
+        self._sizes_sql = to_sql(select(key, func.length(value)).where(key == any_(argument(1))))
         in_range = key > argument(1), key >= argument(2), key < argument(3)
         self._keys_sql = to_sql(select(key).where(*in_range).order_by(key).limit(argument(4)))
         # One index look-up for each name: the contents of a folder are skipped.
@@ -144,6 +145,10 @@ class BaseStore(ABC):
         """Read several keys in a single round trip, and return the values of those that exist."""
         rows = await self._read(self._get_many_sql, [key.encode() for key in keys])
         return {key.decode(): value for key, value in rows}
+
+    async def sizes(self, keys: Sequence[str]) -> dict[str, int]:
+        rows = await self._read(self._sizes_sql, [key.encode() for key in keys])
+        return {key.decode(): size for key, size in rows}
 
     async def _read(self, statement: str, *values: object) -> Sequence[Any]:
         """Run a query on a pooled connection and return its rows, retrying if the connection is broken. Raises

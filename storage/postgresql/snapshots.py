@@ -12,6 +12,7 @@ from pathlib import Path
 import asyncpg
 from sqlalchemy import delete, func, select
 
+from ...framework.batches import BATCH_BYTES, BATCH_ENTRIES, in_batches, row_size
 from ...framework.errors import StoreError
 from ..raft.log.disk import is_disk_full
 from ..snapshots.scratch import create_private_file
@@ -21,8 +22,6 @@ from .commits import Commit, fence_sql
 from .database import END_OF_ENTRIES, Database
 from .tables import argument, to_sql
 
-_PAGE_ROWS = 1000
-_PAGE_BYTES = 8 << 20  # a page ends with the value that reaches this size
 _DELETE_TIMEOUT_SECONDS = 3600.0
 
 
@@ -68,11 +67,11 @@ def _page_sql(database: Database) -> str:
     """Return the query for the first page of the entries from key ``$1`` up to, but not including, key ``$2``."""
     key = database.entries.c.key
     in_range = select(database.entries).where(key >= argument(1), key < argument(2))
-    candidates = in_range.order_by(key).limit(_PAGE_ROWS).subquery()
+    candidates = in_range.order_by(key).limit(BATCH_ENTRIES).subquery()
     size = func.length(candidates.c.value)
     bytes_before = func.sum(size).over(order_by=candidates.c.key) - size
     sized = select(candidates, bytes_before.label("before")).subquery()
-    return to_sql(select(sized.c.key, sized.c.value).where(sized.c.before < _PAGE_BYTES).order_by(sized.c.key))
+    return to_sql(select(sized.c.key, sized.c.value).where(sized.c.before < BATCH_BYTES).order_by(sized.c.key))
 
 
 def check_key_lengths(path: Path, limit: int) -> None:
@@ -117,17 +116,11 @@ def restore_commit(database: Database, path: Path) -> Commit:
 
 def _read_page(path: Path, last_key: bytes | None) -> tuple[list[bytes], list[bytes]]:
     """Return the keys and values that follow ``last_key`` (None: the first ones) in a snapshot. Raises StoreError."""
-    keys: list[bytes] = []
-    values: list[bytes] = []
-    size, start = 0, "" if last_key is None else last_key.decode() + "\0"
+    start = "" if last_key is None else last_key.decode() + "\0"
     try:
         with closing(open_reader(path)) as reader:
-            for key, value in reader.execute("SELECT k, v FROM entries WHERE k >= ? ORDER BY k", (start,)):
-                keys.append(key.encode())
-                values.append(value)
-                size += len(value)
-                if size >= _PAGE_BYTES or len(keys) == _PAGE_ROWS:
-                    break
+            rows = reader.execute("SELECT k, v FROM entries WHERE k >= ? ORDER BY k", (start,))
+            page = next(in_batches(rows, row_size), [])
     except sqlite3.Error as error:
         raise sqlite_store_error(path, error) from error
-    return keys, values
+    return [key.encode() for key, _ in page], [value for _, value in page]

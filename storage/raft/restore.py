@@ -10,6 +10,7 @@ from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from time import perf_counter
 
+from ...framework.batches import in_batches, row_size
 from ...framework.errors import StoreError
 from ..table import connect, sqlite_store_error
 from .log import commands
@@ -28,16 +29,8 @@ def _read_chunks(path: Path) -> Generator[bytes, None, None]:
     """Yield the rows of a snapshot file as STAGE commands. Raises StoreError if it is damaged or not a snapshot."""
     try:
         with closing(connect(path)) as snapshot:
-            rows: dict[str, bytes | None] = {}
-            size = 0
-            for key, value in snapshot.execute("SELECT k, v FROM entries ORDER BY k"):
-                rows[key] = value
-                size += len(value)
-                if size >= _CHUNK_BYTES:
-                    yield commands.encode_batch(rows, EntryKind.STAGE)
-                    rows, size = {}, 0
-            if rows:
-                yield commands.encode_batch(rows, EntryKind.STAGE)
+            for rows in in_batches(snapshot.execute("SELECT k, v FROM entries ORDER BY k"), row_size, _CHUNK_BYTES):
+                yield commands.encode_batch(dict(rows), EntryKind.STAGE)
     except sqlite3.Error as error:
         raise sqlite_store_error(path, error) from error
 

@@ -11,14 +11,18 @@ from typing import cast
 from ...framework.storage import Batch
 from ..data_file import StoredRows
 from .driver import Driver
+from .log.commands import MAX_COMMAND_BYTES
 
 
 class RaftStore:
     """A ``Physical`` store. Only the leader can commit. Reads show what this node has applied."""
 
+    commit_limit = MAX_COMMAND_BYTES
+
     def __init__(self, driver: Driver) -> None:
         """The store opens and closes ``driver``."""
         self.driver = driver
+        self._large_read_lock = asyncio.Lock()
 
     @property
     def engine(self) -> Driver:
@@ -33,11 +37,12 @@ class RaftStore:
 
     async def get(self, key: str) -> bytes | None:
         """Read a value from this node: on the event loop, or on a thread if it is large or the disk is busy."""
-        if not self.driver.disk_is_busy:
-            value = self.driver.table.get(key)
-            if not isinstance(value, int):
-                return value
-        return await self.driver.get_in_thread(key)
+        if self.driver.disk_is_busy:
+            return await self.driver.get_in_thread(key)
+        if not isinstance(value := self.driver.table.get(key), int):
+            return value
+        async with self._large_read_lock:  # otherwise the thread would load values faster than they are used
+            return await self.driver.get_in_thread(key)
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the names under ``prefix``. A long listing yields to other tasks, and may include what they commit."""

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import sqlite3
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import closing, suppress
 from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
+from ...framework.batches import in_batches, row_size
 from ...framework.errors import StoreError
 from ...framework.host.paths import exists, list_directory
 from .. import digest
@@ -36,7 +37,6 @@ from .raft_files import latest_configuration, read_log, read_position, write_log
 
 _MAX_PLAUSIBLE_DISTANCE = 1 << 32
 """An index or a term that is this far ahead of the log is itself damaged."""
-_BATCH_SIZE = 100
 _START_OF_RESTORE = commands.encode_batch({}, EntryKind.STAGE)
 _LAST_CHARACTER = "\U0010ffff"
 
@@ -115,8 +115,11 @@ class Salvage:
 
     def entries(self, after: str = "") -> Iterator[tuple[str, bytes]]:
         """Yield the entries in order. They may be changed meanwhile."""
-        query = "SELECT k, v FROM entries WHERE k > ? ORDER BY k LIMIT ?"
-        while rows := self._connection.execute(query, (after, _BATCH_SIZE)).fetchall():
+        query = "SELECT k, v FROM entries WHERE k > ? ORDER BY k"
+        while True:
+            with closing(self._connection.execute(query, (after,))) as cursor:
+                if not (rows := next(in_batches(cursor, row_size), None)):
+                    return
             yield from rows
             after = rows[-1][0]
 

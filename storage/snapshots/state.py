@@ -10,18 +10,16 @@ from contextlib import closing
 from pathlib import Path
 from urllib.parse import quote
 
+from ...framework.batches import in_batches, row_size
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.storage import Batch
 from ..barrier import KEYRING
 from ..large_files import IncrementalSyncFile
 from ..schema import CREATE, ENTRIES, KV, LARGE, run_in_transaction, version
-from ..table import Table, sqlite_store_error
+from ..table import VALUE_SIZE, Table, sqlite_store_error
 
 _BATCH_BYTES = 1 << 18  # per transaction
-_SIZES_SQL = (
-    "SELECT k, CASE typeof(v) WHEN 'integer' THEN (SELECT length(v) FROM large WHERE id = kv.v) ELSE length(v) END"
-    " FROM kv ORDER BY k"
-)
+_SIZES_SQL = f"SELECT k, {VALUE_SIZE} FROM kv ORDER BY k"  # noqa: S608 - a constant
 
 
 class State:
@@ -97,23 +95,12 @@ def build_state(path: Path, entries: Iterable[tuple[bytes, bytes]]) -> None:
         writer.execute("PRAGMA synchronous = OFF")
         run_in_transaction(writer, CREATE)
         with IncrementalSyncFile(os.open(path, os.O_WRONLY | os.O_CLOEXEC)) as file:
-            for rows, size in _batches(entries):
-                file.expect(size)
+            for rows in in_batches(((key.decode(), value) for key, value in entries), row_size, _BATCH_BYTES):
+                file.expect(sum(map(row_size, rows)))
                 writer.execute("BEGIN")
                 writer.executemany("INSERT INTO entries VALUES (?, ?)", rows)
                 writer.execute("COMMIT")
                 file.record_size(path.stat().st_size)
-
-
-def _batches(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[tuple[list[tuple[str, bytes]], int]]:
-    """Yield the entries in batches, each with its size in bytes."""
-    rows, size = list[tuple[str, bytes]](), 0
-    for key, value in entries:
-        rows.append((key.decode(), value))
-        if (size := size + len(key) + len(value)) >= _BATCH_BYTES:
-            yield rows, size
-            rows, size = [], 0
-    yield rows, size
 
 
 def remove_entry(path: Path, key: str) -> None:

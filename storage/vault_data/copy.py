@@ -8,9 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from ...framework.batches import BATCH_ENTRIES, in_batches, row_size
 from .unreadable import Unreadable
-
-_BATCH_SIZE = 2000
 
 
 class EntryCopy:
@@ -31,17 +30,13 @@ class EntryCopy:
 
         ``progress`` is called periodically with the number added so far.
         """
-        batch: list[tuple[bytes, bytes]] = []
         added = 0
-        for key, value in entries:
-            batch.append((_encode_key(key), value))
-            if len(batch) >= _BATCH_SIZE:
-                added += self._insert_batch(batch)
-                progress(added)
-        return added + self._insert_batch(batch)
+        for batch in in_batches(((_encode_key(key), value) for key, value in entries), row_size):
+            self._insert_batch(batch)
+            progress(added := added + len(batch))
+        return added
 
-    def _insert_batch(self, batch: list[tuple[bytes, bytes]]) -> int:
-        """Insert a batch in one transaction, empty the list, and return the number of entries."""
+    def _insert_batch(self, batch: list[tuple[bytes, bytes]]) -> None:
         try:
             self._database.execute("BEGIN")
             self._database.executemany("INSERT OR REPLACE INTO entries VALUES (?, ?)", batch)
@@ -50,9 +45,6 @@ class EntryCopy:
             raise Unreadable(
                 f"the temporary copy cannot be written: {error}. Set TMPDIR to a directory with enough free space"
             ) from None
-        added = len(batch)
-        batch.clear()
-        return added
 
     def put(self, key: str, value: bytes) -> None:
         self._database.execute("INSERT OR REPLACE INTO entries VALUES (?, ?)", (_encode_key(key), value))
@@ -71,10 +63,10 @@ class EntryCopy:
         high = low + b"\xff"  # no key has this byte: they are UTF-8
         while True:
             query = "SELECT key FROM entries WHERE key >= ? AND key > ? AND key < ? ORDER BY key LIMIT ?"
-            rows = self._database.execute(query, (low, after, high, _BATCH_SIZE)).fetchall()
+            rows = self._database.execute(query, (low, after, high, BATCH_ENTRIES)).fetchall()
             for (key,) in rows:
                 yield key.decode(errors="surrogateescape")
-            if len(rows) < _BATCH_SIZE:
+            if len(rows) < BATCH_ENTRIES:
                 return
             after = rows[-1][0]
 

@@ -7,6 +7,7 @@ from collections.abc import Callable
 
 import asyncpg
 
+from ...framework.batches import BATCH_ENTRIES, Batcher
 from ...framework.clients.postgresql_url import Url
 from ...framework.errors import InvalidRequest
 from ..postgresql.errors import DATABASE_ERRORS
@@ -16,7 +17,7 @@ from .unreadable import Unreadable
 
 _DEFAULT_TABLES = ("openbao_kv_store", "vault_kv_store")
 _HA_LOCK_TABLES = ("openbao_ha_locks", "vault_ha_locks")
-_BATCH_SIZE = 500
+_PREFETCH_BYTES = 32 << 20
 _SESSIONS_SQL = """
     SELECT pid FROM pg_stat_activity
     WHERE datname = current_database() AND pid <> pg_backend_pid()
@@ -52,16 +53,15 @@ async def _fill(copy: EntryCopy, url: Url, table: str, progress: Callable[[int],
             else:
                 raise Unreadable(f"the old database has no table {table or ' or '.join(_DEFAULT_TABLES)}")
             await _check_not_in_use(connection, name)
+            quoted = quote_identifier(name)
+            largest = await connection.fetchval(f"SELECT max(length(value)) FROM {quoted}")  # noqa: S608
+            prefetch = min(_PREFETCH_BYTES // (largest or 1) + 1, BATCH_ENTRIES)
+            batcher, copied = Batcher[tuple[str, bytes]](), 0
             # The path begins and ends with a slash, and is /core/ for the key core/keyring.
-            rows = connection.cursor(f"SELECT path || key, value FROM {quote_identifier(name)}", prefetch=_BATCH_SIZE)  # noqa: S608
-            batch, copied = list[tuple[str, bytes]](), 0
-            async for key, value in rows:
-                batch.append((key.removeprefix("/"), value))
-                if len(batch) == _BATCH_SIZE:
-                    copied += copy.fill(batch)
-                    batch.clear()
-                    progress(copied)
-            copy.fill(batch)
+            async for key, value in connection.cursor(f"SELECT path || key, value FROM {quoted}", prefetch=prefetch):  # noqa: S608
+                if batcher.add((key.removeprefix("/"), value), len(value or b"")):
+                    progress(copied := copied + copy.fill(batcher.take()))
+            copy.fill(batcher.take())
     finally:
         await connection.close()
 

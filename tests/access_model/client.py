@@ -129,7 +129,7 @@ class Client:
     def apply(self, token, files):
         """Do what ``caveau apply`` does, and return the problems that it reports."""
         folder = Path(tempfile.mkdtemp(dir=self.folder))
-        exporter.write_files(folder, files, 0o600)
+        exporter.write_files(folder, files.items(), 0o600)
         try:
             self.run(applier.apply(self._api(token), folder))
         except CaveauError as error:

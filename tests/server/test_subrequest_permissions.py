@@ -236,7 +236,8 @@ async def compare(server: Server, token: str, mounts: tuple[str, ...], request: 
     logged = (await asyncio.to_thread(log.read_bytes))[start:]
     after = await contents(server, first)
     with contextlib.suppress(ApiError):
-        indirect.knows |= markers_in(await Exporter(InternalApi(server.core.handle, token)).secrets())
+        async for _, objects in Exporter(InternalApi(server.core.handle, token)).secrets():
+            indirect.knows |= markers_in(objects)
     await indirect.probe_mount(first)
     await direct.probe_mount(second)
     assert indirect.knows <= direct.knows | {"name-target"}

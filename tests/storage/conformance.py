@@ -11,7 +11,7 @@ import random
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.framework.storage import ListsKeys, Physical
-from caveau.storage import prefix_deletion
+from caveau.storage import prefix_deletion, walk
 from caveau.storage.store import Store
 
 from .store.held import ReversingCipher
@@ -96,6 +96,13 @@ class Conformance:
     async def test_long_listing_of_folders(self, store: Physical) -> None:
         await store.commit({f"p/{i:04}/{j}": b"" for i in range(1500) for j in range(2)})
         assert await store.list("p/") == [f"{i:04}/" for i in range(1500)]
+
+    async def test_a_walk_reads_everything_in_batches_of_limited_size(self, store: Physical) -> None:
+        entries = {f"{number:02}": bytes(number % 2 * 400_000) for number in range(14)}
+        await store.commit(entries)
+        batches = [rows async for keys in walk.key_batches(store) async for rows in walk.row_batches(store, keys)]
+        assert [row for rows in batches for row in rows] == [*entries.items()]
+        assert [len(rows) for rows in batches] == [6, 6, 2]
 
     async def test_a_folder_is_cleared_in_steps(self, store: Physical, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr(prefix_deletion, "DELETE_BATCH_SIZE", 3)

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterable, Mapping
+from itertools import groupby
+from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from ....framework.batches import BATCH_BYTES
 from ....framework.host.files import write_private
 from ...access.policy import builtin
 from ...access.requests.quotas import DEFAULT_EXEMPT_PATHS
@@ -40,6 +43,8 @@ _ID_FIELDS: Final = ("id", "client_id")
 
 Files = dict[str, dict[str, Any]]
 """Exported objects, by file name (without a suffix) and then by API path."""
+FilePart = tuple[str, dict[str, Any]]
+"""The name of a file, and some of its objects. The parts of one file are consecutive."""
 
 _POSSIBLE_ID: Final = re.compile(r"[\w-]{8,}")
 _UNSAFE_FILE_CHARS: Final = re.compile(r"^\.|[^\w.-]")
@@ -101,8 +106,8 @@ class Exporter:
                 objects[item.object.path] = fields
         return files
 
-    async def secrets(self) -> Files:
-        """Export the secrets of all ``kv`` mounts, with their metadata. Raises ApiError if a request fails."""
+    async def secrets(self) -> AsyncIterator[FilePart]:
+        """Yield the secrets of all ``kv`` mounts, and their metadata. Raises ApiError if a request fails."""
         await self._refresh()
         items = []
         for point, kind in self._server.mounts.items():
@@ -114,15 +119,19 @@ class Exporter:
                     _ExportItem(f"secrets/{point}", schema, Resource(self._api, f"{point}/metadata/{name}"))
                     async for name in list_names(self._api, f"{point}/metadata")
                 ]
-        files: Files = {}
-        for item, data in zip(items, await self._read(items), strict=True):
-            if not item.schema and not isinstance(item.object, SecretResource):  # see objects()
-                data = {"data": data["data"]} if data and data.get("data") is not None else None
-            elif item.schema:
-                data = _non_default_fields(self._schema.fields(item.schema), data or {}) or None
-            if data is not None:
-                files.setdefault(item.file, {})[item.object.path] = data
-        return files
+        start, count = 0, 1
+        while batch := items[start : start + count]:
+            responses = await self._read(batch)
+            # The API does not tell sizes in advance, so read fewer secrets at a time after a large one.
+            largest = max(len(repr(data)) for data in responses)
+            start, count = start + count, min(BATCH_BYTES // largest + 1, 2 * count, MAX_CONCURRENT_REQUESTS)
+            for item, data in zip(batch, responses, strict=True):
+                if not item.schema and not isinstance(item.object, SecretResource):  # see objects()
+                    data = {"data": data["data"]} if data and data.get("data") is not None else None
+                elif item.schema:
+                    data = _non_default_fields(self._schema.fields(item.schema), data or {}) or None
+                if data is not None:
+                    yield item.file, {item.object.path: data}
 
     async def _refresh(self) -> None:
         """Reload the server's mount tables and OpenAPI document."""
@@ -276,30 +285,39 @@ def _login_only_entity_ids(responses: Iterable[Data | None], paths: Collection[s
     }
 
 
-def write_files(directory: Path, files: Files, mode: int, encrypt: Callable[[Path, str], str] | None = None) -> None:
-    """Write ``files`` to ``directory`` as YAML. If given, ``encrypt`` is called with each file's path and text.
-
-    Raises ConfigFilesError if a file cannot be written.
-    """
-    try:
-        for path, declared in _assign_file_paths(files):
-            file = directory / path
-            text = as_yaml({name.replace("${", "$${"): fields for name, fields in declared.items()})
-            file.parent.mkdir(parents=True, exist_ok=True)
-            write_private(file, (encrypt(file, text) if encrypt else text).encode(), mode)
-    except OSError as error:
-        raise ConfigFilesError(f"{error.filename or directory} cannot be written: {error.strerror}") from None
-
-
-def _assign_file_paths(files: Files) -> Iterator[tuple[str, dict[str, object]]]:
-    """Yield a safe, unique relative path for each file, with its objects. Names from the server can contain
-    anything.
+def write_files(
+    directory: Path, parts: Iterable[FilePart], mode: int, encrypt: Callable[[Path, str], str] | None = None
+) -> int:
+    """Write files to ``directory`` as YAML, one part at a time, and return their number. If given, ``encrypt`` is
+    called with each file's path and whole text. Raises ConfigFilesError if a file cannot be written.
     """
     used_paths: set[str] = set()
-    for name, declared in files.items():
-        directory, slash, rest = name.partition("/")
-        path = base_path = directory + slash + _UNSAFE_FILE_CHARS.sub("-", rest)
-        while path.lower() in used_paths:
-            path = f"{base_path}-{len(used_paths)}"
-        used_paths.add(path.lower())
-        yield f"{path}.yaml", declared
+    try:
+        for name, parts_of_file in groupby(parts, itemgetter(0)):
+            file = directory / _assign_file_path(name, used_paths)
+            texts: Iterable[str] = (_part_as_yaml(declared) for _, declared in parts_of_file)
+            texts = [encrypt(file, "".join(texts))] if encrypt else texts
+            file.parent.mkdir(parents=True, exist_ok=True)
+            write_private(file, map(str.encode, texts), mode)
+    except OSError as error:
+        raise ConfigFilesError(f"{error.filename or directory} cannot be written: {error.strerror}") from None
+    return len(used_paths)
+
+
+def _part_as_yaml(declared: Mapping[str, Any]) -> str:
+    """Return objects as YAML that further objects can be appended to."""
+    text = as_yaml({path.replace("${", "$${"): fields for path, fields in declared.items()})
+    # After a string with trailing empty lines, the library marks the end of the document.
+    return text.removesuffix("...\n") if text.endswith("\n...\n") else text
+
+
+def _assign_file_path(name: str, used_paths: set[str]) -> str:
+    """Return a safe relative path for a file, and add it to ``used_paths``. Names from the server can contain
+    anything.
+    """
+    directory, slash, rest = name.partition("/")
+    path = base_path = directory + slash + _UNSAFE_FILE_CHARS.sub("-", rest)
+    while path.lower() in used_paths:
+        path = f"{base_path}-{len(used_paths)}"
+    used_paths.add(path.lower())
+    return f"{path}.yaml"

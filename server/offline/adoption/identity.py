@@ -7,6 +7,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from ....framework.batches import in_batches
 from ....framework.errors import InvalidRequest
 from ....framework.totp import ALGORITHMS, Totp
 from ....storage.store import Transaction
@@ -25,7 +26,7 @@ from ...identity.mfa_records import (
 from ...identity.records import Alias, Entity, Group, new_id
 from ...mounts.mounts import MountEntry
 from . import proto
-from .old_namespace import OldNamespace, in_batches
+from .old_namespace import OldNamespace
 
 Copies = dict[str, list[str]]
 """The IDs of the entities that were split off, by the ID of their original."""

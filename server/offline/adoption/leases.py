@@ -7,11 +7,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from ....framework.adoption import epoch_seconds, seconds, skip_on_error
+from ....framework.batches import in_batches
 from ....storage.store import Transaction
 from ...access.leases.lease import DAY_SECONDS, MAX_ERROR_LENGTH, MAX_REVOKE_ATTEMPTS, LeaseEntry
 from ...access.tokens.tokens import TokenEntry
 from ...namespaces.tenant import Tenant
-from .old_namespace import OldNamespace, in_batches
+from .old_namespace import OldNamespace
 
 _BATCH_TOKEN_TYPE = 2  # Vault's stored value for batch tokens
 

@@ -7,15 +7,15 @@ from typing import TypeVar
 
 import orjson
 
+from ....framework.batches import Batcher
 from ....framework.storage import View
 from ....storage.prefix import PrefixView
+from ....storage.walk import key_batches
 from ...access.expiry.lease_index import escape
 from .old_namespace import OldNamespace
 from .old_server import OldMountData
 
 T = TypeVar("T")
-
-_BATCH_SIZE, _BATCH_BYTES = 500, 4 << 20
 
 
 class NewMountWriter:
@@ -27,23 +27,20 @@ class NewMountWriter:
         self._old, self._store, self._report = old, old.tenant.store, old.report
         self._prefix = prefix
         self._api_path = old.tenant.namespace.path + point
-        self._pending: dict[str, bytes] = {}
-        self._size = self._written = 0
+        self._pending = Batcher[tuple[str, bytes]]()
+        self._written = 0
 
     async def put(self, key: str, value: bytes) -> None:
         """Buffer an entry, and flush if the batch is full. A key that is not valid UTF-8 is skipped and reported."""
         if not key.isascii() and any("\ud800" <= character <= "\udfff" for character in key):
             self.warn("", f"skipped an entry whose name is not valid UTF-8: {key!a}")
             return
-        self._pending[self._prefix + key] = value
-        self._size += len(value)
-        if len(self._pending) >= _BATCH_SIZE or self._size >= _BATCH_BYTES:
+        if self._pending.add((self._prefix + key, value), len(value)):
             await self.flush()
 
     async def flush(self) -> None:
         """Write the buffered entries in one transaction, and report the progress."""
-        entries, self._pending, self._size = self._pending, {}, 0
-        if entries:
+        if entries := dict(self._pending.take()):
             async with self._old.transaction() as txn:
                 for key, value in entries.items():
                     txn.put(key, value, new=True)
@@ -67,10 +64,7 @@ class NewMountWriter:
     async def count_below(self, folder: str = "") -> int:
         """Return the number of entries in a folder of the new mount, at any depth."""
         await self.flush()
-        total, after = 0, ""
-        while keys := await self._store.keys(self._prefix + folder, after, _BATCH_SIZE):
-            total, after = total + len(keys), keys[-1]
-        return total
+        return sum([len(keys) async for keys in key_batches(self._store, self._prefix + folder)])
 
 
 async def preserve_unsupported_mount(old: OldNamespace, mount: OldMountData, reason: str) -> None:

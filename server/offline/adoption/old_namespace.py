@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mapping
 from contextlib import asynccontextmanager
-from itertools import islice
 from typing import Any, TypeVar
 
 from ....framework.adoption import skip_on_error
@@ -16,10 +15,7 @@ from .old_server import OldMountData, OldServer
 from .proto import Bucket
 from .report import Report
 
-T = TypeVar("T")
 M = TypeVar("M", bound=Message)
-
-_BATCH_SIZE = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,10 +102,3 @@ class OldNamespace:
     def record_expired(self, path: str) -> None:
         """Record that the object at an API path had already expired, so it does not count as missing."""
         self.report.record_expired(self.tenant.namespace.path + path)
-
-
-def in_batches(objects: Iterable[T]) -> Iterator[list[T]]:
-    """Split objects into batches that are small enough to write in one transaction."""
-    iterator = iter(objects)
-    while batch := list(islice(iterator, _BATCH_SIZE)):
-        yield batch

@@ -13,6 +13,7 @@ from typing import Any
 import orjson
 
 from ....framework.adoption import epoch_seconds, report_unknown, seconds, skip_on_error
+from ....framework.batches import in_batches
 from ...access.logins.token_roles import TOKEN_TYPES, Role
 from ...access.requests.wrapping import CONTROL_POLICY
 from ...access.tokens.adopted import batch_keys, dump_keys
@@ -20,7 +21,7 @@ from ...access.tokens.tokens import ROOT_POLICY, TokenEntry
 from ...namespaces.tenant import Tenant
 from .cubbyholes import CubbyholeMigrator
 from .leases import migrate_leases
-from .old_namespace import OldNamespace, in_batches
+from .old_namespace import OldNamespace
 
 _LEGACY_FIELD_NAMES = {"num_uses": "NumUses", "display_name": "DisplayName", "creation_time": "CreationTime",
           "explicit_max_ttl": "ExplicitMaxTTL"}  # fmt: skip

@@ -10,12 +10,11 @@ An installed or restored snapshot becomes a new file with the next generation nu
 from __future__ import annotations
 
 import logging
-import os
 import sqlite3
 import struct
 import weakref
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from functools import partial
 from pathlib import Path
 from threading import Event, Lock, RLock
@@ -25,7 +24,7 @@ from ....framework.host.files import sync_path
 from ....framework.host.paths import exists, list_directory
 from ... import digest
 from ...data_file import StoredRows, begin_reading
-from ...large_files import IncrementalSyncFile, copy_database, remove_gradually
+from ...large_files import copy_database
 from ...sqlite_wal import has_wal, wal_path
 from ...table import Table, connect, sqlite_store_error
 from ..interface import Configuration
@@ -35,6 +34,7 @@ from . import state_file
 from .base import INITIAL_INDEX, Update
 from .lost_pages import find_outdated_rows
 from .overlay import Overlay
+from .snapshot_files import FileSnapshotSink, FileSnapshotSource, OpenSnapshots, remove_copy
 from .staging import StagedSnapshot
 from .state_file import POSITION, configuration_columns
 from .unseal_copy import UNSEAL_COPY, UnsealCopy, UnsealCopyFile, read_rows
@@ -42,6 +42,9 @@ from .verification import EntryCheck, check_entries, check_structure
 from .writer import Rows, Statement, Writer
 
 _log = logging.getLogger(__name__)
+
+_MAX_BUFFERED_UPDATE_BYTES = 8 << 20
+"""A larger update is written before it is acknowledged, or SQLite's copies would add to those of the next request."""
 
 
 class SqliteStateMachine:
@@ -57,7 +60,7 @@ class SqliteStateMachine:
         self._generation = 0
         self._open_writer: Writer | None = None
         self._snapshot_count = 0
-        self.open_snapshots: set[FileSnapshotSource | FileSnapshotSink] = set()
+        self.open_snapshots: OpenSnapshots = set()
         self._flushed_index = INITIAL_INDEX  # the file contains the state up to this entry
         self._checkpoint_lock = Lock()  # also held while switching files; taken before ``_write_lock``
         self._write_lock = RLock()
@@ -232,7 +235,12 @@ class SqliteStateMachine:
 
     def can_buffer(self, updates: Sequence[Update]) -> bool:
         """Return whether ``apply`` can keep these updates in memory, and so will not block on the disk."""
-        return all(update.has_only_rows and self._critical_keys.isdisjoint(update.rows) for update in updates)
+        return all(
+            update.has_only_rows
+            and update.size_bytes <= _MAX_BUFFERED_UPDATE_BYTES
+            and self._critical_keys.isdisjoint(update.rows)
+            for update in updates
+        )
 
     def apply(self, updates: Sequence[Update]) -> None:
         """Apply updates in order: to the buffer if possible, otherwise to the file, with a checkpoint if a critical key
@@ -377,9 +385,9 @@ class SqliteStateMachine:
                 state_file.create_empty(path)
                 self.copy_to(path)
                 self._verify_copy(path)
-                return FileSnapshotSource(self, path)
+                return FileSnapshotSource(self.open_snapshots, path)
         except BaseException:
-            _remove_copy(path)
+            remove_copy(path)
             raise
 
     def _verify_copy(self, path: Path) -> None:
@@ -423,7 +431,7 @@ class SqliteStateMachine:
 
     def receive_snapshot(self, size_bytes: int) -> FileSnapshotSink:
         """Return a sink for the chunks of an InstallSnapshot of that size."""
-        return FileSnapshotSink(self, self._path / "receiving.part", size_bytes)
+        return FileSnapshotSink(self.open_snapshots, self.install, self._path / "receiving.part", size_bytes)
 
     def install(self, partial_path: Path, index: int, term: int, configuration: Configuration) -> None:
         """Durably replace the state with the snapshot in ``partial_path``. Raises OSError if that is not an intact
@@ -446,72 +454,6 @@ class SqliteStateMachine:
             self._copy_file.replace(self._read_critical_rows(), self.configuration)
         except (sqlite3.Error, struct.error, StoreError) as error:
             raise OSError(str(error)) from error
-
-
-class FileSnapshotSource:
-    """A ``SnapshotSource`` in a temporary file."""
-
-    def __init__(self, state_machine: SqliteStateMachine, path: Path) -> None:
-        with closing(connect(path)) as state:
-            ((position, configuration, index),) = state.execute("SELECT position, members, members_index FROM about")
-        self.index, self.term = POSITION.unpack(position)
-        self.configuration = commands.decode_configuration(configuration, index)
-        self._path = path
-        self._file = path.open("rb")
-        self.size_bytes = path.stat().st_size
-        self._open_snapshots = state_machine.open_snapshots
-        self._open_snapshots.add(self)
-
-    def read(self, offset: int, size: int) -> bytes:
-        return os.pread(self._file.fileno(), size, offset)
-
-    def close(self) -> None:
-        """Close and delete the file."""
-        self._file.close()
-        with suppress(OSError):
-            remove_gradually(self._path)
-        _remove_copy(self._path)
-        self._open_snapshots.discard(self)
-
-
-class FileSnapshotSink:
-    """A ``SnapshotSink`` in a temporary file, which the first ``write`` creates."""
-
-    def __init__(self, state_machine: SqliteStateMachine, path: Path, size_bytes: int) -> None:
-        self._state_machine, self._path, self._size_bytes = state_machine, path, size_bytes
-        self._file: IncrementalSyncFile | None = None
-
-    def write(self, data: bytes) -> None:
-        """Append a chunk to the file."""
-        if self._file is None:
-            state_file.remove(self._path)
-            state_file.create_empty(self._path)
-            self._file = IncrementalSyncFile(os.open(self._path, os.O_WRONLY | os.O_CLOEXEC))
-            self._state_machine.open_snapshots.add(self)
-            self._file.expect(self._size_bytes)
-        self._file.write(data)
-
-    def install(self, index: int, term: int, configuration: Configuration) -> None:
-        """Close the file, and make it the state machine's next generation."""
-        self._close_file()
-        self._state_machine.install(self._path, index, term, configuration)
-
-    def close(self) -> None:
-        """Close and delete the file."""
-        self._close_file()
-        _remove_copy(self._path)
-
-    def _close_file(self) -> None:
-        file, self._file = self._file, None
-        self._state_machine.open_snapshots.discard(self)
-        if file is not None:
-            file.close()
-
-
-def _remove_copy(path: Path) -> None:
-    """Delete a temporary copy. An error must not stop the node, and the next start deletes what is left."""
-    with suppress(OSError):
-        state_file.remove(path)
 
 
 def _staging_marker(staged: StagedSnapshot, index: int) -> Statement:

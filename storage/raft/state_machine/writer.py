@@ -10,13 +10,14 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from ....framework.batches import BATCH_BYTES, row_size
 from ....framework.host.files import sync_path
 from ... import digest
 from ...checkpointer import Checkpointer
 from ...large_files import TRUNCATE_STEP_BYTES
 from ...row_ids import use_random_ids
 from ...schema import convert
-from ...table import CACHE_SIZE_PRAGMA, SECURE_DELETE_PRAGMA, build_insert
+from ...table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA, build_insert
 from . import state_file
 from .state_file import POSITION
 
@@ -75,14 +76,17 @@ class Writer:
         """Write ``rows``, the extra statements and the new position in one transaction."""
         if self._wal_will_restart:
             self._shrink_wal()
-        self.execute(
-            [
-                *((statement, [values]) for statement, values in map(build_insert, _split_rows(sorted(rows.items())))),
-                *extra_statements,
-                ("UPDATE about SET position = ?", [(POSITION.pack(*position),)]),
-            ]
-        )
-        self._dirty_pages += len(rows) + 1 + (sum(len(value or b"") for value in rows.values()) >> _PAGE_BITS)
+        size = sum(len(value or b"") for value in rows.values())
+        ordered = sorted(rows.items())
+        inserts: list[Statement]
+        if size > BATCH_BYTES:
+            # SQLite makes six copies of the values in a statement with several rows, and two of a single row. It keeps
+            # the last values of each statement, so the large rows come first.
+            inserts = [(PUT_SQL, sorted(ordered, key=lambda row: row_size(row) <= BATCH_BYTES))]
+        else:
+            inserts = [(sql, [values]) for sql, values in map(build_insert, _split_rows(ordered))]
+        self.execute([*inserts, *extra_statements, ("UPDATE about SET position = ?", [(POSITION.pack(*position),)])])
+        self._dirty_pages += len(rows) + 1 + (size >> _PAGE_BITS)
 
     def execute(self, statements: Iterable[Statement]) -> None:
         """Execute each SQL statement for all its rows of parameters, in one transaction that is rolled back on any

@@ -14,6 +14,7 @@ from caveau.server.config import ConfigError, StorageConfig
 from caveau.server.process import migration
 from caveau.server.process.migration import MARKER_KEY, Plan
 from caveau.server.process.parts import make_store
+from caveau.storage.walk import key_batches
 from caveau.tests.support.postgresql import Cluster
 
 ENTRIES: dict[str, bytes | None] = {
@@ -56,7 +57,7 @@ async def fill(config: StorageConfig) -> None:
 
 async def read_all(config: StorageConfig) -> dict[str, bytes | None]:
     async with opened(config) as store:
-        return {key: await store.get(key) async for key in migration._walk_keys(store, "", "")}
+        return {key: await store.get(key) async for keys in key_batches(store) for key in keys}
 
 
 class Stop(Exception):
@@ -88,12 +89,12 @@ async def test_entries_missing_from_the_destination_are_reported(
 ) -> None:
     migration_plan, lost = plan(), "namespaces/root/logical/0007/a"
     await fill(migration_plan.source)
-    read = migration._read_entries
+    read = migration.row_batches
 
-    async def read_less(*arguments: Any) -> dict[str, bytes]:
-        return {key: value for key, value in (await read(*arguments)).items() if key != lost}
+    def read_less(store: Physical, keys: list[str], parallel: int) -> Any:
+        return read(store, [key for key in keys if key != lost], parallel)
 
-    monkeypatch.setattr(migration, "_read_entries", read_less)
+    monkeypatch.setattr(migration, "row_batches", read_less)
     with pytest.raises(StoreError, match=f"is missing 1 of 300 entries of secrets engines, such as {lost}"):
         await migration.run(migration_plan)
     async with opened(migration_plan.destination) as store:

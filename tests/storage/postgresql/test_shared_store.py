@@ -241,7 +241,8 @@ async def test_a_cluster_needs_no_privilege_to_create_or_alter_tables(member, ur
 
 @pytest.mark.parametrize("is_shared", [True, False])
 async def test_a_snapshot_restores_exactly_its_entries(member, url, tmp_path, monkeypatch, is_shared):
-    monkeypatch.setattr(snapshots, "_PAGE_BYTES", 1000)
+    monkeypatch.setattr(snapshots, "BATCH_BYTES", 1000)
+    monkeypatch.setattr("caveau.framework.batches.BATCH_BYTES", 1000)
     store = await member(leads=True) if is_shared else PostgresqlStore(url)
     async with contextlib.AsyncExitStack() as stack:
         if not is_shared:

@@ -31,8 +31,9 @@ NOT_EXPORTABLE = {
 async def export(server: Server, directory: Path) -> ApplyHarness:
     """Export the server's configuration and secrets to ``directory``, and return a harness for those files."""
     exporter = Exporter(InternalApi(server.core.handle, server.root))
-    await asyncio.to_thread(write_files, directory, await exporter.files(), 0o644)
-    await asyncio.to_thread(write_files, directory, escape_references(await exporter.secrets()), 0o600)
+    await asyncio.to_thread(write_files, directory, (await exporter.files()).items(), 0o644)
+    secrets = [(name, escape_references(objects)) async for name, objects in exporter.secrets()]
+    await asyncio.to_thread(write_files, directory, secrets, 0o600)
     return ApplyHarness(server, directory)
 
 
@@ -131,3 +132,9 @@ async def test_a_second_run_changes_nothing_and_an_export_describes_the_same_ser
         assert len(first) > 60
         assert "identity/entity/name/entity_" not in str(first)
         assert first == second
+
+
+def test_a_file_that_is_written_in_parts_is_one_document(tmp_path: Path):
+    objects = {f"kv/{number}": {"text": text} for number, text in enumerate(("a\n\n", "b\n...\n", "...", "\n", "c"))}
+    assert write_files(tmp_path, [("secrets/kv", {path: data}) for path, data in objects.items()], 0o600) == 1
+    assert yaml.safe_load((tmp_path / "secrets/kv.yaml").read_text()) == objects
