@@ -13,40 +13,109 @@ caller through subrequests to those paths.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
+from ...framework.batches import Batcher
 from ...framework.clock import rfc3339
-from ...framework.errors import NotFound, PermissionDenied, existing
+from ...framework.concurrency.tasks import NamedLocks
+from ...framework.engine import Context
+from ...framework.errors import Conflict, NotFound, PermissionDenied, existing
 from ...framework.messages import Request
 from ...framework.routes import delete, list_, read, update
 from ...framework.storage import ReadView, View
-from ...framework.toolkit.intact_reads import get_intact, is_stored
+from ...framework.toolkit.intact_reads import IntactView, get_intact, is_stored
 from ...framework.toolkit.kv_backend import ExportedSecret, noop_handler
 from . import paths
 from .records import Secret, SecretWithHistory, mark_destroyed, unpack_version
-from .secrets import FolderParams, SecretPath
+from .secrets import FolderParams, SecretPath, metadata_key
 from .transfer import SecretTransfer
 
 _RECORD_PREFIX, _VERSION_PREFIX = "deleted/", "deleted-versions/"
 
 
 class DeletedRoutes(SecretTransfer):
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._copy_locks = NamedLocks()  # by path
+
     async def delete_with_history(self, req: Request, path: str) -> bool:
         """Delete a secret with its history, retaining a copy for the configured period. Return whether there was one.
 
         Any previously retained secret at the path is purged.
         """
-        removed = await self.remove_secret(req.storage, path)
-        had_retained = await self._purge(req.storage, path)
-        system = self.context.system
+        secret, system = await self.load_for_removal(req.storage, path), self.context.system
         seconds = system.keep_deleted_for() if system else 0
-        if removed is not None and system is not None and seconds:
-            until = int(self.clock.time() + seconds)
-            self._store_deleted(req.storage, path, until, removed.secret)
-            for number, text in removed.data.items():
-                req.storage.put(f"{_VERSION_PREFIX}{path}/{number}", text)
-            system.schedule(req.storage, until, _RECORD_PREFIX + path)
-        return removed is not None or had_retained
+        if secret is None or not seconds:
+            had_retained = await self._purge(req.storage, path)
+            if secret is None:
+                return had_retained
+        else:
+            await self._retain(req.storage, path, secret, int(self.clock.time() + seconds))
+        self.remove_secret(req.storage, path, secret)
+        return True
+
+    async def _retain(self, storage: View, path: str, secret: Secret, until: int) -> None:
+        """Store the copy of a secret that is about to be deleted in the transaction of ``storage``.
+
+        A history of more than one batch is copied in transactions of its own, before that one commits. If this is
+        interrupted, the secret is intact, and has an incomplete retained copy, which the next attempt completes.
+        """
+        system = self.context.system
+        assert system is not None
+        record_key, record = _RECORD_PREFIX + path, _encode_record(until, secret)
+
+        async def begin(view: View) -> None:
+            await self._purge(view, path)
+            view.put(record_key, record)
+            system.schedule(view, until, record_key)
+
+        async def copy(numbers: list[str], view: View) -> list[str] | None:
+            """Copy a batch, and return the remaining versions, or None if the copy was purged or changed."""
+            if await view.get(record_key) != record:
+                return None
+            texts, remaining = await self._load_batch(view, path, numbers)
+            _put_versions(view, path, texts)
+            return remaining
+
+        async def begin_or_resume(view: View) -> list[str] | None:
+            """Return the versions to copy, or None if a concurrent request has deleted the secret."""
+            if not await is_stored(view, metadata_key(path)):
+                return None
+            raw = await get_intact(view, record_key)
+            if raw is None or (earlier := _decode_record(raw))[1] != secret:
+                await begin(view)
+                return [*secret.versions]
+            system.unschedule(view, earlier[0], record_key)
+            system.schedule(view, until, record_key)
+            view.put(record_key, record)
+            copied = set(await view.list(f"{_VERSION_PREFIX}{path}/"))
+            return [number for number in secret.versions if number not in copied]
+
+        remaining: list[str] | None
+        texts, remaining = await self._load_batch(storage, path, [*secret.versions])
+        if not remaining:
+            await begin(storage)
+            _put_versions(storage, path, texts)
+            return
+        async with self._copy_locks(path):
+            remaining = await system.transact(begin_or_resume)
+            while remaining:
+                remaining = await system.transact(partial(copy, remaining))
+            # This read makes the deletion conflict with any later change of the copy.
+            if remaining is None or await storage.get(record_key) != record:
+                raise Conflict("another request changed the secret while it was being deleted")
+
+    async def _load_batch(
+        self, storage: ReadView, path: str, numbers: list[str]
+    ) -> tuple[list[tuple[str, bytes]], list[str]]:
+        """Return the intact data of the first of the versions ``numbers``, and the numbers that did not fit."""
+        batcher = Batcher[tuple[str, bytes]]()
+        for count, number in enumerate(numbers, 1):
+            text = await self.load_data(IntactView(storage), path, int(number))
+            if text is not None and batcher.add((number, text), len(text)):
+                return batcher.take(), numbers[count:]
+        return batcher.take(), []
 
     async def has_restorable(self, storage: ReadView, path: str) -> bool:
         key = _RECORD_PREFIX + path
@@ -74,7 +143,7 @@ class DeletedRoutes(SecretTransfer):
             return changed
         for number in chosen:
             storage.delete(f"{_VERSION_PREFIX}{path}/{number}")
-        self._store_deleted(storage, path, until, changed)
+        storage.put(_RECORD_PREFIX + path, _encode_record(until, changed))
         return changed
 
     @list_("deleted[/{path:path}]")
@@ -162,10 +231,6 @@ class DeletedRoutes(SecretTransfer):
                 return until, secret
         raise NotFound(f"no deleted secret at {path} can be restored")
 
-    def _store_deleted(self, storage: View, path: str, until: int, secret: Secret) -> None:
-        """Store the metadata of a deleted secret, which can be restored until ``until``."""
-        storage.put(_RECORD_PREFIX + path, b"%d\n" % until + secret.encode())
-
     async def _purge(self, storage: View, path: str) -> bool:
         """Purge a retained secret and cancel its scheduled purge. Return whether there was one."""
         if not await is_stored(storage, _RECORD_PREFIX + path):
@@ -183,6 +248,15 @@ class DeletedRoutes(SecretTransfer):
         assert self.context.system is not None
         self.context.system.unschedule(storage, until, _RECORD_PREFIX + path)
         return True
+
+
+def _put_versions(storage: View, path: str, texts: list[tuple[str, bytes]]) -> None:
+    for number, text in texts:
+        storage.put(f"{_VERSION_PREFIX}{path}/{number}", text)
+
+
+def _encode_record(until: int, secret: Secret) -> bytes:
+    return b"%d\n" % until + secret.encode()
 
 
 def _decode_record(raw: bytes) -> tuple[int, Secret]:

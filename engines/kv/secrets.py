@@ -156,24 +156,18 @@ class SecretStore(KvBackend):
         storage.delete(v1.PREFIX + path)
         return await rebuild_metadata(storage, path, self.clock.time())
 
-    async def remove_secret(self, storage: View, path: str) -> SecretWithHistory | None:
-        """Delete a secret with its history from storage, and return what was deleted, or None if it did not exist."""
+    async def load_for_removal(self, storage: View, path: str) -> Secret | None:
+        """Like ``load_for_update``, but rebuild damaged metadata."""
         try:
-            secret = await self.load_for_update(storage, path)
+            return await self.load_for_update(storage, path)
         except DamagedEntry:
-            secret = await self.rebuild_secret(storage, path)
-        if secret is None:
-            return None
-        history = await self._load_history(storage, path, secret)
+            return await self.rebuild_secret(storage, path)
+
+    def remove_secret(self, storage: View, path: str, secret: Secret) -> None:
+        """Delete a secret with its history, without reading its data."""
         for number in secret.versions:
             storage.delete(version_key(path, int(number)))
         storage.delete(metadata_key(path))
-        return history
-
-    async def _load_history(self, storage: View, path: str, secret: Secret) -> SecretWithHistory:
-        """Load the data of all intact versions of ``secret``, and return it together with the metadata."""
-        data = {number: await self.load_data(IntactView(storage), path, int(number)) for number in secret.versions}
-        return SecretWithHistory(secret, {number: text for number, text in data.items() if text is not None})
 
     def put_with_history(self, storage: View, path: str, history: SecretWithHistory) -> None:
         """Store a secret with its history at a path that has no secret, and schedule its expiry reminder."""

@@ -127,7 +127,8 @@ class SecretTransfer(SecretStore):
         """Delete the source of a move with its history, without retaining a copy for restoring."""
 
         async def remove(req: Request, p: Any) -> None:
-            await self.remove_secret(req.storage, name)
+            if (secret := await self.load_for_removal(req.storage, name)) is not None:
+                self.remove_secret(req.storage, name, secret)
             req.notify("kv-v2/metadata-delete")
 
         await caller.send("delete", self.metadata_path(name), handler=remove)

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import replace
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, RequestTooLarge, Unavailable
 from caveau.tests.server.harness import Server
 
 DAY = 86400
@@ -45,6 +46,53 @@ async def test_a_deleted_secret_comes_back_with_its_history(server):
     assert (await value(server), await value(server, 1)) == ("two", "one")
     with pytest.raises(NotFound):
         await server.call("list", "kv-v2/deleted")
+
+
+async def test_a_history_that_exceeds_one_commit_is_deleted_and_restored(server, monkeypatch):
+    monkeypatch.setattr("caveau.framework.batches.BATCH_BYTES", 1000)
+    await write(server, "earlier")
+    await server.call("delete", "kv-v2/metadata/team/app")
+    await write(server, *(values := [str(number) * 900 for number in range(9)]))
+    with monkeypatch.context() as patch:
+        patch.setattr(server.tenant.store, "_commit_limit", 5000)
+        await server.call("delete", "kv-v2/metadata/team/app")
+        with pytest.raises(RequestTooLarge, match="can write at most"):
+            await server.call("update", "kv-v2/restore/team/app")
+    await server.call("update", "kv-v2/restore/team/app")
+    assert [await value(server, version) for version in range(1, 10)] == values
+    assert not await is_stored(server, "earlier")
+
+
+@pytest.mark.parametrize("meanwhile", ["failure", "write", "destroy", "purge"])
+async def test_an_interrupted_deletion_of_a_large_history_loses_nothing(server, monkeypatch, meanwhile):
+    monkeypatch.setattr("caveau.framework.batches.BATCH_BYTES", 1)
+    await write(server, "one", "two", "three")
+    system = server.tenant.router.get("kv-v2/").engine.context.system
+    transact, calls = type(system).transact, itertools.count(1)
+
+    async def interrupted(*arguments):
+        if next(calls) == 3:  # the first version has been copied
+            match meanwhile:
+                case "failure":
+                    raise Unavailable("interrupted")
+                case "write":
+                    await write(server, "four")
+                case "destroy":
+                    await server.call("update", "kv-v2/destroy/team/app", {"versions": [1]})
+                case "purge":
+                    await server.call("delete", "kv-v2/deleted/team/app")
+        return await transact(*arguments)
+
+    monkeypatch.setattr(type(system), "transact", interrupted)
+    if meanwhile == "failure":
+        with pytest.raises(Unavailable):
+            await server.call("delete", "kv-v2/metadata/team/app")
+        assert await value(server) == "three"
+    await server.call("delete", "kv-v2/metadata/team/app")
+    assert meanwhile != "failure" or next(calls) == 7  # the second attempt has not copied the first version again
+    await server.call("update", "kv-v2/restore/team/app")
+    assert await is_stored(server, "one") == (meanwhile != "destroy")
+    assert (await value(server, 2), await value(server)) == ("two", "four" if meanwhile == "write" else "three")
 
 
 async def test_a_new_secret_is_not_overwritten(server):
