@@ -180,7 +180,7 @@ def measure(leases: int, due: int, seconds: float, directory: Path) -> Figures:
         began = time.time()
         pause = 15 + 2 * seconds + leases / 50_000  # to start, to count the leases, and to time reads
         due_at = asyncio.run(
-            fill(server.directory / "data", server._unseal_key, server.client.token, leases, due, pause)
+            fill(server.directory / "data", server.unseal_key, server.client.token, leases, due, pause)
         )
         filled = time.time() - began
         server.start()

@@ -76,7 +76,7 @@ class Cluster:
         first = self.nodes["n0"] = new_node(self.directory, "n0", watched=self.watched)
         first.start()
         first.initialise()
-        self.key, self.token = first._unseal_key, first.client.token
+        self.key, self.token = first.unseal_key, first.client.token
         first.unseal()
         for node in ("n1", "n2"):
             self.join(node)
@@ -119,7 +119,7 @@ class Cluster:
             server = Server.__new__(Server)
             server.product = _product(self.directory, node, None, 0, self.watched)
             server.directory, server.port = self.directory / node, port
-            server._process, server._unseal_key = None, self.key
+            server._process, server.unseal_key = None, self.key
             self.nodes[node] = server
             server.start()
         threads = [threading.Thread(target=self.unseal, args=(server,)) for server in self.nodes.values()]

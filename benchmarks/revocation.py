@@ -83,7 +83,7 @@ def main() -> None:
                 for number, size in enumerate(sizes * args.users)
             }
             server.stop()
-            tokens = asyncio.run(fill(server.directory / "data", server._unseal_key, counts))
+            tokens = asyncio.run(fill(server.directory / "data", server.unseal_key, counts))
             server.start()
             server.unseal()
             times = {entity_id: revoke(server, entity_id, token) for entity_id, token in tokens.items()}

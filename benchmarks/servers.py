@@ -98,7 +98,7 @@ class Server:
     port: int = field(default_factory=free_port)
     client: hvac.Client = field(init=False)
     _process: subprocess.Popen[bytes] | None = field(default=None, init=False)
-    _unseal_key: str = field(default="", init=False)
+    unseal_key: str = field(default="", init=False)
 
     def __post_init__(self) -> None:
         data = self.directory / "data"
@@ -170,20 +170,20 @@ class Server:
     def initialise(self) -> None:
         """Initialize the server with one unseal key, and keep the key and the root token."""
         response = self.client.sys.initialize(secret_shares=1, secret_threshold=1)
-        self._unseal_key, self.client.token = response["keys"][0], response["root_token"]
+        self.unseal_key, self.client.token = response["keys"][0], response["root_token"]
 
     def unseal(self) -> None:
         """Unseal and wait until the node is active."""
-        self.client.sys.submit_unseal_key(self._unseal_key)
+        self.client.sys.submit_unseal_key(self.unseal_key)
         _wait_until(lambda: self.client.sys.read_health_status(method="HEAD").status_code == 200)
 
     def copy_credentials(self, other: Server) -> None:
         """Copy the unseal key and the root token from the server that initialized the cluster."""
-        self._unseal_key, self.client.token = other._unseal_key, other.client.token
+        self.unseal_key, self.client.token = other.unseal_key, other.client.token
 
     def submit_key(self) -> bool:
         """Submit the unseal key and return whether the server is now unsealed."""
-        return not self.client.sys.submit_unseal_key(self._unseal_key)["sealed"]
+        return not self.client.sys.submit_unseal_key(self.unseal_key)["sealed"]
 
     def is_leader(self) -> bool:
         try:

@@ -62,7 +62,7 @@ class Zones(Cluster):
                 self.unseal(server)
             else:
                 server.initialise()
-                self.key, self.token = server._unseal_key, server.client.token
+                self.key, self.token = server.unseal_key, server.client.token
                 server.unseal()
                 self.call("POST", "sys/storage/raft/autopilot/configuration", {"server_stabilization_time": "1s"})
                 self.call("POST", "sys/mounts/kv", {"type": "kv"})
