@@ -82,7 +82,8 @@ class Writer:
         if size > BATCH_BYTES:
             # SQLite makes six copies of the values in a statement with several rows, and two of a single row. It keeps
             # the last values of each statement, so the large rows come first.
-            inserts = [(PUT_SQL, sorted(ordered, key=lambda row: row_size(row) <= BATCH_BYTES))]
+            ordered.sort(key=lambda row: row_size(row) <= BATCH_BYTES)
+            inserts = [(PUT_SQL, ordered)]
         else:
             inserts = [(sql, [values]) for sql, values in map(build_insert, _split_rows(ordered))]
         self.execute([*inserts, *extra_statements, ("UPDATE about SET position = ?", [(POSITION.pack(*position),)])])
