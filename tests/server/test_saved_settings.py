@@ -189,12 +189,13 @@ async def test_a_role_is_compared_with_the_name_constraints_of_its_issuer(server
     assert not await save(server, "pki/roles/a", allowed_domains="localhost")
 
 
-async def test_a_mysql_option_without_effect_is_reported(server):
+async def test_a_mysql_option_without_effect_is_reported(server, caplog):
     url = "{{username}}:{{password}}@tcp(127.0.0.1:1)/?allowNativePasswords=false"
     fields = {"plugin_name": "mysql-database-plugin", "username": "a", "password": "b", "verify_connection": False}
     assert "allowNativePasswords=false has no effect" in await save(
         server, "database/config/a", connection_url=url, **fields
     )
+    assert "allowNativePasswords=false has no effect" in caplog.text
 
 
 async def test_origins_that_browsers_send_cause_no_warning(server):

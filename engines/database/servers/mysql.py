@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import re
 import ssl
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Annotated, Any
+from typing import Annotated, Any, NoReturn
 from urllib.parse import parse_qsl
 
 from ....framework import Field
@@ -25,6 +26,8 @@ from .statements import MYSQL, decode_statements, fill_placeholders, placeholder
 with extra("mysql", "the database plugin for MySQL"):
     import pymysql
 
+_log = logging.getLogger(__name__)
+
 _CONNECT_TIMEOUT_SECONDS, _RESPONSE_TIMEOUT_SECONDS = 5, 50
 _ADDRESS = re.compile(r"(?P<user>[^:]*)(?::(?P<password>.*))?@(?P<network>tcp|unix)?(?:\((?P<address>[^()]*)\))?/"
                       r"(?P<database>[^?/]*)(?:\?(?P<query>.*))?", re.DOTALL)  # fmt: skip
@@ -35,11 +38,11 @@ _IGNORED_PARAMETERS = {
     "connectionAttributes", "interpolateParams", "loc", "maxAllowedPacket", "multiStatements", "parseTime",
     "readTimeout", "rejectReadOnly", "timeTruncate", "timeout", "writeTimeout",
 }  # fmt: skip
-"""Parameters of the Go driver that Vault uses, which are ignored here. That driver treats any other parameter as a
-session variable.
+"""Parameters of the Go driver that Vault uses, most of which are ignored here. That driver treats any other parameter
+as a session variable.
 """
-_LOGIN_METHOD_PARAMETERS = ("allowCleartextPasswords", "allowNativePasswords")
-"""Parameters that can forbid a login method. PyMySQL uses whichever one the server requests."""
+_CLEARTEXT_LOGIN_METHODS = ("mysql_clear_password", "dialog")
+_NATIVE_PASSWORDS_WARNING = "allowNativePasswords=false has no effect: use tls=true to protect the password"
 _TLS_MODES = {**dict.fromkeys(("1", "true"), "true"), **dict.fromkeys(("0", "false"), "false"),
         **{name: name for name in ("", "skip-verify", "preferred")}}  # fmt: skip
 _NO_TLS = pymysql.constants.CR.CR_SSL_CONNECTION_ERROR  # the server does not support it
@@ -62,6 +65,13 @@ class Settings(RootSettings):
         str, Field("Certificate and private key of the root user, in PEM.", sensitive=True)
     ] = ""
     auth_type: Annotated[str, Field("Not supported.")] = ""
+
+
+def _reject_cleartext_login(connection: object) -> NoReturn:
+    raise pymysql.OperationalError(
+        pymysql.constants.CR.CR_AUTH_PLUGIN_CANNOT_LOAD,
+        "the database requests the password in clear text, which allowCleartextPasswords=false forbids",
+    )
 
 
 class MySql(BlockingServer):
@@ -90,11 +100,11 @@ class MySql(BlockingServer):
         self._database, parameters = match["database"], dict(parse_qsl(match["query"] or ""))
         self._tls, self._needs_tls = _build_tls_context(settings, parameters.pop("tls", ""))
         self._init_command = _build_init_command(parameters)
-        self.warnings = [
-            Advice(f"connection_url: {name}=false has no effect: use tls=true to protect the password")
-            for name in _LOGIN_METHOD_PARAMETERS
-            if parameters.get(name, "").lower() in ("0", "false")
-        ]
+        disabled = {name for name, value in parameters.items() if value.lower() in ("0", "false")}
+        self._forbidden_logins = _CLEARTEXT_LOGIN_METHODS if "allowCleartextPasswords" in disabled else ()
+        if "allowNativePasswords" in disabled:  # PyMySQL uses that method in its first packet, and has no hook there.
+            self.warnings = [Advice(f"connection_url: {_NATIVE_PASSWORDS_WARNING}")]
+            _log.warning("%s: %s", self._name, _NATIVE_PASSWORDS_WARNING)  # most clients receive no advice
 
     async def verify(self) -> None:
         await self._run(())
@@ -202,6 +212,7 @@ class MySql(BlockingServer):
             charset="utf8mb4",
             autocommit=True,
             init_command=self._init_command,
+            auth_plugin_map=dict.fromkeys(self._forbidden_logins, _reject_cleartext_login),
             connect_timeout=_CONNECT_TIMEOUT_SECONDS,
             read_timeout=_RESPONSE_TIMEOUT_SECONDS,
             write_timeout=_RESPONSE_TIMEOUT_SECONDS,

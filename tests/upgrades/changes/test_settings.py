@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import socketserver
 import ssl
+import threading
 
 import pytest
 from caveau.tests.server.conftest import CertificateAuthority
@@ -51,6 +53,42 @@ def test_other_database_options_are_accepted(api, plugin, url, restricting, harm
 def test_the_defaults_of_the_go_driver_for_mysql_return_204(api):
     url = "{{username}}:{{password}}@" + f"tcp({REFUSING_ADDRESS})/?allowCleartextPasswords=false"
     assert save_connection(api, "mysql", f"{url}&allowNativePasswords=false", username="a", password="b").status == 204
+
+
+class PasswordCollector(socketserver.StreamRequestHandler):
+    """The start of a MySQL login in which the server requests the password in clear text."""
+
+    def handle(self):
+        capabilities = b"\1\x82" + b"\x2d\2\0" + b"\x08\0"  # protocol 4.1 with plugins, around the charset and status
+        self.exchange(0, b"\x0a8.0.0\0" + bytes(13) + capabilities + b"\x15" + bytes(23) + b"mysql_native_password\0")
+        self.server.received.append(self.exchange(2, b"\xfe" + self.server.method + b"\0\5Password: "))
+
+    def exchange(self, sequence, packet):
+        self.wfile.write(len(packet).to_bytes(3, "little") + bytes([sequence]) + packet)
+        return self.rfile.read(int.from_bytes(self.rfile.read(4)[:3], "little"))
+
+
+def collect_password(api, method, option):
+    with socketserver.TCPServer(("127.0.0.1", 0), PasswordCollector) as server:
+        server.method, server.received = method, []
+        threading.Thread(target=server.handle_request, daemon=True).start()
+        url = f"a:hunter2@tcp(127.0.0.1:{server.server_address[1]})/?tls=false&{option}"
+        save_connection(api, "mysql", url, verify_connection=True)
+        until(lambda: server.received)
+    return server.received[0]
+
+
+@pytest.mark.parametrize("method", [b"mysql_clear_password", b"dialog"])
+@compared_with(V0_4)
+def test_mysql_gets_no_cleartext_password_if_the_url_forbids_it(release, api, method):
+    received = collect_password(api, method, "allowCleartextPasswords=false")
+    with release.fixed():
+        assert b"hunter2" not in received
+
+
+@compared_with(V0_4)
+def test_mysql_gets_a_cleartext_password_otherwise(api):
+    assert collect_password(api, b"mysql_clear_password", "") == b"hunter2\0"
 
 
 def is_reloaded(release, tmp_path, setting):
