@@ -16,6 +16,9 @@ SEALED: Final = "sealed"
 EXITED: Final = "exited"
 UNDELIVERED: Final = "notification"  # unlike the other two, it is in the list of problems
 
+_BLINDING: Final = SEALED, EXITED, "disconnected"
+"""A server with one of these has stopped most of its work, so it cannot tell whether its other problems are over."""
+_ALWAYS_KNOWN: Final = SEALED, EXITED, UNDELIVERED
 _DAY_SECONDS: Final = 86400.0
 _RETRY_SECONDS: Final = 60.0, 3600.0  # initial and maximum backoff
 
@@ -54,10 +57,9 @@ class History:
         for kind in kinds:
             is_recurrence = kind in self.ended and abs(now - self.ended[kind]) < _DAY_SECONDS
             self.episodes.setdefault(kind, Episode(now, is_recurrence)).absent_since = 0.0
-        # A server that is sealed or has exited cannot tell whether its other problems are over.
-        is_blind = SEALED in kinds or EXITED in kinds
+        is_blind = any(kind in kinds for kind in _BLINDING)
         for kind, episode in self.episodes.items():
-            if kind not in kinds and (not is_blind or kind in (SEALED, EXITED, UNDELIVERED)):
+            if kind not in kinds and (not is_blind or kind in _ALWAYS_KNOWN):
                 episode.absent_since = episode.absent_since or now
 
     def take_due(self, now: float, delay: float, reported_elsewhere: Collection[str] = ()) -> Notice | None:
@@ -67,10 +69,12 @@ class History:
         message lists all current ones, and the end of one waits for others that are about to end.
         """
         ending = {kind: episode for kind, episode in self.episodes.items() if episode.absent_since}
+        # A problem can disappear just before the server notices that it is blind, as when a leader steps down.
+        is_blind = any(kind in self.episodes and kind not in ending for kind in _BLINDING)
         ended = []
         for kind, episode in ending.items():
             quiet_seconds = _DAY_SECONDS if episode.is_recurrence and episode.announced else delay
-            if abs(now - episode.absent_since) < quiet_seconds:
+            if abs(now - episode.absent_since) < quiet_seconds or (is_blind and kind not in _ALWAYS_KNOWN):
                 continue
             if episode.announced and kind != UNDELIVERED and kind not in reported_elsewhere:
                 ended.append(kind)

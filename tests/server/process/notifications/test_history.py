@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from caveau.framework.problem_kinds import KINDS
 from caveau.server.process.notifications.history import EXITED, SEALED, History
 from caveau.server.process.notifications.history_file import HistoryFile
@@ -49,6 +50,15 @@ def test_a_sealed_server_does_not_claim_that_its_problems_are_over():
     phone.during(3600, "storage_backup")
     assert phone.during(3600, SEALED) == [([SEALED, "storage_backup"], [])]
     assert phone.during(3600, "storage_backup") == [([], [SEALED])]
+
+
+@pytest.mark.parametrize("gap", [0, MINUTE])
+def test_a_leader_that_loses_its_quorum_does_not_claim_that_the_other_nodes_are_back(gap):
+    phone = Phone()
+    phone.during(3600, "cluster_member")
+    ((current, ended),) = phone.during(gap) + phone.during(3600, "disconnected")
+    assert ("disconnected" in current, ended) == (True, [])
+    assert phone.during(3600) == [([], ["cluster_member", "disconnected"])]
 
 
 def test_a_restart_loop_is_reported_immediately_and_once():
