@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import socket
 import sys
 
@@ -13,6 +14,7 @@ from . import configuration
 from .site import Site, load_config
 
 URLS_VARIABLE = "CAVEAU_NOTIFY_URLS"
+_OPENING_QUOTES, _CLOSING_QUOTES = "\"'`<\u201c\u2018", "\"'`>\u201d\u2019"
 _PROMPT = (
     "\nEnter an Apprise URL, such as ntfys://ntfy.sh/TOPIC or mailtos://USER:PASSWORD@example.com.\n"
     "All services: https://appriseit.com/services/\nURL (will be hidden): "
@@ -38,10 +40,21 @@ def check_config(site: Site) -> None:
 
 def ask_url(run: Invocation) -> str:
     """Read a URL from a prompt or standard input, and return it after a successful test. Raises CommandError."""
-    url = (run.prompt(_PROMPT, lambda reason: reason) if sys.stdin.isatty() else sys.stdin.readline()).strip()
-    if not url or url.startswith("file://"):
-        raise CommandError("-notify needs an Apprise URL, such as ntfys://ntfy.sh/TOPIC. Nothing was changed.", 1)
+    url = parse_pasted_url(run.prompt(_PROMPT, lambda reason: reason) if sys.stdin.isatty() else sys.stdin.readline())
     _send_test(url)
+    return url
+
+
+def parse_pasted_url(text: str) -> str:
+    """Return the URL without the quotes around it. Raises CommandError if other text precedes it.
+
+    Apprise would skip that text, and take a closing quote for a part of the topic or address.
+    """
+    url = text.strip()
+    if (url[:1], url[-1:]) in zip(_OPENING_QUOTES, _CLOSING_QUOTES, strict=True):
+        url = url[1:-1]
+    if not re.match(r"(?!file:)\w+://", url):
+        raise CommandError("-notify needs an Apprise URL, such as ntfys://ntfy.sh/TOPIC. Nothing was changed.", 1)
     return url
 
 

@@ -154,7 +154,9 @@ class BlockReader:
             matches = get_close_matches(item.key, [*names, *ignored], n=1)
             hint = f'; did you mean "{matches[0]}"?' if matches else ""
             location = f" in {block_name}" if block_name else ""
-            text = f'unknown directive "{item.key}"{location}{hint}'
+            scheme, is_url, _ = item.key.partition("://")  # a misplaced URL may contain a password
+            shown = f"{scheme}://..." if is_url else item.key
+            text = f'unknown directive "{shown}"{location}{hint}'
             if (
                 matches
                 and matches[0] in security_directives

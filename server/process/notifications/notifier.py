@@ -70,6 +70,7 @@ class Notifier:
         if history.episodes and core.ha is not None and core.role.is_standby:
             reported_elsewhere = await core.ha.fetch_notified_problems()
         if notice := history.take_due(now, self._config.delay, reported_elsewhere):
+            await self._sync_file()  # so that the backoff also applies to a server that is killed during each delivery
             outcome = await deliver(self._config.urls, compose(notice, core.config, core.public_address.value.url))
             core.problems.replace(UNDELIVERED, {"": f"failed to notify: {outcome.error}"} if outcome.error else {})
             if outcome.is_delivered:

@@ -3,16 +3,21 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import socket
 from dataclasses import replace
 
 import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
+from caveau.cli.errors import CommandError
+from caveau.cli.setup.notifications import parse_pasted_url
+from caveau.framework.concurrency.tasks import cancel_and_wait
 from caveau.server.config import ConfigError, StorageConfig, load
 from caveau.server.config.model import NotifyConfig
 from caveau.server.process.notifications import notifier
 from caveau.server.process.notifications.delivery import Outcome, deliver
+from caveau.server.process.notifications.history_file import history_path
 from caveau.server.process.notifications.message import Message
 from caveau.server.process.notifications.notifier import Notifier, notify_of_exit
 from caveau.storage.sqlite import SqliteStore
@@ -84,6 +89,24 @@ async def test_a_failed_delivery_is_a_problem_until_a_retry_succeeds(start, mail
     (message,) = mailbox.messages
     assert "has a problem: the configuration was not reloaded." in message
     assert list(server.core.problems.counts()) == ["reload"]
+
+
+async def test_an_attempt_counts_although_the_server_is_killed_during_it(start, monkeypatch):
+    server = await start(urls=("json://unused",))
+    is_sending = asyncio.Event()
+
+    async def hang(urls, message):
+        is_sending.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(notifier, "deliver", hang)
+    monkeypatch.setattr(notifier, "_SAVE_TIMEOUT_SECONDS", None)
+    server.core.problems.report("reload", "", "a typo")
+    checks = asyncio.create_task(wait(server, 6))
+    await is_sending.wait()
+    stored = json.loads(await asyncio.to_thread(history_path(server.core.config).read_bytes))
+    await cancel_and_wait(checks)
+    assert stored["attempts"] == 1
 
 
 def test_bad_urls_are_described_without_quoting_them_and_stop_no_other(mailbox, tmp_path):
@@ -179,3 +202,15 @@ def test_the_environment_overrides_the_block_and_errors_quote_no_url(tmp_path):
     with pytest.raises(ConfigError, match="CAVEAU_HEARTBEAT_URL: expected an http") as error:
         load([str(file)], {"CAVEAU_HEARTBEAT_URL": f"hc-ping.com/{SECRET}"})
     assert SECRET not in str(error.value)
+    file.write_text(f'notify "ntfy://host/{SECRET}" {{}}')
+    ((_, notice),) = load([str(file)], {}).notices
+    assert notice.endswith('unknown directive "ntfy://..." in notify')
+
+
+def test_the_setup_removes_the_quotes_around_a_url_and_rejects_other_text():
+    url = "mailtos://me:it's mine@example.org"
+    for pasted in (f" {url}\r\n", f'"{url}"', f"'{url}'", f"<{url}>", f"`{url}`", f"\u201c{url}\u201d"):
+        assert parse_pasted_url(pasted) == url
+    for pasted in ("", "ntfy.sh/topic", f"# {url}", f"CAVEAU_NOTIFY_URLS='{url}'", "file:///urls"):
+        with pytest.raises(CommandError, match="needs an Apprise URL"):
+            parse_pasted_url(pasted)
