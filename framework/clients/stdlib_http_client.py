@@ -92,6 +92,8 @@ class StdlibHttpClient(BaseHttpClient):
         """Send a request with an opener that has no handlers for redirects and error statuses."""
         # urllib's ``ProxyHandler`` would apply its own rules for ``NO_PROXY``.
         if (proxy := urlsplit(proxy_for_url(request.full_url, by_default=self._proxies))).netloc:
+            if not request.has_header("Host"):  # urllib would send the address of the proxy through the tunnel
+                request.add_header("Host", request.host)
             request.set_proxy(proxy.netloc.rpartition("@")[2], proxy.scheme)
             for name, value in proxy_headers(proxy).items():
                 request.add_header(name, value)

@@ -57,7 +57,11 @@ def secure(tmp_path):
     ca, context = CertificateAuthority(tmp_path), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     pair = ca.issue("service", hosts=("*.vault-internal",))
     context.load_cert_chain(pair.cert, pair.key)
-    with serve_json(lambda request, body: [request.command, request.path, body.decode()], context) as address:
+
+    def echo(request, body):
+        return [request.command, request.headers["Host"].partition(":")[0], request.path, body.decode()]
+
+    with serve_json(echo, context) as address:
         yield address, ca.pem.read_text()
 
 
@@ -69,7 +73,7 @@ def test_through_a_proxy(secure, monkeypatch):
         target = target.replace("127.0.0.1", "a.vault-internal")
         client = StdlibHttpClient(trusted, server_name="127.0.0.1")
         response = fetch(client, "POST", f"https://{target}/a?b=c", body=b"x")
-    assert response == (200, b'["POST", "/a?b=c", "x"]')
+    assert response == (200, b'["POST", "a.vault-internal", "/a?b=c", "x"]')
     assert heads[0].startswith(f"CONNECT {target} ")
     assert "Proxy-Authorization: Basic YW5uOnMzY3JldA==" in heads[0].replace("proxy-a", "Proxy-A")
 
@@ -88,7 +92,7 @@ def test_a_pod_of_the_vault_chart_is_known_by_the_wildcard_of_its_service(secure
         return (await client.request("GET", f"https://{address}/a", body=b"x")).body
 
     with asyncio.Runner(loop_factory=loop) as runner:
-        assert runner.run(fetch_as("vault-0.vault-internal")) == b'["GET", "/a", "x"]'
+        assert runner.run(fetch_as("vault-0.vault-internal")) == b'["GET", "127.0.0.1", "/a", "x"]'
         with pytest.raises(TransportError, match=r"not valid for 'vault-0\.vault'"):
             runner.run(fetch_as("vault-0.vault"))
 
