@@ -125,6 +125,8 @@ class MutableNamespaceTree(NamespaceTree):
 
     def register(self, namespace: Namespace) -> None:
         """Add or update a namespace in the in-memory indexes."""
+        if (previous := self._by_path.get(namespace.path, namespace)).id != namespace.id:
+            self.unregister(previous)  # a standby can learn of its deletion and of its successor together
         self._by_path[namespace.path] = namespace
         self._lower_ids.add(namespace.id.lower())
         if namespace.tainted:

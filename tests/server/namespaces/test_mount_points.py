@@ -114,3 +114,36 @@ async def test_no_path_is_given_away_while_an_entry_is_damaged(held):
     await create(server, "mounts/b")
     with pytest.raises(InvalidRequest):
         await create(server, "mounts/b/c")
+
+
+async def test_a_path_can_be_reused_after_its_mount_was_tuned_while_it_moved(held, monkeypatch):
+    server, store = held
+    await create(server, "mounts/a")
+    depends_on = create_autospec(Transaction._depends_on, side_effect=Transaction._depends_on)
+    monkeypatch.setattr(Transaction, "_depends_on", depends_on)
+    store.hold()
+    moving = asyncio.create_task(server.call("update", "sys/remount", {"from": "a", "to": "b"}))
+    await store.holds.wait()
+    tuning = asyncio.create_task(server.call("update", "sys/mounts/a/tune", {"description": "new"}))
+    await eventually(lambda: depends_on.called)
+    store.released.set()
+    await asyncio.gather(moving, tuning)
+    await server.call("delete", "sys/mounts/b")
+    await create(server, "mounts/b")
+
+
+async def test_a_standby_forgets_a_namespace_that_was_replaced_while_it_was_behind():
+    async with cluster() as two:
+        active, standby = two.nodes
+        await active.ask("POST", "sys/namespaces/team", {})
+        batch = {"type": "batch", "policies": ["default"]}
+        token = (await active.ask("POST", "team/auth/token/create", batch)).json["auth"]["client_token"]
+        assert (await standby.ask("GET", "auth/token/lookup-self", token=token)).status == 200
+        standby.engine.awake = False
+        await active.ask("DELETE", "sys/namespaces/team")
+        await eventually(lambda: not active.core.namespaces.tree.by_path("team/"))
+        await active.ask("POST", "sys/namespaces/team", {})
+        standby.engine.awake = True
+        standby.engine.catch_up()
+        assert (await standby.ask("GET", "auth/token/lookup-self", token=token)).status == 403
+        assert standby.core.namespaces.tree.live == active.core.namespaces.tree.live
