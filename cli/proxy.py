@@ -20,7 +20,7 @@ def proxy_for(address: Address) -> Proxy | None:
     if not url and not address.is_loopback and f"{address.scheme}_proxy" in map(str.lower, os.environ):
         from ..framework.clients.proxies import proxy_for_url  # slow to import
 
-        url = proxy_for_url(address.text)
+        url = proxy_for_url(address.text, like_go=True)
     return _parse_proxy(url) if url else None
 
 

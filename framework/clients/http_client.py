@@ -172,6 +172,8 @@ class HttpClient(BaseHttpClient):
             proxy = proxy_for_url(url) if self._proxies else ""
             if proxy.startswith("https:"):  # TLS to a proxy is not supported
                 proxy = ""
+            elif proxy and "@" not in proxy:
+                proxy = await asyncio.to_thread(_with_netrc_credentials, proxy)
             timeouts = aiohttp.ClientTimeout(
                 timeout or _MIN_TIMEOUT_SECONDS, sock_connect=_CONNECT_TIMEOUT_SECONDS, sock_read=read_timeout
             )
@@ -199,6 +201,18 @@ class HttpClient(BaseHttpClient):
         if self._session is not None:
             await self._session.close()
             self._session = None
+
+
+def _with_netrc_credentials(proxy: str) -> str:
+    """Add the credentials that ``~/.netrc`` has for a proxy to its URL."""
+    from aiohttp.helpers import netrc_from_env
+    from yarl import URL
+
+    url, netrc = URL(proxy), netrc_from_env()
+    if netrc is None or (entry := netrc.authenticators(url.host or "")) is None:
+        return proxy
+    login, account, password = entry
+    return str(url.with_user(login or account).with_password(password))
 
 
 async def read_body(response: ClientResponse, max_bytes: int) -> bytes:

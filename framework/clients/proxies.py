@@ -1,4 +1,4 @@
-"""Selects the HTTP proxy for the server, the agent and the CLI, from the same environment variables as Go."""
+"""Selects the HTTP proxy for the server, the agent and the CLI, from the standard environment variables."""
 
 from __future__ import annotations
 
@@ -9,20 +9,28 @@ from urllib.parse import SplitResult, unquote, urlsplit
 from ..formats.cidr import address_in
 
 
-def proxy_for_url(url: str, *, by_default: bool = True) -> str:
+def proxy_for_url(url: str, *, by_default: bool = True, like_go: bool = False) -> str:
     """Return the URL of the proxy for a request, or "" to connect directly. Raises ValueError if ``url`` is invalid.
 
     ``HTTP_PROXY`` and ``HTTPS_PROXY`` apply to neither loopback addresses nor the hosts in ``NO_PROXY``. Without
     ``by_default``, for services that are usually in the local network, they apply only if ``CAVEAU_PROXY_ALL`` is set.
+
+    Programs disagree on two details, and existing configurations rely on both. For curl and Python, a lower-case
+    variable wins even if it is empty, and ``.example.com`` includes ``example.com``. ``like_go`` reverses both.
     """
+
+    def getenv(name: str) -> str:
+        return (like_go and os.environ.get(name)) or os.environ.get(name.lower(), os.environ.get(name, ""))
+
     if not by_default and os.environ.get("CAVEAU_PROXY_ALL") != "true":
         return ""
     parts = urlsplit(url)
-    if parts.scheme not in ("http", "https") or not (proxy := _getenv_any_case(f"{parts.scheme.upper()}_PROXY")):
+    if parts.scheme not in ("http", "https") or not (proxy := getenv(f"{parts.scheme.upper()}_PROXY")):
         return ""
     host, port = parts.hostname or "", parts.port or (443 if parts.scheme == "https" else 80)
-    exclusions = ["127.0.0.0/8", "::1", *_getenv_any_case("NO_PROXY").lower().split(",")]
-    if host == "localhost" or any(_matches(entry.strip(), host, port) for entry in exclusions if entry.strip()):
+    entries = (entry.strip() for entry in ["127.0.0.0/8", "::1", *getenv("NO_PROXY").lower().split(",")])
+    exclusions = filter(None, (entry if like_go else entry.lstrip(".") for entry in entries))
+    if host == "localhost" or any(_matches(entry, host, port) for entry in exclusions):
         return ""
     return proxy if "://" in proxy else f"http://{proxy}"
 
@@ -33,10 +41,6 @@ def proxy_headers(proxy: SplitResult) -> dict[str, str]:
         return {}
     credentials = b64encode(unquote(f"{proxy.username}:{proxy.password or ''}").encode()).decode()
     return {"Proxy-Authorization": f"Basic {credentials}"}
-
-
-def _getenv_any_case(name: str) -> str:
-    return os.environ.get(name) or os.environ.get(name.lower(), "")
 
 
 def _matches(entry: str, host: str, port: int) -> bool:

@@ -67,8 +67,8 @@ class DevIssuer:
         """Create an issuer with a new key. ``url`` is its base URL, and ``ca_pem`` is the CA of ``-dev-tls``."""
         # CI machines often set HTTP_PROXY, and a proxy cannot reach this server, even on an address such as 0.0.0.0.
         if proxy_for_url(url):
-            exempt_hosts = os.environ.get("NO_PROXY") or os.environ.get("no_proxy", "")
-            os.environ["NO_PROXY"] = f"{exempt_hosts},{urlsplit(url).hostname}".lstrip(",")
+            exempt_hosts = os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")
+            os.environ["no_proxy"] = f"{exempt_hosts},{urlsplit(url).hostname}".lstrip(",")
         return cls(url, ca_pem, clock, await asyncio.to_thread(signing.generate, _ALGORITHM))
 
     # Setup, with the root token

@@ -42,7 +42,7 @@ def main() -> None:
     # Like the server, trust the system's CAs and reach this machine without a proxy. Requests does neither by default.
     if system_cas := ssl.get_default_verify_paths().cafile:
         os.environ.setdefault("REQUESTS_CA_BUNDLE", system_cas)
-    if (exceptions := os.environ.get("NO_PROXY") or os.environ.get("no_proxy", "")) != "*":
+    if (exceptions := os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")) != "*":
         os.environ["no_proxy"] = f"{exceptions},localhost,127.0.0.0/8,::1"
     urls, errors, is_delivered = [], [], False
     for entry in message["urls"]:

@@ -6,6 +6,7 @@ import asyncio
 
 import pytest
 from caveau.framework.clients.http_client import HttpClient
+from caveau.framework.clients.proxies import proxy_for_url
 from caveau.framework.clients.stdlib_http_client import StdlibHttpClient
 from caveau.server.audit.http import HttpDevice
 from caveau.server.audit.options import Options
@@ -17,8 +18,8 @@ def service(monkeypatch):
     """A service that is also the proxy. Yields its port, and the target and the proxy credentials of each request."""
     seen = []
     with serve_json(lambda request, body: seen.append((request.path, request.headers["Proxy-Authorization"]))) as at:
-        monkeypatch.setenv("HTTP_PROXY", f"ann:s3cret@{at}")
-        monkeypatch.setenv("NO_PROXY", "0.0.0.0/8")
+        monkeypatch.setenv("http_proxy", f"ann:s3cret@{at}")
+        monkeypatch.setenv("no_proxy", "0.0.0.0/8")
         yield at.rpartition(":")[2], seen
 
 
@@ -34,7 +35,7 @@ async def test_only_remote_hosts_are_reached_through_the_proxy(service, kind):
 @pytest.mark.parametrize("proxy_all", ["", "true"])
 async def test_local_services_use_the_proxy_only_on_request(service, monkeypatch, proxy_all):
     port, seen = service
-    monkeypatch.setenv("NO_PROXY", "other.test")
+    monkeypatch.setenv("no_proxy", "other.test")
     monkeypatch.setenv("CAVEAU_PROXY_ALL", proxy_all)
     url = f"http://0.0.0.0:{port}/a"  # this machine, but not a loopback address
     await StdlibHttpClient(proxies=False).request("GET", url)
@@ -42,3 +43,32 @@ async def test_local_services_use_the_proxy_only_on_request(service, monkeypatch
     await asyncio.to_thread(device.write, [b"{}\n"])
     device.close()
     assert seen == [(url, "Basic YW5uOnMzY3JldA==") if proxy_all else ("/a", None)] * 2
+
+
+@pytest.mark.parametrize(
+    ("variables", "for_server", "for_cli"),
+    [
+        ({"HTTP_PROXY": "upper", "http_proxy": "lower"}, "http://lower", "http://upper"),
+        ({"HTTP_PROXY": "upper", "http_proxy": ""}, "", "http://upper"),
+        ({"HTTP_PROXY": "upper", "NO_PROXY": "other.test", "no_proxy": "home.test"}, "", "http://upper"),
+        ({"HTTP_PROXY": "upper", "NO_PROXY": ".home.test"}, "", "http://upper"),
+        ({"HTTP_PROXY": "upper", "NO_PROXY": "*.home.test"}, "http://upper", "http://upper"),
+    ],
+)
+def test_the_server_reads_the_variables_like_curl_and_the_cli_like_vault(monkeypatch, variables, for_server, for_cli):
+    for name in ("http_proxy", "no_proxy", "NO_PROXY"):
+        monkeypatch.delenv(name, raising=False)
+    for name, value in variables.items():
+        monkeypatch.setenv(name, value)
+    assert proxy_for_url("http://home.test/") == for_server
+    assert proxy_for_url("http://home.test/", like_go=True) == for_cli
+
+
+async def test_the_credentials_for_a_proxy_can_be_in_netrc(service, monkeypatch, tmp_path):
+    (port, seen), client = service, HttpClient()
+    await asyncio.to_thread((tmp_path / "netrc").write_text, "machine 127.0.0.1 login ann password s3cret\n")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{port}")
+    await client.request("GET", "http://remote.test/a")
+    await client.close()
+    assert seen == [("http://remote.test/a", "Basic YW5uOnMzY3JldA==")]
