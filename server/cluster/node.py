@@ -143,10 +143,6 @@ class ClusterNode(Listener):
             return None
         return self.engine.status.configuration.find(node)
 
-    @property
-    def has_leader(self) -> bool:
-        return self.engine.leader is not None
-
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Connect to the leader to forward requests. Returns transport and protocol, like ``loop.create_connection``.
 

@@ -3,7 +3,7 @@
 The HTTP request and its response are forwarded unchanged. Headers are added to the request, which the active node
 trusts because a member sends them: the client's address, its certificates, the request ID, so that the audit logs of
 both nodes show the same ID, the leadership term in which the request is valid, and its time limit. Only the active node
-knows when stopping a request would lose keys, so it enforces that limit.
+knows when stopping a write would lose keys, so it enforces that limit.
 """
 
 from __future__ import annotations
@@ -54,7 +54,8 @@ _HOP_BY_HOP_HEADERS: Final = frozenset(
 )
 """Headers that apply only to a single connection, and are not forwarded (RFC 9110, section 7.6.1)."""
 _CONNECT_TIMEOUT_SECONDS = 3.0
-_RESPONSE_TIMEOUT_SECONDS = 90.0  # for a listener without a time limit
+_RESPONSE_GRACE_SECONDS = 90.0  # beyond the time limit, for an active node that is frozen, cut off or older
+_UPLOAD_TIMEOUT_SECONDS = 3600.0  # for the response to a request with a streamed body
 _IDLE_SECONDS = 30.0  # an idle connection is not reused after this time; the server keeps it open longer
 _MAX_IDLE_CONNECTIONS = 64
 _MAX_HEAD_BYTES = 1 << 20
@@ -78,10 +79,6 @@ FORWARDED_LISTENER: Final = forwarded_listener_config(ListenerConfig())
 class LeaderConnector(Protocol):
     """Connects to the process that handles forwarded requests."""
 
-    @property
-    def has_leader(self) -> bool:
-        """Whether that process is known to be running."""
-
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Connect to the leader. Returns the same as ``loop.create_connection``. Raises OSError and StoreError."""
 
@@ -93,7 +90,6 @@ class _Connection:
     idle_since: float  # loop time at which it became idle
     generation: int  # the forwarder's generation when it was opened
     used: bool = False
-    timer: asyncio.TimerHandle | None = None  # while it waits for a response
 
 
 class RequestForwarder:
@@ -136,20 +132,24 @@ class RequestForwarder:
         sent again. If no response arrives, raises OutcomeUnknown, or Unavailable for a read.
         """
         raw_request, stream = _serialize_request(request, logical_request, term), logical_request.content
+        client, is_write = request.protocol, logical_request.op not in READ_OPERATIONS
+        had_no_limit, expect_body = client.has_no_limit, request.method != "HEAD"
+        seconds = client.listener.max_request_duration + _RESPONSE_GRACE_SECONDS
         while True:
             connection = await (self._acquire_connection() if stream is None else self._connect())
-            had_no_limit, request.protocol.has_no_limit = request.protocol.has_no_limit, True
+            client.has_no_limit = had_no_limit or is_write
             try:
                 reserve = partial(_reserve, request, logical_request)
-                response = await self._exchange(connection, request, raw_request, stream, reserve)
+                async with asyncio.timeout(seconds if stream is None else _UPLOAD_TIMEOUT_SECONDS):
+                    response = await self._exchange(connection, raw_request, stream, reserve, expect_body=expect_body)
             except (OSError, EOFError, TimeoutError, ValueError) as error:
-                if logical_request.op not in READ_OPERATIONS:
+                if is_write:
                     raise OutcomeUnknown("the active node did not respond") from error
                 if connection.used:
                     continue
                 raise Unavailable("the active node did not respond, and nothing was read; try again") from error
             finally:
-                request.protocol.has_no_limit = had_no_limit
+                client.has_no_limit = had_no_limit
             if response.status == 503 and response.headers.get(OUTCOME) == NOT_STARTED and stream is None:
                 raise NoActiveNode
             return response
@@ -189,22 +189,21 @@ class RequestForwarder:
     async def _exchange(
         self,
         connection: _Connection,
-        request: HttpRequest,
         raw_request: bytes,
         request_stream: AsyncIterator[bytes] | None,
         reserve: Callable[[int], Awaitable[None] | None],
+        *,
+        expect_body: bool,
     ) -> Response:
         """Send a serialized request and return the response, then release or abort the connection.
 
-        ``request_stream`` is a streamed request body, and the response may arrive before it ends. Raises OSError,
-        EOFError, TimeoutError or ValueError, or the error of ``reserve``.
+        ``request_stream`` is a streamed request body, and the response may arrive before it ends. ``expect_body`` is
+        false for HEAD. Raises OSError, EOFError or ValueError, or the error of ``reserve``.
         """
-        expect_body = request.method != "HEAD"
         reader, writer = connection.reader, connection.writer
         self._busy.add(connection)
         keep_open = False
         sending: asyncio.Task[None] | None = None
-        self._watch(connection, request.protocol.listener.max_request_duration or _RESPONSE_TIMEOUT_SECONDS)
         try:
             writer.write(raw_request)
             await writer.drain()
@@ -231,20 +230,10 @@ class RequestForwarder:
         except asyncio.LimitOverrunError as error:
             raise ValueError("the response headers are too large") from error
         finally:
-            if connection.timer is not None:
-                connection.timer.cancel()
-                connection.timer = None
             if sending is not None:
                 sending.cancel()
             if not keep_open:
                 self._drop_connection(connection)
-
-    def _watch(self, connection: _Connection, seconds: float) -> None:
-        """Check every ``seconds`` that there is still a leader. If it is frozen, it cannot enforce the time limit."""
-        if connection.timer is not None and not self._connector.has_leader:
-            _reset_connection(connection)
-        else:
-            connection.timer = asyncio.get_running_loop().call_later(seconds, self._watch, connection, seconds)
 
     def _release_connection(self, connection: _Connection) -> None:
         """Return a connection to the pool, or abort it if it is stale or the pool is full."""

@@ -238,7 +238,9 @@ class Connection(RequestReceiver):
     def check_timeouts(self, now: float, limits: ListenerConfig) -> None:
         """Check the timeouts, and close the connection or cancel its request if one is exceeded."""
         max_duration = self.forwarded_limit or limits.max_request_duration
-        is_cancellable = self._request is not None and not (self.exceeded_timeout or self.has_no_limit)
+        # Otherwise, while a disk hangs, clients that give up and retry would use up the listener's connections.
+        is_exempt = self.has_no_limit and not self.disconnected
+        is_cancellable = self._request is not None and not (self.exceeded_timeout or is_exempt)
         if is_cancellable and max_duration and now - self.started_at > max_duration and self._task is not None:
             self.exceeded_timeout = max_duration
             self._task.cancel()

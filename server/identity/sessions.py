@@ -238,6 +238,7 @@ class Sessions:
             await _send_revocation(req, accessor)
 
         async def audit_others() -> None:
+            req.logical_request.lift_time_limit()  # the work is bounded, and the log must name every session
             committed = with_root_view(req, self._store, after_commit=[])
             for accessor in accessors[1:]:
                 with suppress(PermissionDenied):  # The caller has lost access meanwhile, which is logged too.

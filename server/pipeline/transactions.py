@@ -58,6 +58,7 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
         for hook in hooks:
             await _call_hook(hook)
         for trial in request.outcome.trials:
+            request.lift_time_limit()  # a trial has its own timeout, which can fire late on a busy server
             if warnings := await run_trial(trial, inf if client is None else client.remaining_seconds):
                 result.warnings = [*result.warnings, *warnings]
         return result

@@ -142,8 +142,8 @@ async def test_the_certificate_of_a_kubernetes_host_is_verified(server, tls, is_
 @pytest.mark.parametrize(("no_proxy", "is_tried"), [("", False), ("0.0.0.0/8", True)])
 async def test_a_trial_does_not_bypass_a_proxy(server, monkeypatch, no_proxy, is_tried):
     monkeypatch.delenv("CAVEAU_TRY_SETTINGS")
-    monkeypatch.setenv("HTTP_PROXY", NOWHERE)
-    monkeypatch.setenv("NO_PROXY", no_proxy)
+    monkeypatch.setenv("http_proxy", NOWHERE)
+    monkeypatch.setenv("no_proxy", no_proxy)
     url = NOWHERE.replace("127.0.0.1", "0.0.0.0")  # this machine, but not a loopback address
     assert ("were saved, but" in await save(server, HOOK, url=url, event_types="kv*")) is is_tried
 
@@ -267,21 +267,23 @@ async def test_acme_with_a_role_that_rejects_most_clients(server, key_type):
     assert ("EC keys" in warnings) is (key_type == "rsa")
 
 
-async def test_a_request_does_not_time_out_during_a_trial(server):
-    """The webhook is committed by then, and its secret is shown only once."""
+@pytest.mark.parametrize(("path", "field"), [(HOOK, "url"), ("kubernetes/config", "kubernetes_host")])
+async def test_a_request_does_not_time_out_during_a_trial(server, path, field):
+    """The settings are committed by then, and the secret of a webhook is shown only once."""
     connections = asyncio.Queue()
     receiver = await asyncio.start_server(lambda _, writer: connections.put_nowait(writer), "127.0.0.1", 0)
     async with receiver, serving(server, max_request_duration=600) as http:
-        fields = {"url": f"https://127.0.0.1:{receiver.sockets[0].getsockname()[1]}", "event_types": "kv*"}
-        saving = asyncio.create_task(http.request("POST", f"/v1/{HOOK}", fields, **ADVICE))
+        fields = {field: f"https://127.0.0.1:{receiver.sockets[0].getsockname()[1]}"}
+        fields |= {"event_types": "kv*"} if path == HOOK else {"disable_local_ca_jwt": True}
+        saving = asyncio.create_task(http.request("POST", f"/v1/{path}", fields, **ADVICE))
         trial = await connections.get()  # it waits for the TLS handshake
         (connection,) = http.listener._server.connections
         connection.check_timeouts(connection.loop.time() + 3600, http.listener.config)  # as after a long stall
         trial.close()
         response = await saving
     assert response.status == 200
-    assert response.json["data"]["secret"]
-    assert "connecting to url" in response.json["warnings"][-1]
+    assert path != HOOK or response.json["data"]["secret"]
+    assert f"connecting to {field}" in response.json["warnings"][-1]
 
 
 def test_the_test_fixtures_try_no_settings(monkeypatch):

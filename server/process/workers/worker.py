@@ -67,10 +67,8 @@ def run(
     config: ServerConfig, changes: SharedChanges, number: int, control: socket.socket, entries: socket.socket
 ) -> None:
     """Run worker ``number`` until the server stops it."""
-    from ....framework.clients import resolver
     from ....framework.clients.dialing import new_event_loop
 
-    resolver.install()
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(_serve(config, changes, number, control, entries))
@@ -175,10 +173,6 @@ class _ServerConnector:
 
     def __init__(self, upstream: Upstream, listener: int) -> None:
         self._upstream, self._listener = upstream, listener
-
-    @property
-    def has_leader(self) -> bool:
-        return True  # a worker exits with its server
 
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Open a Unix socket connection to the server process for forwarding requests. Returns its transport, and the

@@ -224,10 +224,6 @@ class Link:
     async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
         return NodeInfo(server.id, server.id, f"http://{server.id}:8200", "", "")
 
-    @property
-    def has_leader(self) -> bool:
-        return self._log.leader is not None
-
     async def connect_to_leader(self, protocol: Callable[[], Any]) -> Any:
         leader = self._log.leader
         if leader is None:

@@ -271,21 +271,30 @@ async def test_a_write_with_http_1_0_needs_no_host(two):
 
 
 @pytest.mark.parametrize(
-    ("fate", "expected"),
-    [("commits", "client_token"), ("hangs", "max_request_duration, 5 seconds"), ("freezes", "max_request_duration")],
+    ("method", "has_committed", "seconds", "expected"),
+    [
+        ("POST", True, 30, "client_token"),
+        ("POST", False, 30, "max_request_duration, 5 seconds"),
+        ("POST", True, 3000, "max_request_duration, 5 seconds"),  # as if the response were lost
+        ("GET", True, 30, "max_request_duration, 5 seconds"),
+    ],
 )
-async def test_the_active_node_enforces_the_time_limit_of_a_standby(two, monkeypatch, fate, expected):
+async def test_the_time_limit_of_a_forwarded_request(two, monkeypatch, method, has_committed, seconds, expected):
     active, standby = two.nodes
     handle = active.core.handle
 
     async def slow(request):
-        if fate == "hangs":
-            await asyncio.Event().wait()
-        response = await handle(request)
-        monkeypatch.setattr(type(standby.link), "has_leader", fate != "freezes")
-        await asyncio.sleep(30)  # in simulated time
+        request.connection.has_no_limit = method == "GET"  # like an active node that runs 0.4.0
+        response = await handle(request) if has_committed else None
+        await asyncio.sleep(seconds)  # in simulated time
         return response
 
     monkeypatch.setattr(active.core, "handle", slow)
     async with serving(standby, max_request_duration=5) as http:
-        assert expected in str((await http.request("POST", "/v1/auth/token/create", {})).json)
+        address = http.listener.address.rsplit(":", 1)
+        reader, writer = await asyncio.open_connection(address[0], int(address[1]))
+        path = "auth/token/lookup-self" if method == "GET" else "auth/token/create"
+        head = f"{method} /v1/{path} HTTP/1.0\r\nX-Vault-Token: {standby.root}\r\nX-Vault-Forward: active-node"
+        writer.write(f"{head}\r\n\r\n".encode())
+        assert expected in (await reader.read()).decode()
+        writer.close()

@@ -16,6 +16,7 @@ from caveau.server.telemetry.logs.logs import StandardFormat
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, RawResponse, serving
+from caveau.tests.support.waiting import eventually
 
 
 def nested(levels: int) -> dict:
@@ -257,6 +258,21 @@ async def test_the_keys_of_a_new_server_are_not_cut_off():
     async with serving(server, max_request_duration=LIMIT) as http:
         assert (await outlast_the_limit(http, store, "sys/init", ONE_SHARE)).json["root_token"]
     await server.core.stop()
+
+
+@pytest.mark.parametrize("path", ["auth/token/create", "sys/namespaces/team"])
+async def test_a_request_whose_client_has_left_does_not_keep_its_connection(held, path):
+    server, store = held
+    async with serving(server, max_request_duration=LIMIT) as http:
+        store.hold()
+        pending = asyncio.create_task(http.request("POST", f"/v1/{path}", {}))
+        await store.holds.wait()
+        pending.cancel()
+        await http.close()
+        (connection,) = http.listener._server.connections
+        await eventually(lambda: connection.disconnected)
+        pass_time(http, LIMIT + 1)
+        await eventually(lambda: not http.listener.connections)
 
 
 async def outlast_the_limit(http: Client, store: BlockingStore, path: str, body: object) -> RawResponse:
