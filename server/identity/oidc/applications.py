@@ -9,6 +9,7 @@ from ....framework import NoParams, read
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from .clients import AssignmentRoutes
+from .icons import icon_field
 from .records import Client
 
 # Users follow these URLs as links, so other schemes, such as javascript:, and embedded credentials must not match.
@@ -21,6 +22,8 @@ class ApplicationRoutes(AssignmentRoutes):
     @read("self/applications", any_token=True, own_account=True)
     async def list_own_applications(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the name and URL of each web application that the caller may log in to with OIDC.
+
+        An application that has a display_name or an icon is listed with it.
 
         This needs no policy rule, but a deny rule blocks it. The list is empty for a token without an entity.
         """
@@ -42,6 +45,8 @@ class ApplicationRoutes(AssignmentRoutes):
 
         applications = [
             {"name": name, "url": url}
+            | ({"display_name": client.display_name} if client.display_name else {})
+            | await icon_field(req.storage, name)
             async for name, client in self.oidc.clients.items(req.storage)
             if client.authorization_code
             and client.redirect_uris

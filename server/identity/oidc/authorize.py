@@ -64,6 +64,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         except OAuthError as error:
             return error.response(fields={"state": p.state, **issuer})
         name = await self.client_name(req.storage, p.client_id)
+        client = await self.oidc.clients.get(req.storage, name)
+        name = (client and client.display_name) or name
         challenge = self.tokens.new_login_challenge(req, _request_identity(p))
         return Response(data={"client_name": name, "login_challenge": challenge, **issuer}, bare=True)
 

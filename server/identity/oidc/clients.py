@@ -8,9 +8,9 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any
+from typing import Annotated, Any
 
-from ....framework import NoParams, Response, View, delete, list_, read, update
+from ....framework import Field, NoParams, Response, View, delete, list_, read, update
 from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.formats.redirect_uris import redirect_mistake
 from ....framework.messages import Advice
@@ -19,6 +19,7 @@ from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...access.tokens.entry import random_id
 from .base import Name, OidcEngine, check_unused, requested_changes
+from .icons import icon_field, set_icon
 from .keys import KeyRoutes
 from .records import ANY, Assignment, Client
 
@@ -27,12 +28,14 @@ _ID_LENGTH, _SECRET_LENGTH = 32, 64
 _CLIENT_ID_PATTERN = re.compile(r"[A-Za-z0-9][\w.-]{0,127}", re.ASCII)
 _UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNORECASE)
 _MAX_REUSE_INTERVAL_SECONDS = 60
+_MAX_DISPLAY_NAME_LENGTH = 64
 _MAX_WARNINGS = 10
 SECRET_PREFIX = "hvo_secret_"
 CONFIDENTIAL, PUBLIC = "confidential", "public"
 
 
-class ClientParams(Name, fields_of=Client): ...
+class ClientParams(Name, fields_of=Client):
+    icon: Annotated[str, Field("Icon on users' dashboards: a PNG image in base64, of up to 64 KiB.")] = ""
 
 
 class ClientRoutes(KeyRoutes):
@@ -41,13 +44,15 @@ class ClientRoutes(KeyRoutes):
         """Read a client, including its secret."""
         client = existing(await self.oidc.clients.get(req.storage, p.name))
         secret = {"client_secret": client.client_secret} if client.client_type == CONFIDENTIAL else {}
-        return client.wire() | secret
+        return client.wire() | secret | await icon_field(req.storage, p.name)
 
     @update("oidc/client/{name}", exists="oidc_exists")
     async def write_oidc_client(self, req: CoreRequest, p: ClientParams) -> Response | None:
         """Create or update a client. Its ID and its generated secret never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
         updates = requested_changes(p)
+        if updates.pop("icon", None) is not None or old is None:
+            set_icon(req.storage, p.name, p.icon)
         if not updates.get("client_id"):
             updates.pop("client_id", None)
         if old is not None:
@@ -61,6 +66,8 @@ class ClientRoutes(KeyRoutes):
             raise InvalidRequest("client_credentials=true is only allowed for client_type=confidential")
         if client.refresh_token_reuse_interval > _MAX_REUSE_INTERVAL_SECONDS:
             raise InvalidRequest(f"refresh_token_reuse_interval must be at most {_MAX_REUSE_INTERVAL_SECONDS} seconds")
+        if len(client.display_name) > _MAX_DISPLAY_NAME_LENGTH:
+            raise InvalidRequest(f"display_name must have at most {_MAX_DISPLAY_NAME_LENGTH} characters")
         for assignment in client.assignments:
             if await self.oidc.assignments.get(req.storage, assignment) is None:
                 raise InvalidRequest(f'assignment "{assignment}" does not exist')
@@ -124,10 +131,11 @@ class ClientRoutes(KeyRoutes):
             req.storage.delete(_CLIENT_ID_PREFIX + client.client_id)
             self.remove_key_reference(req.storage, client.key, "clients", p.name)
             self.oidc.clients.delete(req.storage, p.name)
+            set_icon(req.storage, p.name, "")
 
     @list_("oidc/client")
     async def list_oidc_clients(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List clients with their settings."""
+        """List clients with their settings, except for icons."""
         info = existing({name: client.wire() async for name, client in self.oidc.clients.items(req.storage)})
         return {"keys": list(info), "key_info": info}
 

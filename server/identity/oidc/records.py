@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Annotated, Self
+from typing import Annotated, Any, Self
 
 import orjson
 
@@ -130,6 +130,9 @@ class Client(Settings):
     post_logout_redirect_uris: Annotated[
         tuple[str, ...], Field("URIs to which the client may have users redirected after a logout.")
     ] = later_field((), ignorable=True)
+    display_name: Annotated[
+        str, Field("Name that users see on their dashboard and on the login page. Defaults to the client's name.")
+    ] = later_field("", ignorable=True)
     # Random if the client ID was chosen. It distinguishes the client from a deleted one that had the same ID.
     instance: str = later_field("", ignorable=True)
 
@@ -137,6 +140,10 @@ class Client(Settings):
     def uses_extensions(self) -> bool:
         """Whether the client has a setting that Vault lacks. Other clients get exactly Vault's claims and tokens."""
         return bool(self.standard_scopes or self.refresh_token_ttl or self.post_logout_redirect_uris)
+
+    def wire(self) -> dict[str, Any]:
+        """Omit ``display_name`` unless it is set, so that it does not change the responses for other clients."""
+        return {name: value for name, value in Settings.wire(self).items() if value or name != "display_name"}
 
     def is_same(self, client_id: str, instance: str) -> bool:
         """Return whether a code or token that records this client ID and instance was issued to this client."""

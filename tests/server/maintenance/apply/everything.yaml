@@ -156,5 +156,9 @@ identity/oidc/key/web: {allowed_client_ids: "*", rotation_period: 24h, verificat
 identity/oidc/role/web: {key: web, ttl: 1h}
 identity/oidc/scope/email: {template: '{"email": {{identity.entity.metadata.email}}}'}
 identity/oidc/assignment/people: {entity_ids: ["${identity/entity/name/ann.id}"], group_ids: []}
-identity/oidc/client/grafana: {redirect_uris: "https://grafana.example.com/login", assignments: people}
+identity/oidc/client/grafana:
+  redirect_uris: https://grafana.example.com/login
+  assignments: people
+  display_name: Charts
+  icon: iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAAAAAA6fptVAAAACklEQVR4nGNgAAAAAgABSK+kcQAAAABJRU5ErkJggg==
 identity/oidc/provider/home: {allowed_client_ids: ["${identity/oidc/client/grafana.client_id}"], scopes_supported: email}

@@ -1,0 +1,42 @@
+"""The icons of OIDC clients. They are stored apart from the clients, so that logins do not load them."""
+
+from __future__ import annotations
+
+import base64
+import re
+import struct
+from typing import Final
+
+from ....framework import View
+from ....framework.errors import InvalidRequest
+from ....framework.storage import ReadView
+
+_PREFIX: Final = "oidc/icon/"
+_MAX_BASE64_BYTES: Final = 64 << 10
+_MAX_SIDE_PIXELS: Final = 512  # a small file can declare an image that fills a phone's memory
+# The signature, the header chunk with the width and height, and the end chunk (ISO/IEC 15948).
+_PNG: Final = re.compile(rb"\x89PNG\r\n\x1a\n\0\0\0\rIHDR(.{8}).*IEND\xaeB`\x82", re.DOTALL)
+
+
+async def icon_field(view: ReadView, client_name: str) -> dict[str, str]:
+    """Return a client's icon as response data, which is empty if there is none."""
+    icon = await view.get(_PREFIX + client_name)
+    return {"icon": icon.decode()} if icon else {}
+
+
+def set_icon(view: View, client_name: str, icon: str) -> None:
+    """Store a base64-encoded PNG image, or remove the icon if ``icon`` is empty. Raises InvalidRequest."""
+    if not icon:
+        view.delete(_PREFIX + client_name)
+        return
+    if len(icon) > _MAX_BASE64_BYTES:
+        raise InvalidRequest(f"icon must not be larger than {_MAX_BASE64_BYTES >> 10} KiB in base64")
+    try:
+        png = _PNG.fullmatch(base64.b64decode(re.sub("[\r\n]", "", icon), validate=True))
+    except ValueError:
+        png = None
+    if png is None:
+        raise InvalidRequest("icon must be a PNG image in base64")
+    if not all(0 < side <= _MAX_SIDE_PIXELS for side in struct.unpack(">II", png[1])):
+        raise InvalidRequest(f"icon must have a width and height of 1 to {_MAX_SIDE_PIXELS} pixels")
+    view.put(_PREFIX + client_name, icon.encode())  # unchanged, so that declarative configuration sees no difference

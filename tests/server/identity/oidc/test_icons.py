@@ -1,0 +1,57 @@
+"""The name and the icon with which users see an application."""
+
+from __future__ import annotations
+
+import base64
+import io
+
+import pytest
+from caveau.framework.errors import InvalidRequest
+from caveau.tests.server.identity.oidc.test_applications import APP, applications
+from caveau.tests.server.identity.oidc.test_prompt import check
+from PIL import Image
+
+
+def image(size=(1, 1), kind="PNG", suffix=b""):
+    file = io.BytesIO()
+    Image.new("1", size).save(file, kind)
+    return base64.encodebytes(file.getvalue() + suffix).decode()  # with line breaks, as from the base64 command
+
+
+async def test_they_are_kept_until_they_are_removed(provider):
+    server, appearance = provider.server, {"display_name": "Family photos", "icon": image()}
+    before = await server.read("oidc/client/app")
+    await server.write("oidc/client/app", **appearance)
+    await server.write("oidc/client/app", assignments=list(before["assignments"]))
+    assert await server.read("oidc/client/app") == before | appearance
+    assert await applications(provider) == [APP[0] | appearance]
+    assert (await check(provider))["client_name"] == "Family photos"
+    await server.write("oidc/client/app", display_name="", icon="")
+    assert await server.read("oidc/client/app") == before
+    assert not before.keys() & appearance.keys()
+
+
+async def test_deleting_a_client_deletes_its_icon(provider):
+    await provider.server.write("oidc/client/app", icon=image())
+    assert [key for key in await provider.server.keys_stored() if "/oidc/icon/" in key]
+    await provider.server.call("delete", "identity/oidc/client/app")
+    assert not [key for key in await provider.server.keys_stored() if "/oidc/icon/" in key]
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"icon": base64.b64encode(b"<svg><script>alert(1)</script></svg>").decode()}, "must be a PNG"),
+        ({"icon": "https://example.com/é.png"}, "must be a PNG"),
+        ({"icon": image(kind="GIF")}, "must be a PNG"),
+        ({"icon": image(suffix=b"<script>")}, "must be a PNG"),
+        ({"icon": image((513, 1))}, "512 pixels"),
+        ({"icon": image(suffix=bytes(50_000))}, "64 KiB"),
+        ({"display_name": "x" * 65, "icon": image()}, "64 characters"),
+    ],
+    ids=["svg", "url", "gif", "appended", "wide", "large", "long name"],
+)
+async def test_anything_else_is_rejected(provider, settings, message):
+    with pytest.raises(InvalidRequest, match=message):
+        await provider.server.write("oidc/client/app", **settings)
+    assert await applications(provider) == APP
