@@ -135,6 +135,8 @@ def lost_phone(run: Invocation) -> int:
         run.print_success(f"Removed the authenticator of {run.args[0]}. Revoked sessions: {result['revoked_sessions']}")
         for key in result["new_keys"]:
             run.echo(f"\nTheir logins require a code. Give them this key for a new authenticator:\n\n    {key['url']}")
+        if result.get("passkey_only"):
+            run.echo("\nThey have no password. To create their new invitation, run: caveau user reset-password NAME")
         return 0
 
     return run.print_once(show)

@@ -9,6 +9,7 @@ from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
+from .accounts import Accounts
 from .base import EntityId
 from .credentials import CredentialRevoker, Event
 from .mfa.enforcer import MfaEnforcer
@@ -23,6 +24,7 @@ _TOTP_PATH: Final = "identity/mfa/method/totp"
 class LostPhoneRoutes(RouteGroup):
     router: Router
     identity: IdentityStore
+    accounts: Accounts
     mfa: MfaEnforcer
     revoker: CredentialRevoker
     two_factor: TwoFactor
@@ -33,9 +35,14 @@ class LostPhoneRoutes(RouteGroup):
 
         If a login enforcement requires a code even from users without a key, the response contains a new key. The
         caller must also be allowed to use admin-destroy, admin-generate for a new key, and auth/token/revoke-accessor.
+
+        If the user has no password, the response has passkey_only=true. They then need an invitation from
+        reset-password, which is a separate request so that nothing can keep the phone from being locked out.
         """
         entity, subrequests = await self.identity.entity(req, p.id), Subrequests(req)
         methods = [method.id for _, method in await self.mfa.methods(req) if method.kind == "totp"]
+        profile = await self.identity.profile_of(req, entity.id)
+        passkey_only = await self.accounts.logs_in_only_with_passkeys(req, profile)
         revoked = await self.revoker.revoke(req, Event.LOST_PHONE, entity)
         for method_id in methods:  # authorizes and audits the event, even for a user without a key
             await subrequests.send(
@@ -45,7 +52,8 @@ class LostPhoneRoutes(RouteGroup):
         for method_id in await self._required_methods(req, entity, set(methods)):
             data = {"method_id": method_id, "entity_id": entity.id}
             new_keys.append((await subrequests.send("update", f"{_TOTP_PATH}/admin-generate", data)).data)
-        return Response({"new_keys": new_keys, "revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
+        result = {"new_keys": new_keys, "revoked_sessions": revoked.sessions}
+        return Response(result | ({"passkey_only": True} if passkey_only else {}), warnings=revoked.warnings)
 
     async def _required_methods(self, req: CoreRequest, entity: Entity, totp_methods: set[str]) -> list[str]:
         """Return the IDs of the TOTP methods without which an entity, whose keys were deleted, could not log in."""

@@ -46,6 +46,15 @@ async def test_removing_passkeys_needs_the_permission(server, desk, action, data
     assert (await server.passkey_login(device))["client_token"]
 
 
+async def test_lost_phone_reports_that_a_user_has_no_password(server):
+    await server.add_passkey()
+    lost_phone = f"identity/entity/id/{server.ann}/lost-phone"
+    assert "passkey_only" not in await server.post(lost_phone, server.root)
+    await server.accept(await server.post(f"identity/entity/id/{server.ann}/reset-password", server.root))
+    for _ in range(2):  # The administrator may have lost the first invitation.
+        assert (await server.post(lost_phone, server.root))["passkey_only"] is True
+
+
 async def test_its_invitation_creates_a_required_passkey_only_for_a_new_user(server, desk):
     reset = f"identity/entity/id/{server.ann}/reset-password"
     await server.accept(await server.post(reset, desk))  # nothing is required yet
