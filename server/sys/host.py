@@ -100,7 +100,8 @@ _RAFT_OPTIONS = ("max_entry_size", "node_id", "path")
 def _sanitized_listener(config: ListenerConfig) -> dict[str, Any]:
     """Return the settings of a listener that are safe to expose."""
     data: dict[str, Any] = {"address": config.address, "tls_disable": config.tls_disable}
-    if config.tls_acme_domains:  # The UI needs the certificate's issuer for the page that helps devices to trust it.
+    if config.tls_acme_domains:  # With these, the UI helps devices to trust the certificate, and recognizes it.
+        data["tls_acme_domains"] = config.tls_acme_domains
         data["tls_acme_ca_directory"] = config.tls_acme_ca_directory
     for name in ("disable_unauthed_generate_root_endpoints", "disable_unauthed_rekey_endpoints"):
         if getattr(config, name):  # for the UI's warning about operations that need no token

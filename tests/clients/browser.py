@@ -174,6 +174,17 @@ class Browser:
         finally:
             self._uses_keyboard = False
 
+    @contextlib.contextmanager
+    def forced_colours(self) -> Iterator[None]:
+        """Emulate a high-contrast theme."""
+        self._send_cdp_command(
+            "Emulation.setEmulatedMedia", {"features": [{"name": "forced-colors", "value": "active"}]}
+        )
+        try:
+            yield
+        finally:
+            self._send_cdp_command("Emulation.setEmulatedMedia", {"features": []})
+
     def allow_copying(self) -> None:
         """Grant clipboard access, which non-headless browsers grant after a click."""
         allowed = {"permissions": ["clipboardReadWrite", "clipboardSanitizedWrite"]}

@@ -21,7 +21,7 @@ from caveau.lab.timeline.page import write
 from caveau.tests.clients.browser import Browser, browser
 from caveau.tests.clients.conftest import log_in
 from caveau.tests.support.peers import Server, caveau_server
-from PIL import Image
+from PIL import Image, ImageDraw
 
 DOCS = Path(caveau.__file__).parent / "docs"
 WIDE, PHONE = (1280, 860), (390, 800)
@@ -53,12 +53,25 @@ def write_sample_secrets(server: Server) -> None:
             client.write_data(f"home/metadata/{name}", data={"custom_metadata": {"expires": expires}})
 
 
+def draw_icon() -> str:
+    """Return a landscape as a base64-encoded PNG."""
+    image, png = Image.new("RGB", (416, 416), "#7cc4f2"), io.BytesIO()
+    draw = ImageDraw.Draw(image)
+    draw.circle((310, 110), 50, "#ffd84d")
+    draw.polygon([(0, 416), (0, 330), (140, 170), (250, 310), (320, 250), (416, 350), (416, 416)], "#2f7d55")
+    image.reduce(4).save(png, "PNG")
+    return base64.b64encode(png.getvalue()).decode()
+
+
 def add_family_member(server: Server) -> Server:
     """Create a user with applications and shared secrets, and return the server with her token."""
     client = hvac.Client(url=server.address, token=server.token)
     with closing(client.adapter):
-        for name in ("photos", "nextcloud"):
-            settings = {"redirect_uris": f"https://{name}.home.lan/callback", "assignments": "allow_all"}
+        for name, appearance in {
+            "photos": {"display_name": "Family photos", "icon": draw_icon()},
+            "nextcloud": {"display_name": "Nextcloud"},
+        }.items():
+            settings = {"redirect_uris": f"https://{name}.home.lan/callback", "assignments": "allow_all", **appearance}
             client.write_data(f"identity/oidc/client/{name}", data=settings)
         client.sys.enable_auth_method("userpass")
         client.write_data("auth/userpass/users/mia", data={"password": "correct horse"})

@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 from caveau.tests.clients.conftest import log_in
 from caveau.tests.clients.passkeys import turn_on_passkeys
-from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.peers import caveau_server, free_port
 from caveau.tests.support.waiting import until
+from PIL import Image
 
 pytestmark = pytest.mark.slow
 
@@ -58,6 +59,67 @@ def test_a_family_member_sees_her_applications_and_then_her_secrets(chromium, ac
     accessible()
     loaded = chromium.run("return performance.getEntriesByType('resource').map(({ name }) => new URL(name).origin)")
     assert set(loaded) == {page_server.address}
+
+
+def test_an_application_gets_a_name_and_an_icon(page, accessible, page_server, client, tmp_path):
+    add_application(client, "photos")
+    (tmp_path / "script.png").write_text('<svg xmlns="http://www.w3.org/2000/svg"><script>alert(1)</script></svg>')
+    Image.new("RGB", (2000, 1000), "red").save(tmp_path / "large.bmp")
+    page.run("location.hash = '#/applications/photos'")
+    page.click("Name and icon")
+    page.fill("Name", "Family photos")
+    page.upload("Icon", tmp_path / "script.png")
+    page.click("Save")
+    page.wait_for_text("The icon must be a PNG")
+    accessible()
+    page.upload("Icon", tmp_path / "large.bmp")
+    page.click("Save")
+    page.wait_for_text("Family photos")
+
+    log_in(page, replace(page_server, token=add_user(client, "mia")["client_token"]))
+    page.wait_for_text("Family photos")
+    pixel = "return [...document.querySelector('main a canvas').getContext('2d').getImageData(9, 9, 1, 1).data]"
+    until(lambda: page.run(pixel) == [255, 0, 0, 255])
+    accessible()
+
+
+def test_the_health_card_shows_operators_whether_notifications_are_on(page, page_server, client, tmp_path):
+    page.wait_for_text("To be told about problems, run caveau setup -notify. In a container, set CAVEAU_NOTIFY_URLS.")
+    client.sys.create_or_update_policy("auditor", 'path "sys/audit" { capabilities = ["read", "sudo"] }')
+    log_in(page, replace(page_server, token=add_user(client, "mia", "auditor")["client_token"]))
+    page.wait_for_text("Access to secrets is not logged")
+    assert "Notifications" not in page.text
+
+    config = tmp_path / "server.hcl"
+    config.write_text(f'notify {{\n  urls = ["json://127.0.0.1:{free_port()}"]\n}}\n')
+    with caveau_server(f"-config={config}") as server:
+        log_in(page, server)
+        page.wait_for_text("You are told about problems\non")
+        # A real delivery is attempted only after a problem has lasted five minutes.
+        page.run("""
+            const [real, problem] = [fetch, { kind: "notification", title: "", subject: "", cause: "", advice: "" }];
+            window.fetch = async (url, options) => {
+                if (url.endsWith("sys/problems")) return Response.json({ notifications: true, problems: [problem] });
+                const response = await real(url, options);
+                if (!url.endsWith("sys/seal-status")) return response;
+                return Response.json({ ...(await response.json()), problem_count: 1 });
+            };
+        """)
+        page.click("Users")
+        page.wait_for_text("Add user")
+        page.click("Dashboard")
+        page.wait_for_text("The last attempt to send failed\nfailing")
+
+
+def test_the_current_page_is_marked_in_forced_colours(page):
+    page.click("Users")
+    page.wait_for_text("Add user")
+    outlined = """
+        const links = [...document.querySelectorAll("#places li a")];
+        return links.filter((link) => getComputedStyle(link).outlineStyle !== "none").map((link) => link.innerText);
+    """
+    with page.forced_colours():
+        assert page.run(outlined) == ["Users"]
 
 
 def test_the_first_steps_stay_until_they_are_done(page, page_server, client):

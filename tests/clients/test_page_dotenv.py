@@ -32,6 +32,7 @@ def test_a_file_is_imported_into_a_secret_and_exported_again(page, client, acces
     assert client.read("secret/data/dotenv/immich")["data"]["data"] == variables | {"KEPT": "1"}
     page.wait_for_text("Version 2")
     page.set_download_directory(tmp_path)
+    page.click("Tools")
     page.click("Export .env")
     exported = tmp_path / "immich.env"
     until(lambda: exported.exists() and exported.stat().st_size)

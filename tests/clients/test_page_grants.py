@@ -62,7 +62,8 @@ def test_a_move_says_who_loses_access_before_it_happens(chromium, accessible, pa
     client.write_data("sys/grants/group/name/lodgers", data={"grants": {"v2/family/": "reader"}})
     log_in(chromium, page_server)
     chromium.run("location.hash = '#/secrets/v2/family/wifi'")
-    chromium.click("Move, rename or copy wifi")
+    chromium.click("Tools")
+    chromium.click("Move, rename or copy")
     for target in ("v2/other/wifi", "v2/taxes/wifi"):  # a confirmation does not carry over to another destination
         chromium.fill("New path", target)
         until(lambda: "Move anyway" not in chromium.text)

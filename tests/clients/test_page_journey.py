@@ -271,9 +271,7 @@ def report_lost_phone(admin):
     admin.wait_for_text("because ada has no password")
     admin.wait_for_text("keep their own sessions")
     admin.click("Remove and log out")
-    admin.wait_for_text("has been logged out. Now select Reset password.")
-    admin.click("Reset password")
-    admin.click("Reset and log out")
+    admin.wait_for_text("they can create a passkey on their new phone")
     return take_invitation(admin)
 
 

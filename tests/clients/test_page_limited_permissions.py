@@ -398,5 +398,5 @@ def test_users_are_directed_to_their_namespace(chromium, accessible, page_server
     chromium.wait_for_text("sailors")
     accessible()
     assert "Edit" not in chromium.text
-    assert not chromium.run(HAS_LABEL_JS, "Share boat")
+    assert not chromium.run(HAS_LABEL_JS, "Share this secret")
     inside.adapter.close()

@@ -97,6 +97,19 @@ def test_caddy_on_the_same_machine_gets_a_certificate(page, accessible, home, tm
     assert home.client.read("pki/config/acme")["data"]["allowed_addresses"] == ["192.0.2.1"]
 
 
+def test_the_certificate_of_the_server_is_named_and_cannot_be_revoked(page, home):
+    home.client.write("pki/roles/other", allow_any_name=True, ttl="1h")
+    home.client.write("pki/issue/other", common_name="other.home.arpa")
+    log_in(page, home)
+    page.click("Certificates")
+    page.wait_for_text("This server")
+    can_revoke = page.run("""
+        const rows = [...document.querySelectorAll("main .item")];
+        return Object.fromEntries(rows.map((row) => [row.innerText.split("\\n")[0], !!row.querySelector(".danger")]));
+    """)
+    assert (can_revoke["This server"], can_revoke["other.home.arpa"]) == (False, True)
+
+
 def test_the_setup_tidies_certificates_but_keeps_acme_accounts(home):
     settings = home.client.read("pki/config/auto-tidy")["data"]
     assert [settings[name] for name in ("enabled", "tidy_cert_store", "tidy_acme")] == [True, True, False]

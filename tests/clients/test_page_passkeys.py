@@ -45,7 +45,7 @@ def open_login_page(page, address):
     page.open(f"{address}/ui/")
 
 
-def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, accessible, client):
+def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, accessible, server, client):
     address = turn_on_passkeys(client)
     entity_id = add_user_with_passkey(page, client, "ada")
     open_login_page(page, address)
@@ -60,10 +60,18 @@ def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, ac
     assert "2FA off" not in page.text
     accessible()
 
-    client.write(f"identity/entity/id/{entity_id}/lost-phone")
+    log_in(page, server)
+    page.run("location.hash = arguments[0]", f"#/entity/{entity_id}")
+    page.click("Lost phone")
+    page.click("Remove and log out")
+    invitation = page.run("return document.querySelector('dialog input[readonly]').value")
+    page.click("Done")
     open_login_page(page, address)
     log_in_with_passkey(page)
     page.wait_for_text("This passkey was not accepted")
+    page.open(on_localhost(invitation))
+    page.click("Create a passkey")
+    page.wait_for_text("Your passkey is ready")
 
 
 def test_an_invitation_at_an_ip_address_leads_to_the_address_of_the_passkeys(page, server, client):

@@ -81,6 +81,7 @@ def test_a_secret_is_found_by_its_notes_and_expires(page, client, accessible):
     page.fill("Search", "postfix")
     page.press("Enter")
     page.wait_for_text("2099-01-31")
+    page.click("Tools")
     page.click("Notes and expiry")
     page.fill("Text", "Dovecot")
     accessible()
@@ -114,7 +115,8 @@ def test_a_folder_is_renamed_and_a_secret_copied(page, client, accessible):
     page.wait_for_text("Moved to secret/archive.")
     page.click("web")
     page.click("Remove web from favourites")  # The favourite has followed the move.
-    page.click("Move, rename or copy web")
+    page.click("Tools")
+    page.click("Move, rename or copy")
     page.fill("New path", "secret/work/")
     page.click("Copy instead")
     page.wait_for_text("Copied to secret/work/web.")

@@ -45,7 +45,7 @@ def test_some_values_of_a_secret_are_shared_and_withdrawn(page):
         await fetch("/v1/secret/data/shared", { method: "POST", headers: { "X-Vault-Token": "root" }, body });
         location.hash = "#/secrets/secret/shared";
     """)
-    page.click("Share shared")
+    page.click("Share this secret")
     page.wait_for_text("One-time link")
     page.run("[...document.querySelectorAll('label')].find((each) => each.textContent.trim() === 'username').click()")
     page.click("Create link")

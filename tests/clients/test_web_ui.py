@@ -83,6 +83,8 @@ def test_a_secret_is_found_compared_and_changed(chromium, accessible, server, cl
     chromium.click("db")
     chromium.wait_for_text("Version 2")
     assert "summer" not in chromium.text
+    chromium.click("Tools")
+    chromium.click("Show versions")
     chromium.click("Compare")
     chromium.click("Show values")
     chromium.wait_for_text("spring")
@@ -564,9 +566,12 @@ def test_user_lifecycle(chromium, accessible, server, client):
     chromium.click("Add user")
     chromium.fill("Username", "mia")
     chromium.click("Add")
-    chromium.wait_for_text("a user named mia already exists")
+    chromium.wait_for_text("The username mia is already taken.")
+    invalid = "return [...document.querySelectorAll('[aria-invalid=true]')].map((field) => field.labels[0].textContent)"
+    assert chromium.run(invalid) == ["Username"]
     until(lambda: chromium.run("return document.activeElement.textContent") == "Add")  # it was disabled meanwhile
     chromium.fill("Username", "tom")
+    assert chromium.run(invalid) == []
     chromium.fill("Password", "from the administrator")
     chromium.click("Add")
     chromium.wait_for_text("Password: from the administrator")
@@ -642,6 +647,8 @@ def test_user_lifecycle(chromium, accessible, server, client):
     open_secrets(chromium, server)
     chromium.run("location.hash = '#/secrets/family/kids/'")
     chromium.click("Manage access to this folder")
+    chromium.click("Grant access")  # Nobody is preselected.
+    until(lambda: chromium.run(invalid) == ["User or group"])
     chromium.choose("Mia", within="User or group")
     chromium.choose("read-write", within="Access level")
     accessible()

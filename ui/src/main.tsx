@@ -1,4 +1,5 @@
 import "./style/index.css";
+import "./translation"; // must come before any module that creates elements
 import { render } from "preact";
 import { App } from "./app";
 import { BASE_URL, currentPagePath } from "./base-url";

@@ -16,6 +16,7 @@ import { findView } from "./page";
 import { focusContent, routeHref } from "./router";
 import { session } from "./session";
 import { isDark, toggleTheme } from "./theme";
+import { verbatim } from "./translation";
 import { MENU_GROUPS, type View } from "./view";
 import { VIEWS } from "./views";
 
@@ -106,8 +107,8 @@ function AccountMenu({ current }: { current: boolean }): JSX.Element {
   return (
     <nav class="account" aria-label="Account menu">
       <a href={routeHref(ACCOUNT_ROUTE)} aria-current={current ? "page" : undefined}>
-        <strong>{currentUser.value?.name ?? ""}</strong>
-        <small class="quiet">{session.namespace ? `Account in ${session.namespace}` : "Account"}</small>
+        <strong>{verbatim(currentUser.value?.name ?? "")}</strong>
+        <small class="quiet">{session.namespace ? `Account in ${verbatim(session.namespace)}` : "Account"}</small>
       </a>
       <Button
         label={dark ? "Switch to light theme" : "Switch to dark theme"}

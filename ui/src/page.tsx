@@ -1,4 +1,6 @@
 import type { JSX } from "preact";
+import { useLayoutEffect } from "preact/hooks";
+import { setWindowTitle } from "./components/page-title";
 import type { View } from "./view";
 import { VIEWS } from "./views";
 
@@ -11,6 +13,7 @@ export const findView = (page: string): View =>
 /** Renders the view for a route, or its subpage if the route has a path. */
 export function Page({ page, path }: { page: string; path: string }): JSX.Element {
   const view = findView(page);
+  useLayoutEffect(() => setWindowTitle(view.title), [page, path]); // runs before `PageTitle` sets its own
   const Subpage = view.extraRoutes?.[page] ?? view.subpage;
   return path && Subpage ? (
     <Subpage key={view.keepSubpageMounted ? view.name : `${page}/${path}`} path={path} />

@@ -9,6 +9,7 @@ import { useQuery } from "../components/use-query";
 import { RelativeTime } from "../components/relative-time";
 import { session } from "../session";
 import { formatPolicies, type Token } from "../tokens/token";
+import { verbatim } from "../translation";
 
 /** Renders the current token's policies and expiry, with a Renew button for a renewable pasted token. */
 export function CurrentTokenCard(): JSX.Element {
@@ -26,7 +27,7 @@ export function CurrentTokenCard(): JSX.Element {
         {(token) => (
           <>
             <p>
-              You are logged in as <strong>{token.display_name}</strong> with the{" "}
+              You are logged in as <strong>{verbatim(token.display_name)}</strong> with the{" "}
               {formatPolicies(token).includes(",") ? "policies" : "policy"} {formatPolicies(token)}.{" "}
               {!session.hasPastedToken ? (
                 "Your session lasts until you log out, or until you have not used the UI for 12 hours."

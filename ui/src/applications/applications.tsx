@@ -1,4 +1,4 @@
-import { AppWindow, Pencil } from "lucide-preact";
+import { AppWindow, Image, Pencil } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { get, listWithInfo, nullOnClientError } from "../api";
@@ -18,6 +18,7 @@ import { GUIDES_ROUTE } from "../guides/guide";
 import { navigate, routeHref } from "../router";
 import { addressOf } from "./address";
 import { AddressForm } from "./address-form";
+import { AppearanceForm } from "./appearance-form";
 import { AudienceFields } from "./audience-fields";
 import {
   APPLICATIONS_ROUTE,
@@ -50,7 +51,7 @@ export function ApplicationsPage(): JSX.Element {
                 <ListItem
                   key={name}
                   icon={AppWindow}
-                  name={name}
+                  name={clients?.[name]?.display_name ?? name}
                   subtitle={clients?.[name] && (addressOf(clients[name]) || clients[name].redirect_uris.at(-1))}
                   href={routeHref(APPLICATIONS_ROUTE, name)}
                 />
@@ -82,11 +83,16 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
   return (
     <>
       <Breadcrumbs links={[[routeHref(APPLICATIONS_ROUTE), "OIDC applications"]]} />
-      <PageTitle text={name} description={loaded && addressOf(loaded.client)}>
+      <PageTitle text={loaded?.client.display_name ?? name} description={loaded && addressOf(loaded.client)}>
         {loaded?.may(path, "update") ? (
-          <DialogButton label="Change address" icon={Pencil}>
-            {(close) => <AddressForm name={name} client={loaded.client} onSaved={query.reload} onClose={close} />}
-          </DialogButton>
+          <>
+            <DialogButton label="Name and icon" icon={Image}>
+              {(close) => <AppearanceForm name={name} client={loaded.client} onSaved={query.reload} onClose={close} />}
+            </DialogButton>
+            <DialogButton label="Change address" icon={Pencil}>
+              {(close) => <AddressForm name={name} client={loaded.client} onSaved={query.reload} onClose={close} />}
+            </DialogButton>
+          </>
         ) : null}
       </PageTitle>
       <QueryResult query={query}>

@@ -14,6 +14,9 @@ export interface Client extends ClientUris {
   client_id: string;
   /** Missing for public clients and in list responses. */
   client_secret?: string;
+  display_name?: string;
+  /** A base64-encoded PNG. Missing in list responses. */
+  icon?: string;
   assignments: string[];
   standard_scopes: boolean;
 }

@@ -8,6 +8,7 @@ import { MAX_ROWS } from "../components/truncation-notice";
 import { useQuery } from "../components/use-query";
 import { type Entity, entityDisplayName, isGeneratedEntityName, isMachine } from "../identity/model";
 import { ProfileCard } from "../identity/profile";
+import { verbatim } from "../translation";
 import type { Audience, Client } from "./clients-api";
 import { detectPreset, type Preset } from "./presets";
 
@@ -52,7 +53,7 @@ export function MissingClaims({ client, audience }: { client: Client; audience: 
             name={entityDisplayName(user)}
             subtitle={describeMissingClaims(user, preset)}
           >
-            <DialogButton label={`Edit ${entityDisplayName(user)}`} icon={Pencil} iconOnly>
+            <DialogButton label={`Edit ${verbatim(entityDisplayName(user))}`} icon={Pencil} iconOnly>
               {(close) => (
                 <ProfileCard
                   path={`identity/entity/id/${user.id}`}

@@ -11,6 +11,7 @@ import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { isGeneratedEntityName } from "../identity/model";
 import { navigate } from "../router";
+import { verbatim } from "../translation";
 
 const REQUEST_PATH = "sys/control-group/request";
 const AUTHORIZE_PATH = "sys/control-group/authorize";
@@ -63,7 +64,7 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
         {({ request, may }) => {
           const name = request.request_display_name || request.request_entity.name;
           return (
-            <Card title={`Request from ${name}`}>
+            <Card title={`Request from ${verbatim(name)}`}>
               <DescriptionList
                 items={[
                   ["Operation", request.request_operation],
@@ -77,7 +78,9 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
                   [
                     "Approved by",
                     request.authorizations
-                      .map(({ entity_name: approver }) => (isGeneratedEntityName(approver) ? "unnamed user" : approver))
+                      .map(({ entity_name: approver }) =>
+                        isGeneratedEntityName(approver) ? "unnamed user" : verbatim(approver),
+                      )
                       .join(", ") || "No approvals yet",
                   ],
                 ]}
@@ -89,7 +92,7 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
                   <Form submitLabel="Complete request" action={execute} />
                 )
               ) : request.approved ? (
-                <p>The request has all required approvals. Tell {name} to try again.</p>
+                <p>The request has all required approvals. Tell {verbatim(name)} to try again.</p>
               ) : may(AUTHORIZE_PATH, "update") ? (
                 <Form submitLabel="Approve" action={approve} />
               ) : (

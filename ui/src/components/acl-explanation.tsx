@@ -3,6 +3,7 @@ import { fetchCapabilities } from "../capabilities";
 import type { AclDecision } from "../denials";
 import { requestRuleHighlight } from "../policies/rule-highlight";
 import { routeHref } from "../router";
+import { serverText, verbatim } from "../translation";
 import { useQuery } from "./use-query";
 
 const GRANT_PREFIX = "grant: "; // marks grants among the policy names of a decision
@@ -20,13 +21,13 @@ export function AclExplanation({ decision }: { decision: AclDecision }): JSX.Ele
   return (
     <>
       <strong class={decision.allowed ? "good" : "bad"}>{decision.allowed ? "Allowed" : "Denied"}</strong>:{" "}
-      {decision.reason}.
+      {serverText(decision.reason)}.
       {decision.rule && policyNames.length ? (
         <>
           {" "}
           The matching rule is <code>{decision.rule}</code> in the {policyNames.length > 1 ? "policies" : "policy"}{" "}
           {policyNames.map((name, index) => (
-            <span key={name}>
+            <span key={name} translate={false}>
               {index ? ", " : ""}
               {may?.("sys/policies/acl", "list") && may(policyPath(name), "read") ? (
                 <a href={routeHref("policies", name)} onClick={() => requestRuleHighlight(decision.rule)}>
@@ -40,7 +41,7 @@ export function AclExplanation({ decision }: { decision: AclDecision }): JSX.Ele
           .
         </>
       ) : null}
-      {grants.length ? ` Grants that apply: ${grants.join("; ")}.` : null}
+      {grants.length ? ` Grants that apply: ${verbatim(grants.join("; "))}.` : null}
       {!decision.allowed && may && !may("sys/policies/acl", "list")
         ? " Ask an administrator if you need access."
         : null}

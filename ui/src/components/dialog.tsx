@@ -1,6 +1,6 @@
 import { X } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { unsavedChangesPrompt } from "../router";
 import { session } from "../session";
 import { Button } from "./button";
@@ -17,6 +17,7 @@ interface Props {
  */
 export function Dialog({ title, onClose, children }: Props): JSX.Element {
   const elementRef = useRef<HTMLDialogElement>(null);
+  const titleId = useId();
   const [promptOnOpen] = useState(unsavedChangesPrompt); // closing does not discard changes on the page behind
   const handleClose = (): void => {
     if (!session.token) return;
@@ -40,9 +41,9 @@ export function Dialog({ title, onClose, children }: Props): JSX.Element {
     };
   }, []);
   return (
-    <dialog ref={elementRef} tabIndex={-1} aria-label={title} onClose={handleClose}>
+    <dialog ref={elementRef} tabIndex={-1} aria-labelledby={titleId} onClose={handleClose}>
       <header>
-        <h2>{title}</h2>
+        <h2 id={titleId}>{title}</h2>
         <Button label="Close" icon={X} iconOnly kind="bare" onClick={() => elementRef.current?.close()} />
       </header>
       {children}

@@ -3,6 +3,7 @@ import { useEffect, useState } from "preact/hooks";
 import { ApiError, ApprovalRequiredError, hasStatus } from "../api";
 import { ApprovalNotice } from "../approvals/approval-notice";
 import { type AclDecision, explainDenial } from "../denials";
+import { errorText } from "../error-text";
 import { AclExplanation } from "./acl-explanation";
 
 /** Renders an error. For a 403 it explains the deciding ACL rule; for a pending approval it shows the approval link. */
@@ -22,7 +23,7 @@ export function ErrorMessage({ error }: { error?: Error | null }): JSX.Element |
           <AclExplanation decision={decision} />
         </>
       ) : (
-        error.message
+        errorText(error)
       )}
     </div>
   );

@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { useEffect, useId, useRef } from "preact/hooks";
+import { hasVerbatim } from "../translation";
 
 export interface FieldProps extends Omit<JSX.InputHTMLAttributes, "label"> {
   label: string;
@@ -48,6 +49,7 @@ export function Field({
     ...rest,
     id,
     ref: elementRef,
+    "data-label": hasVerbatim(label) ? undefined : label, // the text of the <label> may have been translated
     "aria-describedby": hint ? `${id}-hint` : undefined,
     onInput: (event: Event) => onValueChange?.((event.target as HTMLInputElement).value),
   };

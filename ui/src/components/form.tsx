@@ -5,6 +5,7 @@ import { reloadIfForbidden } from "../capabilities";
 import { session } from "../session";
 import { Button } from "./button";
 import { ErrorMessage } from "./error-message";
+import { clearInvalid, markInvalid, markRejectedFields } from "./invalid-fields";
 
 interface Props {
   /** Called on submit with the values of the named fields. */
@@ -39,11 +40,13 @@ export function Form(props: Props): JSX.Element {
   const [error, setError] = useState<Error | null>(null);
   const [busy, setBusy] = useState(false);
   const [isDirty, setIsDirty] = useState(false);
+  const formRef = useRef<HTMLFormElement>(null);
   const lastError = useRef<unknown>(null);
   useEffect(() => () => reloadIfForbidden(lastError.current), []); // on unmount, after the user has seen the error
   useEffect(() => session.subscribe(() => setError(null)), []); // the error may not apply after a new login
   const run = async (task: () => Promise<unknown>): Promise<void> => {
     setBusy(true);
+    clearInvalid(formRef.current);
     setError(null);
     try {
       await task();
@@ -51,6 +54,7 @@ export function Form(props: Props): JSX.Element {
     } catch (caught) {
       lastError.current = caught;
       setError(caught as Error);
+      markRejectedFields(formRef.current, caught as Error);
     } finally {
       setBusy(false);
     }
@@ -63,9 +67,16 @@ export function Form(props: Props): JSX.Element {
   const handleInput = (): void => {
     setError(null);
     setIsDirty(true);
+    clearInvalid(formRef.current);
   };
   return (
-    <form onSubmit={handleSubmit} onInput={handleInput} data-typed={isDirty || undefined}>
+    <form
+      ref={formRef}
+      onInvalidCapture={(event) => markInvalid(event.target as Element)}
+      onSubmit={handleSubmit}
+      onInput={handleInput}
+      data-typed={isDirty || undefined}
+    >
       {children}
       <ErrorMessage error={error} />
       {hideSubmit && !onCancel ? null : (

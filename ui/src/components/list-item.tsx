@@ -1,10 +1,13 @@
 import type { LucideIcon } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
+import { verbatim } from "../translation";
 
 export interface ListItemProps {
   /** Defaults to the first letter of the name. */
   icon?: LucideIcon;
   name: string;
+  /** Whether the name is the UI's own wording, which the browser may translate. */
+  isTranslatable?: boolean;
   /** One line below the name. */
   subtitle?: ComponentChildren;
   /** Makes the row a link. */
@@ -17,14 +20,15 @@ export interface ListItemProps {
 
 /** Renders a row of a `<ul class="list">`. */
 export function ListItem(props: ListItemProps & Omit<JSX.HTMLAttributes<HTMLLIElement>, "icon">): JSX.Element {
-  const { icon: Icon, name, subtitle, href, current, children, ...rest } = props;
+  const { icon: Icon, name, isTranslatable, subtitle, href, current, children, ...rest } = props;
+  const label = isTranslatable ? name : verbatim(name);
   const content = (
     <>
-      <span class="tile" aria-hidden="true">
+      <span class="tile" aria-hidden="true" translate={false}>
         {Icon ? <Icon /> : [...name][0]?.toUpperCase()}
       </span>
       <span class="names">
-        <strong title={name}>{name}</strong>
+        <strong title={label}>{label}</strong>
         {subtitle ? <small title={typeof subtitle === "string" ? subtitle : undefined}>{subtitle}</small> : null}
       </span>
     </>

@@ -1,11 +1,9 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect } from "preact/hooks";
+import { hasVerbatim } from "../translation";
 
-/** Set the title of the window. */
-export function useWindowTitle(text: string): void {
-  useEffect(() => {
-    document.title = `${text} – Caveau`;
-  }, [text]);
+export function setWindowTitle(text: string): void {
+  document.title = `${text} – Caveau`;
 }
 
 interface Props {
@@ -18,7 +16,10 @@ interface Props {
 
 /** Renders the page heading and sets the window title. */
 export function PageTitle({ text, description, children }: Props): JSX.Element {
-  useWindowTitle(text);
+  useEffect(() => {
+    // Part of a window's title cannot be kept from a translator, so such a page keeps the title of its view.
+    if (!hasVerbatim(text)) setWindowTitle(text);
+  }, [text]);
   return (
     <div class="page-head">
       <div>

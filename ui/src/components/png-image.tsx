@@ -1,8 +1,11 @@
 import type { JSX } from "preact";
 import { useEffect, useRef } from "preact/hooks";
 
-/** Draws a base64-encoded PNG on a canvas, because the Content Security Policy forbids data: URLs for images. */
-export function PngImage({ png, label }: { png: string; label: string }): JSX.Element {
+/**
+ * Draws a base64-encoded PNG on a canvas, because the Content Security Policy forbids data: URLs for images. Without
+ * `label`, it is decorative.
+ */
+export function PngImage({ png, label }: { png: string; label?: string }): JSX.Element {
   const elementRef = useRef<HTMLCanvasElement>(null);
   useEffect(() => {
     const bytes = Uint8Array.from(atob(png), (char) => char.charCodeAt(0));
@@ -13,5 +16,5 @@ export function PngImage({ png, label }: { png: string; label: string }): JSX.El
       canvas.getContext("2d")?.drawImage(bitmap, 0, 0);
     });
   }, [png]);
-  return <canvas ref={elementRef} role="img" aria-label={label} />;
+  return <canvas ref={elementRef} role={label ? "img" : undefined} aria-label={label} />;
 }

@@ -5,12 +5,14 @@ interface Props {
   label: string;
   hint?: string;
   value: string;
+  /** Shown while `value` is empty. The user must then choose an option. */
+  placeholder?: string;
   /** Pairs of value and label. */
   options: readonly (readonly [string, string])[];
   onValueChange: (text: string) => void;
 }
 
-export function Select({ label, hint, value, options, onValueChange }: Props): JSX.Element {
+export function Select({ label, hint, value, placeholder, options, onValueChange }: Props): JSX.Element {
   const id = useId();
   return (
     <div class="field">
@@ -19,8 +21,10 @@ export function Select({ label, hint, value, options, onValueChange }: Props): J
         id={id}
         aria-describedby={hint ? `${id}-hint` : undefined}
         value={value}
+        required={Boolean(placeholder)}
         onChange={(event) => onValueChange(event.currentTarget.value)}
       >
+        {placeholder ? <option value="">{placeholder}</option> : null}
         {options.map(([optionValue, optionLabel]) => (
           <option key={optionValue} value={optionValue}>
             {optionLabel}

@@ -1,4 +1,5 @@
 import type { ComponentChildren, JSX } from "preact";
+import { unmarked } from "../translation";
 
 interface Props {
   headers: string[];
@@ -27,7 +28,7 @@ export function Table({ headers, rows, emptyText, rowClasses = [] }: Props): JSX
         {rows.map((row, rowIndex) => (
           <tr key={rowIndex} role="row" class={rowClasses[rowIndex]}>
             {row.map((cell, index) => (
-              <td key={index} role="cell" data-label={headers[index]}>
+              <td key={index} role="cell" data-label={unmarked(headers[index] ?? "")}>
                 <div>{cell}</div>
               </td>
             ))}

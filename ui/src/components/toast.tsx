@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasStatus } from "../api";
 import { reloadIfForbidden } from "../capabilities";
+import { errorText } from "../error-text";
 import { Button } from "./button";
 
 const TOAST_EVENT = "caveau-said";
@@ -20,7 +21,7 @@ export const showToast = (text: string, undo?: ToastMessage["undo"]): void =>
 
 /** Show a failed action's error as a toast. After a 403, also reload all queries. */
 export function showErrorToast(error: Error): void {
-  showToast(hasStatus(error, 403) ? "You no longer have permission to do this." : error.message);
+  showToast(hasStatus(error, 403) ? "You no longer have permission to do this." : errorText(error));
   reloadIfForbidden(error);
 }
 

@@ -1,4 +1,5 @@
 import type { JSX } from "preact";
+import { serverText } from "../translation";
 
 /** Shows the server's warnings about a change. Screen readers announce new ones. */
 export function WarningList({ warnings }: { warnings: string[] }): JSX.Element {
@@ -6,7 +7,7 @@ export function WarningList({ warnings }: { warnings: string[] }): JSX.Element {
     <div aria-live="polite">
       {warnings.map((warning) => (
         <p key={warning}>
-          <strong>{warning}</strong>
+          <strong>{serverText(warning)}</strong>
         </p>
       ))}
     </div>

@@ -1,8 +1,12 @@
 import type { JSX } from "preact";
 import { get } from "../api";
+import { PngImage } from "../components/png-image";
 
 interface Application {
   name: string;
+  display_name?: string;
+  /** A base64-encoded PNG. */
+  icon?: string;
   url: string;
 }
 
@@ -13,19 +17,19 @@ export const listOwnApplications = (): Promise<Application[]> =>
     () => [],
   );
 
-/** Renders a link to each application. It shows an initial, because an icon would have to come from another site. */
+/** Renders a link to each application. One without an icon shows its initial. */
 export function ApplicationTiles({ applications }: { applications: Application[] }): JSX.Element | null {
   return applications.length ? (
     <section class="applications">
       <h2>Your applications</h2>
       <ul>
-        {applications.map(({ name, url }) => (
+        {applications.map(({ name, display_name: title = name, icon, url }) => (
           <li key={name}>
-            <a class="card" href={url} rel="noreferrer">
+            <a class="card" translate={false} href={url} rel="noreferrer">
               <span class="tile" aria-hidden="true">
-                {[...name][0]?.toUpperCase()}
+                {icon ? <PngImage png={icon} /> : [...title][0]?.toUpperCase()}
               </span>
-              <strong>{name}</strong>
+              <strong>{title}</strong>
               <small class="quiet">{url.split("/")[2]}</small>
             </a>
           </li>

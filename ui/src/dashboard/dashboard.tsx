@@ -65,7 +65,7 @@ export function DashboardPage(): JSX.Element {
                   hideIfEmpty={!isAdministrator && applications.length > 0}
                 />
                 <ExpiringCard />
-                {isOperator ? <HealthCard /> : null}
+                {isOperator ? <HealthCard problems={problems} /> : null}
               </div>
             </>
           );

@@ -89,6 +89,7 @@ export function ExpiringCard(): JSX.Element | null {
                 key={kind + name + expiresAt}
                 icon={ICONS[kind] ?? Ticket}
                 name={name}
+                isTranslatable={!ICONS[kind]}
                 subtitle={`${kind}, ${formatDateTime(expiresAt)}`}
                 href={href}
               >

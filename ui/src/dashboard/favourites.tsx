@@ -7,6 +7,7 @@ import { CopySecretButton } from "../secrets/copy-secret";
 import { FavouriteButton } from "../secrets/favourite-button";
 import { listFavourites } from "../secrets/favourites";
 import type { KvMount } from "../secrets/kv";
+import { verbatim } from "../translation";
 
 /** Lists the user's favourite secrets, each with a button that copies its password. */
 export function FavouritesCard({ kvs }: { kvs: KvMount[] }): JSX.Element | null {
@@ -22,11 +23,11 @@ export function FavouritesCard({ kvs }: { kvs: KvMount[] }): JSX.Element | null 
             <ListItem
               key={path}
               name={name}
-              subtitle={path.slice(0, -name.length - 1)}
+              subtitle={verbatim(path.slice(0, -name.length - 1))}
               href={routeHref("secrets", path)}
             >
               {kv ? <CopySecretButton kv={kv} name={path.slice(kv.path.length)} /> : null}
-              <FavouriteButton path={path} bare onChanged={query.reload} />
+              <FavouriteButton path={path} onChanged={query.reload} />
             </ListItem>
           );
         })}

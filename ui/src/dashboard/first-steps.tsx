@@ -105,11 +105,11 @@ export function FirstStepsCard({
       <ol class="list first-steps">
         {steps.map(({ item, isDone }) =>
           isDone ? (
-            <ListItem key={item.name} icon={item.icon} name={item.name}>
+            <ListItem key={item.name} isTranslatable icon={item.icon} name={item.name}>
               <Badge kind="good">done</Badge>
             </ListItem>
           ) : (
-            <ListItem key={item.name} {...item} />
+            <ListItem key={item.name} isTranslatable {...item} />
           ),
         )}
       </ol>

@@ -1,4 +1,4 @@
-import { Archive, FileCheck, ScrollText, Server } from "lucide-preact";
+import { Archive, Bell, FileCheck, ScrollText, Server } from "lucide-preact";
 import type { JSX } from "preact";
 import { get, listKeys, nullOnClientError } from "../api";
 import { Badge } from "../components/badge";
@@ -8,6 +8,8 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo, secondsUntil } from "../format";
 import { routeHref } from "../router";
+import { verbatim } from "../translation";
+import type { Problem } from "./problems";
 import type { SealStatus } from "./seal-status";
 
 const DAY_SECONDS = 86_400;
@@ -86,6 +88,26 @@ async function checkAudit(): Promise<HealthCheck | null> {
   };
 }
 
+/** Report whether the server sends notifications. Null if the token may not read its problems. */
+async function checkNotifications(problems: Problem[]): Promise<HealthCheck | null> {
+  const status = await nullOnClientError(get<{ notifications: boolean; heartbeat: boolean }>("sys/problems"));
+  if (!status) return null;
+  const check = { icon: Bell, name: "Notifications" };
+  if (problems.some(({ kind }) => kind === "notification"))
+    return { ...check, subtitle: "The last attempt to send failed", state: "failing", kind: "bad" };
+  if (status.notifications) {
+    const subtitle = `You are told about problems${status.heartbeat ? ", and a heartbeat is sent" : ""}`;
+    return { ...check, subtitle, state: "on", kind: "good" };
+  }
+  const subtitle = (
+    <>
+      {status.heartbeat ? "Only a heartbeat is sent. " : ""}To be told about problems, run{" "}
+      <code>caveau setup -notify</code>. In a container, set <code>CAVEAU_NOTIFY_URLS</code>.
+    </>
+  );
+  return { ...check, subtitle, state: "off", kind: "soon" };
+}
+
 /** The status of a directory of declarative configuration. */
 interface AppliedDirectory {
   path: string;
@@ -114,8 +136,8 @@ function describeDrift({ changes, deletions }: AppliedDirectory): string {
     : changes.map((resource) => resource.name);
   const names = labels.slice(0, MAX_NAMES).join(", ") + (labels.length > MAX_NAMES ? ", ..." : "");
   return deletions.length
-    ? `Not in the configuration files, kept for now: ${names}`
-    : `Differs from the configuration files: ${names}`;
+    ? `Not in the configuration files, kept for now: ${verbatim(names)}`
+    : `Differs from the configuration files: ${verbatim(names)}`;
 }
 
 const BADGE_BY_STATE = { waiting: "soon", same: "good", different: "soon", failing: "bad" } as const;
@@ -126,32 +148,33 @@ async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
   return (status?.folders ?? []).map((directory) => ({
     icon: FileCheck,
     name: directory.path,
+    isTranslatable: false,
     subtitle: {
       waiting: "The configuration files have not been read yet",
       same: "The server matches the configuration files",
       different: describeDrift(directory),
-      failing: directory.problems.join("; "),
+      failing: verbatim(directory.problems.join("; ")),
     }[directory.state],
     state: directory.state,
     kind: BADGE_BY_STATE[directory.state],
   }));
 }
 
-const CHECKS = [checkServer, checkSnapshots, checkAudit, checkDeclarativeConfig];
+const CHECKS = [checkServer, checkSnapshots, checkNotifications, checkAudit, checkDeclarativeConfig];
 
 /** Shows the result of each check, as far as the token can read it. */
-export function HealthCard(): JSX.Element {
+export function HealthCard({ problems }: { problems: Problem[] }): JSX.Element {
   const query = useQuery(
-    async () => (await Promise.all(CHECKS.map((check) => check()))).flat().filter((check) => check !== null),
-    [],
+    async () => (await Promise.all(CHECKS.map((check) => check(problems)))).flat().filter((check) => check !== null),
+    [problems],
   );
   return (
     <Card title="Server health">
       <QueryResult query={query}>
         {(checks) => (
-          <ul class="list">
+          <ul class="list health">
             {checks.map(({ state, kind, ...check }) => (
-              <ListItem key={check.name} {...check}>
+              <ListItem key={check.name} isTranslatable {...check}>
                 <Badge kind={kind}>{state}</Badge>
               </ListItem>
             ))}

@@ -3,10 +3,12 @@ import type { JSX } from "preact";
 import { get } from "../api";
 import { Card } from "../components/card";
 import { formatDateTime } from "../format";
+import { serverText, verbatim } from "../translation";
 import type { SealStatus } from "./seal-status";
 
 /** An entry in the response of `sys/problems`. */
 export interface Problem {
+  kind: string;
   title: string;
   subject: string;
   cause: string;
@@ -31,6 +33,7 @@ export async function loadProblems(): Promise<Problem[]> {
     leader?.leader_address && !leader.is_self ? readList("sys/problems/active-node") : [],
   ]);
   const hidden = {
+    kind: "",
     title: "The server needs attention",
     subject: "",
     cause: "Only an administrator can see the details.",
@@ -44,8 +47,8 @@ export function ProblemCards({ problems }: { problems: Problem[] }): JSX.Element
     <div class="server-problems">
       {problems.map(({ title, subject, cause, since, advice }) => (
         <Card key={title + subject} title={title} icon={TriangleAlert}>
-          <p>{[subject, since && `since ${formatDateTime(since)}`].filter(Boolean).join(", ")}</p>
-          <p>{cause}</p>
+          <p>{[verbatim(subject), since && `since ${formatDateTime(since)}`].filter(Boolean).join(", ")}</p>
+          <p>{serverText(cause)}</p>
           <p>
             <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
           </p>

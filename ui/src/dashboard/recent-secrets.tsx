@@ -9,6 +9,7 @@ import { routeHref } from "../router";
 import { NoSecrets } from "../secrets/add-secret";
 import type { KvMount } from "../secrets/kv";
 import { MAX_SEARCH_RESULTS, searchSecrets } from "../secrets/search-api";
+import { verbatim } from "../translation";
 
 const MAX_ITEMS = 6;
 
@@ -100,7 +101,7 @@ export function RecentSecretsCard({ kvs, isShared, hideIfEmpty }: Props): JSX.El
                   <ListItem
                     key={path}
                     name={name}
-                    subtitle={path.slice(0, -name.length - 1) + changeNote}
+                    subtitle={verbatim(path.slice(0, -name.length - 1)) + changeNote}
                     href={routeHref("secrets", path)}
                   />
                 );

@@ -11,6 +11,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { verbatim } from "../translation";
 import { ActionForm } from "./action-form";
 import type { Collection as Described, ConfigEndpoint, EngineAction } from "./openapi";
 import { ResponseData } from "./response-data";
@@ -77,13 +78,13 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
                         key={action.path}
                         label={action.label}
                         kind="bare"
-                        heading={`${action.label}: ${name}`}
+                        heading={`${action.label}: ${verbatim(name)}`}
                       >
                         {(close) => <ActionForm mount={mount} name={name} action={action} onClose={close} />}
                       </DialogButton>
                     ))}
                     {value.mayWrite ? (
-                      <DialogButton label={`Edit ${name}`} icon={Pencil} iconOnly kind="bare">
+                      <DialogButton label={`Edit ${verbatim(name)}`} icon={Pencil} iconOnly kind="bare">
                         {(close) => (
                           <ConfigEditor
                             config={collection}
@@ -97,9 +98,9 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
                     ) : null}
                     {value.mayDelete ? (
                       <ConfirmButton
-                        label={`Delete ${name}`}
+                        label={`Delete ${verbatim(name)}`}
                         icon={Trash2}
-                        question={`Delete ${name}? This cannot be undone.`}
+                        question={`Delete ${verbatim(name)}? This cannot be undone.`}
                         action={() => remove(encodePath(itemPath(name))).then(query.reload)}
                       />
                     ) : null}

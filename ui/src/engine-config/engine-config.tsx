@@ -27,7 +27,13 @@ export function EngineConfig({ mount }: { mount: string }): JSX.Element {
               <h2>Configuration</h2>
               <ul class="list">
                 {configs.map((config) => (
-                  <ListItem key={config.path} icon={Settings2} name={config.label} subtitle={config.summary}>
+                  <ListItem
+                    key={config.path}
+                    isTranslatable
+                    icon={Settings2}
+                    name={config.label}
+                    subtitle={config.summary}
+                  >
                     <DialogButton label="Configure" heading={config.label}>
                       {(close) => (
                         <ConfigEditor config={config} pathFor={() => mount + config.path} name="" onClose={close} />
@@ -36,7 +42,13 @@ export function EngineConfig({ mount }: { mount: string }): JSX.Element {
                   </ListItem>
                 ))}
                 {actions.map((action) => (
-                  <ListItem key={action.path} icon={Settings2} name={action.label} subtitle={action.summary}>
+                  <ListItem
+                    key={action.path}
+                    isTranslatable
+                    icon={Settings2}
+                    name={action.label}
+                    subtitle={action.summary}
+                  >
                     <DialogButton label={action.label}>
                       {(close) => <ActionForm mount={mount} action={action} onClose={close} />}
                     </DialogButton>

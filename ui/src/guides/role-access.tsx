@@ -7,6 +7,7 @@ import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { HolderChecklist, listHolders } from "../identity/holder-checklist";
+import { verbatim } from "../translation";
 import { NAME_FIELD, useChanges } from "./changes";
 import { AgentFiles } from "./machine/instructions";
 import { type AppRoleCredentials, createAppRole, machineEntity } from "./machine/machine-api";
@@ -94,8 +95,8 @@ function Outcome({ access: { policy, names, machine }, rule }: { access: Access;
   return (
     <>
       <p role="status">
-        Access given to {names.join(", ")}. To change this later, add or remove the policy <code>{policy}</code> on the
-        page of a user or group.
+        Access given to {verbatim(names.join(", "))}. To change this later, add or remove the policy{" "}
+        <code>{policy}</code> on the page of a user or group.
       </p>
       {machine ? (
         <>

@@ -12,6 +12,7 @@ import { ListItem } from "../components/list-item";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { listMounts, type Mount } from "../engines/mounts";
+import { verbatim } from "../translation";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
 
 const ALIAS_PATH = "identity/entity-alias";
@@ -49,7 +50,7 @@ export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
                 <ConfirmButton
                   label="Remove"
                   icon={Trash2}
-                  question={`Remove the alias ${describeAlias(alias)} from ${entityDisplayName(entity)}? Logins with this alias will lose the entity's permissions.`}
+                  question={`Remove the alias ${verbatim(describeAlias(alias))} from ${verbatim(entityDisplayName(entity))}? Logins with this alias will lose the entity's permissions.`}
                   action={() => remove(`${ALIAS_PATH}/id/${alias.id}`).then(onChanged)}
                 />
               ) : null}

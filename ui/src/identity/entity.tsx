@@ -13,6 +13,7 @@ import { QueryResult } from "../components/query-result";
 import { showErrorToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
 import { routeHref } from "../router";
+import { verbatim } from "../translation";
 import { AdministratorBadge, useAdministratorCheck } from "./administrators";
 import { AliasesCard } from "./aliases";
 import { EntityPoliciesCard } from "./entity-policies";
@@ -54,8 +55,8 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
         {({ entity, groups, may, isSelf }) => (
           <>
             <PageTitle
-              text={entityDisplayName(entity)}
-              description={[entity.metadata?.name, entity.metadata?.email].filter(Boolean).join(", ")}
+              text={verbatim(entityDisplayName(entity))}
+              description={verbatim([entity.metadata?.name, entity.metadata?.email].filter(Boolean).join(", "))}
             >
               {isAdministrator(entity) ? <AdministratorBadge /> : null}
               {entity.aliases?.length ? <EntityMfaBadge key={reloadCount} entity={entity} /> : null}
@@ -81,8 +82,8 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
             <Collapsible label="Advanced" open={!entity.aliases?.length}>
               <DescriptionList
                 items={[
-                  ["Entity name", entity.name],
-                  ["Entity ID", entity.id],
+                  ["Entity name", verbatim(entity.name)],
+                  ["Entity ID", verbatim(entity.id)],
                 ]}
               />
               <AliasesCard entity={entity} onChanged={query.reload} />
@@ -119,7 +120,7 @@ function Memberships({ groups }: { groups: (readonly [string, string])[] }): JSX
       {groups.map(([groupId, name], index) => (
         <span key={groupId}>
           {index ? ", " : ""}
-          <a href={routeHref("group", groupId)}>{name}</a>
+          <a href={routeHref("group", groupId)}>{verbatim(name)}</a>
         </span>
       ))}
       .
@@ -143,7 +144,7 @@ function DisableButton({
   ) : (
     <ConfirmButton
       label="Disable"
-      question={`Disable ${entityDisplayName(entity)}? They lose access to Caveau immediately, and cannot log in until you enable them again. They may stay logged in to applications that keep their own sessions, such as Gitea.`}
+      question={`Disable ${verbatim(entityDisplayName(entity))}? They lose access to Caveau immediately, and cannot log in until you enable them again. They may stay logged in to applications that keep their own sessions, such as Gitea.`}
       action={() => setDisabled(true)}
     />
   );

@@ -10,6 +10,7 @@ import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { showToast } from "../components/toast";
 import type { KvMount } from "../secrets/kv";
+import { serverText, verbatim } from "../translation";
 import { GrantWarnings } from "./grant-warnings";
 import {
   describeLevel,
@@ -52,11 +53,11 @@ async function listHolders(): Promise<[string, string][]> {
   ]);
   const entityOptions = entities.keys.map((id): [string, string] => {
     const entity = entities.key_info?.[id];
-    return [`identity/entity/id/${id}`, entity ? entityChoiceName(entity) : id];
+    return [`identity/entity/id/${id}`, verbatim(entity ? entityChoiceName(entity) : id)];
   });
   const groupOptions = groups.keys.map((id): [string, string] => [
     `identity/group/id/${id}`,
-    `${groups.key_info?.[id]?.name ?? id} (group)`,
+    `${verbatim(groups.key_info?.[id]?.name ?? id)} (group)`,
   ]);
   return [...entityOptions, ...groupOptions].sort(([, a], [, b]) => a.localeCompare(b));
 }
@@ -72,7 +73,7 @@ const fetchReaderNames = (path: string): Promise<string[] | null> =>
 
 /** Shows who has access to a path, and a form that grants access to an entity or group. */
 function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void }): JSX.Element {
-  const [selectedHolder, setSelectedHolder] = useState("");
+  const [holderPath, setHolderPath] = useState("");
   const [level, setLevel] = useState<GrantLevel>("reader");
   const query = useQuery(async () => {
     const samplePath = kv.apiPath("data", isSecretPath(path) ? path : `${path}x`);
@@ -86,29 +87,38 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
   return (
     <QueryResult query={query}>
       {({ holders, readers, grants }) => {
-        const holderPath = selectedHolder || (holders[0]?.[0] ?? "");
         const nameOf = (holder: string): string | undefined => holders.find(([candidate]) => candidate === holder)?.[1];
         const allow = async (): Promise<void> => {
           const warnings = await setGrant(holderPath, kv.path + path, level);
-          showToast([`${nameOf(holderPath)} now has access to ${kv.path}${path}.`, ...warnings].join(" "));
+          showToast(
+            [`${nameOf(holderPath)} now has access to ${verbatim(kv.path + path)}.`, ...warnings.map(serverText)].join(
+              " ",
+            ),
+          );
           onClose();
         };
         return (
           <>
-            {readers ? <p>Currently, {readers.join(", ") || "only administrators"} can read it.</p> : null}
+            {readers ? <p>Currently, {verbatim(readers.join(", ")) || "only administrators"} can read it.</p> : null}
             {grants.length ? (
               <ul>
                 {grants.map((grant) => (
                   <li key={grant.id + grant.path}>
-                    {nameOf(`identity/${grant.kind}/id/${grant.id}`) ?? grant.name} has {describeLevel(grant.level)}{" "}
-                    access to <code>{grant.path}</code>
+                    {nameOf(`identity/${grant.kind}/id/${grant.id}`) ?? verbatim(grant.name)} has{" "}
+                    {describeLevel(grant.level)} access to <code>{grant.path}</code>
                   </li>
                 ))}
               </ul>
             ) : null}
             {holders.length ? (
               <Form action={allow} submitLabel="Grant access" onCancel={onClose}>
-                <Select label="User or group" value={holderPath} options={holders} onValueChange={setSelectedHolder} />
+                <Select
+                  label="User or group"
+                  value={holderPath}
+                  placeholder="Choose…"
+                  options={holders}
+                  onValueChange={setHolderPath}
+                />
                 <Select
                   label="Access level"
                   value={level}
@@ -117,7 +127,7 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
                 />
                 <p class="quiet">{LEVEL_HINTS[level]}</p>
                 <GrantWarnings
-                  dryRun={() => setGrant(holderPath, kv.path + path, level, true)}
+                  dryRun={async () => (holderPath ? setGrant(holderPath, kv.path + path, level, true) : [])}
                   inputs={[holderPath, level]}
                 />
               </Form>

@@ -5,6 +5,7 @@ import { Field } from "../components/field";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import type { KvMount } from "../secrets/kv";
+import { verbatim } from "../translation";
 import { GRANT_LEVELS, type GrantLevel, LEVEL_HINTS, resolveGrantPath } from "./grants-api";
 
 /** The values of the grant fields. An empty `level` means no access. */
@@ -50,7 +51,7 @@ export function GrantFields({ kvs, value, onChange, optional }: Props): JSX.Elem
           <Select
             label="Mount"
             value={value.mount || (kvs[0]?.path ?? "")}
-            options={kvs.map(({ path }) => [path, path.slice(0, -1)])}
+            options={kvs.map(({ path }) => [path, verbatim(path.slice(0, -1))])}
             onValueChange={(mount) => onChange({ ...value, mount })}
           />
           <PathField

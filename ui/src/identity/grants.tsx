@@ -11,6 +11,7 @@ import { useQuery } from "../components/use-query";
 import { showErrorToast, showToast } from "../components/toast";
 import { routeHref } from "../router";
 import { type KvMount, listKvMounts, toKvMount } from "../secrets/kv";
+import { serverText, verbatim } from "../translation";
 import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "./grant-fields";
 import { GrantWarnings } from "./grant-warnings";
 import {
@@ -53,7 +54,7 @@ export function GrantsCard({ path, policies, onChanged }: Props): JSX.Element | 
   if (!query.value?.kvs.length) return null;
   const { kvs, grants, generated } = query.value;
   const handleDone = (warnings: string[]): void => {
-    if (warnings.length) showToast(warnings.join(" "));
+    if (warnings.length) showToast(warnings.map(serverText).join(" "));
     query.reload();
     onChanged();
   };
@@ -123,17 +124,19 @@ function GrantRow({ kvs, path, level, policy, flagged, onRemove, children }: Gra
     : kvs.some((kv) => kv.path === path)
       ? "the whole mount"
       : "this folder";
-  const summary = `Has ${describeLevel(level)} access to ${scope}${policy ? ` through the policy ${policy}` : ""}`;
+  const summary = `Has ${describeLevel(level)} access to ${scope}${policy ? ` through the policy ${verbatim(policy)}` : ""}`;
   return (
     <ListItem
       icon={isSecretPath(path) ? KeyRound : Folder}
       name={path.replace(/\/$/, "")}
-      subtitle={flagged ? `Review the policy ${policy}: it may give access to more than this path` : summary}
+      subtitle={
+        flagged ? `Review the policy ${verbatim(policy ?? "")}: it may give access to more than this path` : summary
+      }
       href={policy && routeHref("policies", policy)}
     >
       {children}
       <Button
-        label={`Remove access to ${path}`}
+        label={`Remove access to ${verbatim(path)}`}
         icon={X}
         iconOnly
         kind="bare"

@@ -7,6 +7,7 @@ import { PolicyField } from "../components/policy-field";
 import { SaveForm } from "../components/save-form";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 import { parseNameList } from "../format";
+import { verbatim } from "../translation";
 import type { Group } from "./model";
 
 interface Props {
@@ -58,7 +59,7 @@ export function GroupMembersCard({ path, group, entities, mayChange }: Props): J
             {entities.slice(0, MAX_ROWS).map(([id, name]) => (
               <Checkbox
                 key={id}
-                label={name}
+                label={verbatim(name)}
                 checked={isMember(id)}
                 onChange={(checked) => setMembershipEdits({ ...membershipEdits, [id]: checked })}
               />

@@ -7,6 +7,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { navigate } from "../router";
+import { verbatim } from "../translation";
 import { GrantsCard } from "./grants";
 import { GroupMembersCard } from "./group-members";
 import { type Entity, entityChoiceName, type Group } from "./model";
@@ -42,7 +43,7 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
         {({ group, entities, may }) => (
           <>
             <PageTitle
-              text={group.name}
+              text={verbatim(group.name)}
               description={
                 group.type === "external"
                   ? "The identity provider manages the members of this group."
@@ -60,7 +61,11 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
               mayChange={may(path, "update")}
             />
             {may(path, "delete") ? (
-              <ConfirmButton label="Delete" question={`Delete the group ${group.name}?`} action={handleDelete} />
+              <ConfirmButton
+                label="Delete"
+                question={`Delete the group ${verbatim(group.name)}?`}
+                action={handleDelete}
+              />
             ) : null}
           </>
         )}

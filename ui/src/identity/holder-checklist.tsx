@@ -2,6 +2,7 @@ import type { JSX } from "preact";
 import { listWithInfo } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { verbatim } from "../translation";
 import { type Entity, entityChoiceName } from "./model";
 
 /** An entity or a group. */
@@ -38,7 +39,7 @@ export function HolderChecklist({ legend, holders, value, onChange }: Props): JS
         .map(({ id, name }) => (
           <Checkbox
             key={id}
-            label={name}
+            label={verbatim(name)}
             checked={value.includes(id)}
             onChange={(checked) => onChange(checked ? [...value, id] : value.filter((other) => other !== id))}
           />

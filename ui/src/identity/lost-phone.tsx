@@ -6,14 +6,17 @@ import { post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Button } from "../components/button";
 import { DialogButton } from "../components/dialog-button";
+import { ErrorMessage } from "../components/error-message";
 import { Form } from "../components/form";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { useUnsavedChangesWarning } from "../router";
+import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { type Entity, entityDisplayName } from "./model";
+import { NewCredentialsDisplay } from "./new-credentials";
 import { type TotpKey, TotpKeyDisplay } from "./totp-key";
-import { entityOperationPath } from "./users-api";
+import { entityOperationPath, type User } from "./users-api";
 
 interface Props {
   entity: Entity;
@@ -31,30 +34,57 @@ export function LostPhoneButton(props: Props): JSX.Element | null {
   ) : null;
 }
 
-/** Confirms and performs the MFA reset, and shows replacement keys if the user's logins require TOTP. */
+/**
+ * Confirms and performs the MFA reset. Then shows replacement keys if the user's logins require TOTP, and a new
+ * invitation if the user has no password.
+ */
 function LostPhoneForm({ entity, onSessionsRevoked, onClose }: Props & { onClose: () => void }): JSX.Element {
   const [keys, setKeys] = useState<TotpKey[]>([]);
-  const name = entityDisplayName(entity);
+  const [invited, setInvited] = useState<User | Error | null>(null);
+  const name = verbatim(entityDisplayName(entity));
   const hasNoPassword = useQuery(() => fetchMfaStatus(entity.id), [entity.id]).value?.passkey_only;
-  const nextStep = hasNoPassword
-    ? `Afterwards, select Reset password to get a new invitation link, because ${name} has no password.`
-    : "If they have no password, or it is saved on the phone, select Reset password afterwards.";
   const reset = async (): Promise<void> => {
-    const { new_keys: created } = await post<{ new_keys: TotpKey[] }>(entityOperationPath(entity.id, "lost-phone"));
-    onSessionsRevoked();
-    if (created.length) return setKeys(created);
-    showToast(
-      hasNoPassword
-        ? `${name} has been logged out. Now select Reset password.`
-        : `${name} has been logged out, and their authenticator and passkeys have been removed.`,
+    const result = await post<{ new_keys: TotpKey[]; passkey_only?: true }>(
+      entityOperationPath(entity.id, "lost-phone"),
     );
+    // The phone is locked out and the keys must be shown even if the invitation fails.
+    if (result.passkey_only)
+      setInvited(await post<User>(entityOperationPath(entity.id, "reset-password")).catch((error: Error) => error));
+    setKeys(result.new_keys);
+    onSessionsRevoked();
+    if (result.passkey_only || result.new_keys.length) return;
+    showToast(`${name} has been logged out, and their authenticator and passkeys have been removed.`);
     onClose();
   };
-  if (keys.length) return <ReplacementKeys name={name} keys={keys} onClose={onClose} />;
+  if (keys.length) return <ReplacementKeys name={name} keys={keys} onClose={invited ? () => setKeys([]) : onClose} />;
+  if (invited instanceof Error) {
+    return (
+      <>
+        <p>
+          {name} has been logged out, but has no password and no new invitation. To create one, an administrator must
+          select Reset password.
+        </p>
+        <ErrorMessage error={invited} />
+        <Button label="Done" onClick={onClose} />
+      </>
+    );
+  }
+  if (invited) {
+    return (
+      <>
+        <p>{name} has been logged out. With this invitation, they can create a passkey on their new phone.</p>
+        <NewCredentialsDisplay user={invited} password="" onClose={onClose} />
+      </>
+    );
+  }
   return (
     <Form action={reset} submitLabel="Remove and log out" onCancel={onClose}>
       <p>This removes the authenticator and all passkeys of {name}, and logs them out of Caveau on all devices.</p>
-      <p>{nextStep}</p>
+      <p>
+        {hasNoPassword
+          ? `You then get a new invitation link, because ${name} has no password.`
+          : "If their password is saved on the phone, select Reset password afterwards."}
+      </p>
       <ApplicationSessionsNotice name={name} />
     </Form>
   );

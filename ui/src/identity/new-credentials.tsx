@@ -8,6 +8,7 @@ import { LoopbackWarning, usePublicOrigin } from "../origin";
 import { routeHref as place, useUnsavedChangesWarning } from "../router";
 import { session } from "../session";
 import { type LinkOperations, OneTimeLinkDetails } from "../share/link";
+import { verbatim } from "../translation";
 import { TrustCaNotice } from "./trust-notice";
 import { entityOperationPath, type User } from "./users-api";
 
@@ -51,7 +52,11 @@ export function NewCredentialsDisplay({
     return (
       <>
         <TrustCaNotice />
-        <OneTimeLinkDetails link={link} operations={invitationOperations(user)} effectText={`can log in as ${name}`}>
+        <OneTimeLinkDetails
+          link={link}
+          operations={invitationOperations(user)}
+          effectText={`can log in as ${verbatim(name)}`}
+        >
           {doneButton}
         </OneTimeLinkDetails>
       </>

@@ -8,6 +8,7 @@ import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { listKvMounts, toKvMount } from "../secrets/kv";
+import { verbatim } from "../translation";
 import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "./grant-fields";
 import type { GrantsByPath } from "./grants-api";
 import { type NewCredentials, NewCredentialsDisplay } from "./new-credentials";
@@ -40,7 +41,7 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
   };
   if (credentials) {
     return (
-      <Dialog title={`User ${name} added`} onClose={onClose}>
+      <Dialog title={`User ${verbatim(name)} added`} onClose={onClose}>
         <NewCredentialsDisplay {...credentials} onClose={onClose} />
       </Dialog>
     );

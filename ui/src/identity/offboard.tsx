@@ -7,6 +7,7 @@ import { Dialog } from "../components/dialog";
 import { Form } from "../components/form";
 import { showToast } from "../components/toast";
 import { navigate } from "../router";
+import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
 import { entityOperationPath, isUserpassAlias } from "./users-api";
@@ -43,7 +44,7 @@ function reportSections(report: OffboardReport, warnings: string[]): [string, st
 export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
   const [confirming, setConfirming] = useState(false);
   const [report, setReport] = useState<[string, string[]][] | null>(null);
-  const name = entityDisplayName(entity);
+  const name = verbatim(entityDisplayName(entity));
   const external = (entity.aliases ?? []).filter((alias) => !isUserpassAlias(alias));
   const leave = (): void => navigate("people");
   const offboard = async (): Promise<void> => {
@@ -66,7 +67,7 @@ export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
           </p>
           <p>
             {external.length
-              ? `${external.map(describeAlias).join(" and ")} can still log in and would get a new entity. To prevent this, remove the account from the external system, or disable this entity instead.`
+              ? `${verbatim(external.map(describeAlias).join(" and "))} can still log in and would get a new entity. To prevent this, remove the account from the external system, or disable this entity instead.`
               : `${name} will no longer be able to log in.`}
           </p>
           <ApplicationSessionsNotice name={name} />
@@ -81,7 +82,7 @@ export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
               <h3>{heading}</h3>
               <ul>
                 {lines.map((line, index) => (
-                  <li key={index}>{line}</li>
+                  <li key={index}>{verbatim(line)}</li>
                 ))}
               </ul>
             </section>

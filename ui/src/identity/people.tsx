@@ -14,6 +14,7 @@ import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
 import { PasskeySettingsCard } from "../passkeys/settings";
 import { routeHref } from "../router";
+import { verbatim } from "../translation";
 import { AdministratorBadge, useAdministratorCheck } from "./administrators";
 import { MfaBadge, RequireMfaCard } from "./mfa";
 import { describeLogin, type Entity, entityDisplayName, type Group, isMachine } from "./model";
@@ -34,7 +35,7 @@ function describeLogins(entity: Entity): string {
   // The name of a machine's alias is usually a random ID.
   return isMachine(entity)
     ? `Logs in at ${entity.aliases.map((alias) => alias.mount_path).join(", ")}`
-    : `Logs in as ${entity.aliases.map(describeLogin).join(", ")}`;
+    : `Logs in as ${verbatim(entity.aliases.map(describeLogin).join(", "))}`;
 }
 
 /** Lists the users, groups and machines, and the settings for passkeys and MFA. */

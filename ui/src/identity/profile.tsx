@@ -9,6 +9,7 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { SaveForm } from "../components/save-form";
 import { useQuery } from "../components/use-query";
+import { verbatim } from "../translation";
 import { type Entity, entityDisplayName, type Group, isGeneratedEntityName } from "./model";
 import "./profile.css";
 
@@ -60,7 +61,7 @@ export function ProfileFields({ value, groups, onChange }: FieldsProps): JSX.Ele
           {groups.map(({ id, name }) => (
             <Checkbox
               key={id}
-              label={name}
+              label={verbatim(name)}
               checked={value.groups.includes(id)}
               onChange={(checked) => setMember(id, checked)}
             />
@@ -133,13 +134,13 @@ function UsernameOffer({ path, entity, onChanged }: Props): JSX.Element {
   };
   return (
     <div class="offer">
-      <p>Applications know this user as {entity.name}.</p>
+      <p>Applications know this user as {verbatim(entity.name)}.</p>
       <DialogButton label="Choose a username">
         {(close) => (
           <Form action={() => rename(close)} submitLabel="Rename" onCancel={close}>
             <p>
-              If this user has already logged in to an application, it may keep the name {entity.name}, or create a
-              second account. Policies that mention the old name need the new one.
+              If this user has already logged in to an application, it may keep the name {verbatim(entity.name)}, or
+              create a second account. Policies that mention the old name need the new one.
             </p>
             <Field label="Username for applications" required autofocus value={username} onValueChange={setUsername} />
           </Form>

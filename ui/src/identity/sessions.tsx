@@ -10,6 +10,7 @@ import { useQuery } from "../components/use-query";
 import { showErrorToast } from "../components/toast";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 import { formatDuration, formatTimeAgo, secondsUntil } from "../format";
+import { verbatim } from "../translation";
 
 export const OWN_SESSIONS_PATH = "identity/self/sessions";
 
@@ -32,12 +33,13 @@ interface Props {
 /** Lists a user's active sessions, with buttons to revoke them. Renders nothing if the token may not read them. */
 export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
   const query = useQuery(
-    () => nullOnClientError(get<{ sessions: Session[]; total: number }>(path)),
+    () => nullOnClientError(get<{ sessions: Session[]; total: number; webhooks?: string[] }>(path)),
     [path, reloadCount],
   );
   if (query.value === null) return null;
   const revoke = (selector: Data): void => void post(`${path}/revoke`, selector).then(query.reload, showErrorToast);
   const sessions = query.value?.sessions ?? [];
+  const webhooks = query.value?.webhooks ?? [];
   const otherCount = sessions.filter(({ current }) => !current).length;
   return (
     <Card
@@ -63,6 +65,7 @@ export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
                   <ListItem
                     key={accessor}
                     icon={MonitorSmartphone}
+                    isTranslatable
                     name={browser || "Unknown device"}
                     subtitle={`Logged in ${formatTimeAgo(issue_time)}, ${expire_time ? `expires in ${formatDuration(secondsUntil(expire_time))}` : "does not expire"}`}
                   >
@@ -80,6 +83,7 @@ export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
           )
         }
       </QueryResult>
+      {webhooks.length ? <p>These webhooks continue without a session: {verbatim(webhooks.join(", "))}.</p> : null}
     </Card>
   );
 }

@@ -5,18 +5,23 @@ import { usePublicOrigin } from "../origin";
 import { trustPageUrl } from "../pki/trust-instructions";
 
 interface Configuration {
-  listeners: { config: { tls_acme_ca_directory?: string } }[];
+  listeners: { config: { tls_acme_ca_directory?: string; tls_acme_domains?: string[] } }[];
 }
 
-/** Return the PKI mount that issues the server's own TLS certificate, or "" if an external CA does. */
-export async function fetchServerCaMount(): Promise<string> {
+/** Return the PKI mount that issues the server's own TLS certificate, and the names in it. Empty for an external CA. */
+export async function fetchServerCertificateSource(): Promise<{ mount: string; names: string[] }> {
   const options = { namespace: "" }; // only the root namespace has this path
   const response = await nullOnClientError(
     apiRequest<Configuration>("GET", "sys/config/state/sanitized", undefined, options),
   );
-  const directories = (response?.data.listeners ?? []).map(({ config }) => config.tls_acme_ca_directory ?? "");
-  return directories.find((directory) => directory && !directory.includes("://")) ?? "";
+  const sources = (response?.data.listeners ?? []).map(({ config }) => ({
+    mount: config.tls_acme_ca_directory ?? "",
+    names: config.tls_acme_domains ?? [],
+  }));
+  return sources.find(({ mount }) => mount && !mount.includes("://")) ?? { mount: "", names: [] };
 }
+
+export const fetchServerCaMount = async (): Promise<string> => (await fetchServerCertificateSource()).mount;
 
 /** If the server uses its own CA, warns that a new user's browser will not trust it, and links to the trust page. */
 export function TrustCaNotice(): JSX.Element | null {

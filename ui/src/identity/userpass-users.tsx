@@ -13,6 +13,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 import { parseNameList } from "../format";
+import { verbatim } from "../translation";
 
 const userApiPath = (mount: string, name: string): string =>
   `auth/${encodePath(mount)}users/${encodeURIComponent(name)}`;
@@ -57,7 +58,7 @@ export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
                   subtitle={policies.length ? `Policies: ${policies.join(", ")}` : "No policies"}
                 >
                   {mayWrite ? (
-                    <DialogButton label={`Edit ${name}`} icon={Pencil} iconOnly kind="bare">
+                    <DialogButton label={`Edit ${verbatim(name)}`} icon={Pencil} iconOnly kind="bare">
                       {(close) => (
                         <UserForm
                           mount={mount}
@@ -73,7 +74,7 @@ export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
                     <ConfirmButton
                       label="Delete"
                       icon={Trash2}
-                      question={`Delete the user ${name}? Tokens from earlier logins remain valid.`}
+                      question={`Delete the user ${verbatim(name)}? Tokens from earlier logins remain valid.`}
                       action={() => remove(userApiPath(mount, name)).then(users.reload)}
                     />
                   ) : null}
@@ -108,7 +109,7 @@ function UserForm({
   const [policies, setPolicies] = useState(savedPolicies.join(", "));
   const save = async (): Promise<void> => {
     if (!existingName && (await nullOnClientError(get(userApiPath(mount, name.trim()))))) {
-      throw new Error(`A user named ${name.trim()} already exists.`);
+      throw new Error(`A user named ${verbatim(name.trim())} already exists.`);
     }
     await post(userApiPath(mount, name.trim()), {
       ...(password ? { password } : {}),

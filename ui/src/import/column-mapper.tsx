@@ -4,6 +4,7 @@ import { Checkbox } from "../components/checkbox";
 import { Collapsible } from "../components/collapsible";
 import { Select } from "../components/select";
 import { Table as Rows } from "../components/table";
+import { verbatim } from "../translation";
 import {
   CUSTOM_FIELD_COLUMN,
   FIELD_LIST_COLUMN,
@@ -72,7 +73,7 @@ export function ColumnMapper({
         {names.map((heading, index) => (
           <Select
             key={index}
-            label={heading}
+            label={verbatim(heading)}
             value={kinds[index] ?? IGNORED_COLUMN}
             options={COLUMN_KIND_OPTIONS}
             onValueChange={(kind) => onChange(kinds.map((previous, column) => (column === index ? kind : previous)))}
@@ -99,7 +100,7 @@ export function ColumnMapper({
       {headerRow && kinds.includes(PASSWORD_FIELD) ? (
         <>
           <p>
-            Line {headerRow.line} is the header row: {names.join(", ")}.
+            Line {headerRow.line} is the header row: {verbatim(names.join(", "))}.
           </p>
           <Collapsible label="Change column mapping">{choices}</Collapsible>
         </>
@@ -107,8 +108,11 @@ export function ColumnMapper({
         <>
           <p>Check the column mapping. These are the first lines of the file:</p>
           <Rows
-            headers={["Line", ...names]}
-            rows={previewRows.map(({ line, cells }) => [line, ...names.map((_, index) => cells[index] ?? "")])}
+            headers={["Line", ...names.map(verbatim)]}
+            rows={previewRows.map(({ line, cells }) => [
+              line,
+              ...names.map((_, index) => verbatim(cells[index] ?? "")),
+            ])}
             emptyText=""
           />
           {choices}

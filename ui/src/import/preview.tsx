@@ -14,6 +14,7 @@ import { VirtualList } from "../components/virtual-list";
 import { useUnsavedChangesWarning } from "../router";
 import { findWritableLocations, formatLocation } from "../secrets/accessible-paths";
 import { listKvMounts, toKvMount } from "../secrets/kv";
+import { verbatim } from "../translation";
 import type { ParsedExport } from "./item";
 import { planImport } from "./plan";
 import { ImportResult } from "./result";
@@ -94,7 +95,7 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
                   <Select
                     label="Mount"
                     value={selectedIndex}
-                    options={options.map((location, index) => [String(index), formatLocation(location)])}
+                    options={options.map((location, index) => [String(index), verbatim(formatLocation(location))])}
                     onValueChange={setSelectedIndex}
                   />
                 ) : null}
@@ -112,7 +113,7 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
                 <Row
                   icon={FileKey}
                   name={destination.kv.path + path}
-                  subtitle={Object.keys(values).join(", ")}
+                  subtitle={verbatim(Object.keys(values).join(", "))}
                   {...attributes}
                 />
               )}

@@ -4,6 +4,7 @@ import { Card } from "../components/card";
 import { ErrorMessage } from "../components/error-message";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 import { routeHref } from "../router";
+import { verbatim } from "../translation";
 import type { SkippedItem } from "./item";
 import { SkippedList } from "./skipped-list";
 import type { ImportOutcome } from "./write";
@@ -67,7 +68,7 @@ function PathList({ paths, mount }: { paths: string[]; mount: string }): JSX.Ele
       <ul>
         {paths.slice(0, MAX_ROWS).map((path) => (
           <li key={path}>
-            <a href={routeHref("secrets", mount + path)}>{path}</a>
+            <a href={routeHref("secrets", mount + path)}>{verbatim(path)}</a>
           </li>
         ))}
       </ul>

@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { verbatim } from "../translation";
 import type { SkippedItem } from "./item";
 
 /** Lists the entries that are not imported, grouped by reason. */
@@ -17,7 +18,7 @@ export function SkippedList({ skipped }: { skipped: SkippedItem[] }): JSX.Elemen
             <TruncationNotice total={names.length} />
             <ul>
               {names.slice(0, MAX_ROWS).map((name, index) => (
-                <li key={index}>{name}</li>
+                <li key={index}>{verbatim(name)}</li>
               ))}
             </ul>
           </section>

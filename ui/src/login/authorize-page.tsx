@@ -7,6 +7,7 @@ import { ErrorMessage } from "../components/error-message";
 import { PageTitle } from "../components/page-title";
 import { useQuery } from "../components/use-query";
 import { session } from "../session";
+import { verbatim } from "../translation";
 import { logOut } from "./log-out";
 import { LoginPage } from "./login";
 import type { PendingMfaLogin } from "./login-response";
@@ -71,7 +72,7 @@ export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Eleme
       ) : step?.kind === "confirm" ? (
         <>
           <p>
-            You are logged in as <strong>{step.username}</strong>. The application requests these scopes:{" "}
+            You are logged in as <strong>{verbatim(step.username)}</strong>. The application requests these scopes:{" "}
             <code>{request.parameters.scope}</code>. It receives no access to your secrets.
           </p>
           <div class="buttons">

@@ -17,6 +17,7 @@ import { InvitationPasskey } from "../passkeys/invitation-passkey";
 import { navigate } from "../router";
 import { session } from "../session";
 import { fetchLinkState, parseOneTimeLink, unwrapLink } from "../share/one-time-link";
+import { verbatim } from "../translation";
 import { acceptInvitation, lookUpInvitation, parseInvitation } from "./invitation";
 import { logOut } from "./log-out";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
@@ -159,7 +160,7 @@ function RequireLoggedOut({ children }: { children: ComponentChildren }): JSX.El
             <>
               <PageTitle text="You are already logged in" />
               <p>
-                You are logged in as <strong>{user.name}</strong>. To use this invitation, log out first.
+                You are logged in as <strong>{verbatim(user.name)}</strong>. To use this invitation, log out first.
               </p>
               <div class="buttons">
                 <Button label="Stay logged in" kind="main" onClick={() => navigate("start")} />

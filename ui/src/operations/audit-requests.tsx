@@ -11,6 +11,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { formatTimeAgo } from "../format";
+import { verbatim } from "../translation";
 import { AUDIT_REQUESTS_PATH } from "./paths";
 
 const FILTERS = [
@@ -66,7 +67,7 @@ export function AuditRequestsCard(): JSX.Element {
                     key={index}
                     icon={OPERATION_ICONS[entry.operation] ?? Pencil}
                     name={entry.path}
-                    subtitle={`${entry.identity || "Unknown caller"}, ${entry.operation}, ${formatTimeAgo(entry.time)}, from ${entry.address}`}
+                    subtitle={`${verbatim(entry.identity) || "Unknown caller"}, ${entry.operation}, ${formatTimeAgo(entry.time)}, from ${entry.address}`}
                   >
                     {entry.refused ? <Badge kind="bad">denied</Badge> : null}
                   </ListItem>

@@ -47,7 +47,7 @@ export async function createSchedule(name: string, settings: Record<string, stri
   await writeSchedule(name, { ...settings, file_prefix: name });
 }
 
-/** Trigger a snapshot with an empty update, since the server takes one after every write to a schedule. */
+/** Take a snapshot now, which the server does for a write without settings. */
 export const takeSnapshotNow = (name: string): Promise<void> => writeSchedule(name, {});
 
 export const deleteSchedule = (name: string): Promise<void> => remove(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`);

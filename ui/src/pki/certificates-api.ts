@@ -35,11 +35,12 @@ export async function listCertificates(mount: string): Promise<Certificate[]> {
     );
     for (const serial of keys) {
       const info = key_info[serial];
+      const names = [...new Set([info?.common_name ?? "", ...(info?.dns_names ?? [])])].filter(Boolean);
       if (info)
         certificates.push({
           serial,
-          name: info.common_name || info.dns_names?.[0] || serial,
-          names: [...new Set([info.common_name, ...(info.dns_names ?? [])])].filter(Boolean).sort().join(),
+          name: names.find((name) => name !== "localhost") ?? names[0] ?? serial,
+          names: [...names].sort().join(),
           notBefore: info.not_before,
           notAfter: info.not_after,
           revoked: revoked.has(serial),
@@ -49,6 +50,18 @@ export async function listCertificates(mount: string): Promise<Certificate[]> {
     if (keys.length < PAGE_SIZE) break;
   }
   return certificates.sort((a, b) => a.notAfter.localeCompare(b.notAfter));
+}
+
+/** Return the certificate that a listener with these host names and IP addresses uses: the newest one for its names. */
+export function findListenerCertificate(certificates: Certificate[], listenerNames: string[]): Certificate | undefined {
+  // The first name is the common name. Other IP addresses are missing from the list of certificates.
+  const required = listenerNames.filter((name, index) => index === 0 || !/^[\d.]+$|:/.test(name));
+  return certificates
+    .filter(
+      ({ names, revoked }) => !revoked && required.length && required.every((name) => names.split(",").includes(name)),
+    )
+    .sort((a, b) => a.notBefore.localeCompare(b.notBefore))
+    .at(-1);
 }
 
 /** The final fraction of its lifetime in which a certificate is overdue. Automated clients renew earlier. */

@@ -3,6 +3,7 @@ import { apiRequest } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { OnDemandTable } from "../components/on-demand-table";
 import { useQuery } from "../components/use-query";
+import { verbatim } from "../translation";
 
 const WHO_CAN_PATH = "sys/internal/acl/who-can";
 
@@ -21,7 +22,7 @@ export function PolicyHolders({ policy }: { policy: string }): JSX.Element | nul
       `${WHO_CAN_PATH}?${new URLSearchParams({ policy })}`,
     );
     return [
-      ...response.data.holders.map(({ kind, name }) => [kind === "token" ? <code>{name}</code> : name, kind]),
+      ...response.data.holders.map(({ kind, name }) => [kind === "token" ? <code>{name}</code> : verbatim(name), kind]),
       ...response.warnings.map((warning) => [warning, ""]), // about holders that the user may not see
     ];
   };

@@ -3,6 +3,7 @@ import { useMemo } from "preact/hooks";
 import { Card } from "../components/card";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 import type { KvMount } from "../secrets/kv";
+import { verbatim } from "../translation";
 import { describeRule } from "./describe-rule";
 import { parsePolicyRules } from "./policy-parser";
 
@@ -24,7 +25,7 @@ export function PolicySummary({ text, kvs, children }: Props): JSX.Element {
           {rules.length ? (
             <ul>
               {rules.slice(0, MAX_ROWS).map((rule, index) => (
-                <li key={index}>{describeRule(rule, kvs)}</li>
+                <li key={index}>{verbatim(describeRule(rule, kvs))}</li>
               ))}
             </ul>
           ) : (

@@ -8,6 +8,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { type KvMount, listKvMounts, toKvMount } from "../secrets/kv";
+import { verbatim } from "../translation";
 import { PolicyEditor, type StoredPolicy } from "./editor";
 import { PolicyHolders } from "./holders";
 import { PolicySummary } from "./policy-summary";
@@ -28,7 +29,7 @@ export function PolicyPage({ path: rawName }: { path: string }): JSX.Element {
   return (
     <>
       <Breadcrumbs links={[["#/policies", "Policies"]]} />
-      <PageTitle text={name} />
+      <PageTitle text={verbatim(name)} />
       <QueryResult query={policy}>
         {({ stored, may, kvs }) =>
           may(path, "update") ? (

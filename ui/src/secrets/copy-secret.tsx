@@ -5,6 +5,7 @@ import { Button } from "../components/button";
 import { copyToClipboard } from "../components/clipboard";
 import { showErrorToast } from "../components/toast";
 import { navigate } from "../router";
+import { verbatim } from "../translation";
 import { formatValue } from "./diff";
 import type { KvMount } from "./kv";
 import { readSecretData } from "./secrets-api";
@@ -23,13 +24,13 @@ function primaryValue(data: Data): [string, string] {
 
 /** Renders a button that fetches a secret and copies its password without opening it. */
 export function CopySecretButton({ kv, name }: { kv: KvMount; name: string }): JSX.Element {
-  const title = name.split("/").pop() ?? "";
+  const title = verbatim(name.split("/").pop() ?? "");
   const handleCopy = async (): Promise<void> => {
     let label = "";
     const readValue = async (): Promise<string> => {
       const { data } = await readSecretData(kv, name, 0);
       const [key, value] = primaryValue((kv.versioned ? data.data : data) as Data);
-      label = key;
+      label = verbatim(key);
       return value;
     };
     await copyToClipboard(readValue(), () => `${label} of ${title}`);

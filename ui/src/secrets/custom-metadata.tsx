@@ -22,7 +22,7 @@ interface Props {
 /** Renders a button that edits a secret's custom metadata ("notes") and expiry date. */
 export function EditMetadataButton(props: Props): JSX.Element {
   return (
-    <DialogButton label="Notes and expiry" icon={CalendarClock} iconOnly caption="Notes">
+    <DialogButton label="Notes and expiry" icon={CalendarClock}>
       {(close) => <MetadataForm {...props} onClose={close} />}
     </DialogButton>
   );
@@ -65,9 +65,15 @@ function MetadataForm({ kv, name, notes, onSaved, onClose }: Props & { onClose: 
       />
       {rows.map(([key, value], index) => (
         <div class="entry note" key={index}>
-          <Field label="Note" value={key} onValueChange={(text) => updateRow(index, [text, value])} />
+          <Field
+            label="Note"
+            aria-label={`Note ${index + 1}`}
+            value={key}
+            onValueChange={(text) => updateRow(index, [text, value])}
+          />
           <Field
             label="Text"
+            aria-label={`Text of note ${index + 1}`}
             value={value}
             required={Boolean(key)}
             onValueChange={(text) => updateRow(index, [key, text])}

@@ -4,6 +4,7 @@ import { ConfirmButton } from "../components/confirm-button";
 import { showToast } from "../components/toast";
 import { describeRetention } from "../format";
 import { navigate } from "../router";
+import { verbatim } from "../translation";
 import type { KvMount } from "./kv";
 import {
   deleteAllVersions,
@@ -27,7 +28,7 @@ interface Props {
 /** Renders the button that deletes the displayed version or the whole secret, as the token's capabilities allow. */
 export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: Props): JSX.Element | null {
   const { may, version, latestVersion, data } = secret;
-  const title = name.split("/").pop() ?? "";
+  const title = verbatim(name.split("/").pop() ?? "");
   const isOldVersion = version < latestVersion;
   const allVersions = !isOldVersion && shouldDeleteAllVersions(kv, may, Boolean(data));
   if (!latestVersion || !(allVersions || (data && (may.delete || (may.deleteNewest && !isOldVersion))))) return null;

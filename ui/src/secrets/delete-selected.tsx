@@ -2,7 +2,9 @@ import type { JSX } from "preact";
 import { reloadIfForbidden } from "../capabilities";
 import { ConfirmButton } from "../components/confirm-button";
 import { showToast } from "../components/toast";
+import { errorText } from "../error-text";
 import { describeRetention } from "../format";
+import { verbatim } from "../translation";
 import type { KvMount } from "./kv";
 import { deleteAllVersions, deleteLatestVersion, restoreDeletedSecret, shouldDeleteAllVersions } from "./secrets-api";
 
@@ -28,7 +30,7 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
       for (const name of names) await (allVersions ? deleteAllVersions : deleteLatestVersion)(kv, name);
       showToast(`${count} deleted.`, allVersions && mayRestore ? undo : undefined);
     } catch (error) {
-      showToast(`Some secrets could not be deleted: ${(error as Error).message}`);
+      showToast(`Some secrets could not be deleted: ${errorText(error as Error)}`);
       reloadIfForbidden(error);
     }
     onChanged();
@@ -43,7 +45,7 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
     <div class="buttons">
       <ConfirmButton
         label={`Delete ${count}`}
-        question={`Delete ${names.map((name) => name.split("/").pop()).join(", ")}? ${retentionNote}`}
+        question={`Delete ${verbatim(names.map((name) => name.split("/").pop()).join(", "))}? ${retentionNote}`}
         action={deleteSelected}
       />
     </div>

@@ -14,6 +14,7 @@ import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 import { fetchMountForPath } from "../engines/mounts";
 import { formatDateTime } from "../format";
 import { navigate, routeHref } from "../router";
+import { verbatim } from "../translation";
 import { type KvMount, toKvMount } from "./kv";
 
 const MAX_FOLDERS = 1000;
@@ -57,7 +58,7 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
       <Breadcrumbs
         links={[
           ["#/secrets", "Secrets"],
-          [routeHref("secrets", path), path.slice(0, -1)],
+          [routeHref("secrets", path), verbatim(path.slice(0, -1))],
         ]}
       />
       <PageTitle text="Deleted secrets" description="Deleted secrets can be restored with all their versions." />
@@ -81,9 +82,9 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
                     ) : null}
                     {mayPurge ? (
                       <ConfirmButton
-                        label={`Permanently delete ${name}`}
+                        label={`Permanently delete ${verbatim(name)}`}
                         icon={Trash2}
-                        question={`Permanently delete ${name}? This cannot be undone.`}
+                        question={`Permanently delete ${verbatim(name)}? This cannot be undone.`}
                         action={() => remove(kv.encodedApiPath("deleted", name)).then(query.reload)}
                       />
                     ) : null}

@@ -2,6 +2,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Data } from "../api";
 import { Table } from "../components/table";
+import { verbatim } from "../translation";
 import { diffSecrets } from "./diff";
 
 interface Props {
@@ -31,7 +32,7 @@ export function DiffTable({ title, headers, before, after }: Props): JSX.Element
         emptyText="Both are empty."
         rowClasses={differences.map((difference) => difference.kind)}
         rows={differences.map(({ key, kind, before, after }) => [
-          <strong>{key}</strong>,
+          <strong>{verbatim(key)}</strong>,
           kind,
           kind === "added" ? null : <code>{mask(before)}</code>,
           kind === "removed" ? null : <code>{mask(after)}</code>,

@@ -10,6 +10,7 @@ import { saveFile } from "../components/download";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { showErrorToast, showToast } from "../components/toast";
+import { verbatim } from "../translation";
 import { parseDotenv, renderDotenv } from "./dotenv";
 
 /** Read a file in UTF-8, or in UTF-16 with a byte order mark. Throws instead of guessing, which could alter a value. */
@@ -20,6 +21,15 @@ async function readText(file: File): Promise<string> {
     return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {
     throw new Error("This file is not UTF-8 text. Save it again as UTF-8.");
+  }
+}
+
+/** Run a function of `dotenv.ts`, whose errors contain the names of variables. */
+function withVerbatimErrors<T>(run: () => T): T {
+  try {
+    return run();
+  } catch (error) {
+    throw new Error(verbatim((error as Error).message));
   }
 }
 
@@ -35,9 +45,12 @@ export function ImportDotenvDialog({ onImport, onClose }: ImportProps): JSX.Elem
     const file = form.get("file") as File;
     if (file.name && pastedText) throw new Error("Choose a file or paste its text, but not both.");
     let message = "Variables added. Select Save to store them.";
-    const variables = parseDotenv(file.name ? await readText(file) : pastedText, (warning) => {
-      message = `${warning} Check the values before you select Save.`;
-    });
+    const text = file.name ? await readText(file) : pastedText;
+    const variables = withVerbatimErrors(() =>
+      parseDotenv(text, (warning) => {
+        message = `${verbatim(warning)} Check the values before you select Save.`;
+      }),
+    );
     if (!variables.size) throw new Error("No variables were found.");
     onImport(variables);
     onClose();
@@ -59,15 +72,15 @@ export function ExportDotenvButton({ name, data }: { name: string; data: Data })
   const download = async (): Promise<void> => {
     const keys = Object.keys(data).sort();
     const converted = keys.filter((key) => typeof data[key] !== "string");
-    const text = renderDotenv(
-      keys.map((key) => [key, converted.includes(key) ? JSON.stringify(data[key]) : String(data[key])]),
-      showToast,
+    const text = withVerbatimErrors(() =>
+      renderDotenv(
+        keys.map((key) => [key, converted.includes(key) ? JSON.stringify(data[key]) : String(data[key])]),
+        (warning) => showToast(verbatim(warning)),
+      ),
     );
     saveFile(new File([text], `${name}.env`, { type: "application/octet-stream" }));
     if (converted.length)
-      showToast(`These values are not strings, and were exported as JSON text: ${converted.join(", ")}`);
+      showToast(`These values are not strings, and were exported as JSON text: ${verbatim(converted.join(", "))}`);
   };
-  return (
-    <Button label="Export .env" icon={FileDown} kind="bare" onClick={() => void download().catch(showErrorToast)} />
-  );
+  return <Button label="Export .env" icon={FileDown} onClick={() => void download().catch(showErrorToast)} />;
 }

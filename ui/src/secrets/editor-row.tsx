@@ -2,12 +2,14 @@ import { Dices, X } from "lucide-preact";
 import type { JSX } from "preact";
 import { Button } from "../components/button";
 import { Field } from "../components/field";
+import { verbatim } from "../translation";
 import type { EditorRow } from "./editor-rows";
 import { isNonSensitive, isTotp } from "./value-kinds";
 
 interface Props {
   row: EditorRow;
-
+  /** Counted from 1. */
+  position: number;
   autofocus: boolean;
   visible: boolean;
   onChange: (patch: Partial<EditorRow>) => void;
@@ -21,13 +23,28 @@ function valueHint({ key, text }: EditorRow): string | undefined {
 }
 
 /** Renders the key and value fields of one row in the secret editor. */
-export function EditorRowFields({ row, autofocus, visible, onChange, onRemove, onGenerate }: Props): JSX.Element {
+export function EditorRowFields({
+  row,
+  position,
+  autofocus,
+  visible,
+  onChange,
+  onRemove,
+  onGenerate,
+}: Props): JSX.Element {
   const { key, text, json, stored } = row;
+  const valueLabel = json ? "Value (JSON)" : "Value";
   return (
     <div class="entry">
-      <Field label="Name" value={key} onValueChange={(key) => onChange({ key, suggested: false })} />
       <Field
-        label={json ? "Value (JSON)" : "Value"}
+        label="Name"
+        aria-label={`Name ${position}`}
+        value={key}
+        onValueChange={(key) => onChange({ key, suggested: false })}
+      />
+      <Field
+        label={valueLabel}
+        aria-label={key ? `${valueLabel} of ${verbatim(key)}` : `${valueLabel} ${position}`}
         multiline
         size={text.includes("\n") ? 6 : 1}
         value={text}
@@ -37,9 +54,15 @@ export function EditorRowFields({ row, autofocus, visible, onChange, onRemove, o
         onValueChange={(text) => onChange({ text })}
       />
       <span class="buttons">
-        <Button label={`Generate ${key || "a value"}`} icon={Dices} iconOnly kind="bare" onClick={onGenerate} />
         <Button
-          label={`Remove ${key || "this value"}`}
+          label={`Generate ${verbatim(key) || "a value"}`}
+          icon={Dices}
+          iconOnly
+          kind="bare"
+          onClick={onGenerate}
+        />
+        <Button
+          label={`Remove ${verbatim(key) || "this value"}`}
           icon={X}
           iconOnly
           kind="bare"

@@ -1,6 +1,7 @@
 // The rows of the secret editor. Values that are not strings are edited as JSON.
 
 import { type Data, parseJsonLossless } from "../api";
+import { verbatim } from "../translation";
 import { formatValue } from "./diff";
 import { sortedEntries } from "./value-kinds";
 
@@ -46,8 +47,8 @@ export function rowsToData(rows: EditorRow[]): Data {
   for (const { key, text, json, suggested } of rows) {
     if (!text && (!key || suggested)) continue;
     if (!key) throw new Error("Every value needs a name.");
-    if (Object.hasOwn(data, key)) throw new Error(`The name ${key} is used more than once.`);
-    const value = json ? parseJsonValue(text, `The value of ${key}`) : text;
+    if (Object.hasOwn(data, key)) throw new Error(`The name ${verbatim(key)} is used more than once.`);
+    const value = json ? parseJsonValue(text, `The value of ${verbatim(key)}`) : text;
     Object.defineProperty(data, key, { value, enumerable: true });
   }
   return data;

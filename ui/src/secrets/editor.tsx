@@ -8,6 +8,7 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { showToast } from "../components/toast";
 import { useUnsavedChangesWarning } from "../router";
+import { verbatim } from "../translation";
 import { diffSecrets, mergeChanges } from "./diff";
 import { DiffTable } from "./diff-table";
 import { ImportDotenvDialog } from "./dotenv-transfer";
@@ -74,7 +75,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
       setJson(json === null ? null : JSON.stringify(merged, null, 2));
       return setPreview(merged);
     }
-    showToast(`${name.split("/").pop()} saved.`);
+    showToast(`${verbatim(name.split("/").pop() ?? "")} saved.`);
     setSaved(true);
     onDone();
   };
@@ -131,6 +132,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
               <EditorRowFields
                 key={index}
                 row={row}
+                position={index + 1}
                 autofocus={!secret.data && index === 0}
                 visible={visible}
                 onChange={(patch) => updateRow(index, patch)}

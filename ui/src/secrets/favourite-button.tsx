@@ -2,21 +2,21 @@ import { Star } from "lucide-preact";
 import type { JSX } from "preact";
 import { Button } from "../components/button";
 import { useQuery } from "../components/use-query";
+import { verbatim } from "../translation";
 import { listFavourites, setFavourite } from "./favourites";
 
 interface Props {
   /** The secret's path, including its mount. */
   path: string;
-  bare?: boolean;
   onChanged?: () => void;
 }
 
 /** Renders a star that toggles whether a secret is among the favourites on the dashboard. */
-export function FavouriteButton({ path, bare, onChanged }: Props): JSX.Element | null {
+export function FavouriteButton({ path, onChanged }: Props): JSX.Element | null {
   const query = useQuery(listFavourites, [path]);
   if (!query.value) return null;
   const isFavourite = query.value.includes(path);
-  const name = path.split("/").pop() ?? "";
+  const name = verbatim(path.split("/").pop() ?? "");
   const toggle = async (): Promise<void> => {
     await setFavourite(path, !isFavourite);
     query.reload();
@@ -27,8 +27,7 @@ export function FavouriteButton({ path, bare, onChanged }: Props): JSX.Element |
       label={isFavourite ? `Remove ${name} from favourites` : `Add ${name} to favourites`}
       icon={Star}
       iconOnly
-      caption={bare ? undefined : "Favourites"}
-      kind={bare ? "bare" : undefined}
+      kind="bare"
       data-on={isFavourite || undefined}
       onClick={() => void toggle()}
     />

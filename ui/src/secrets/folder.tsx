@@ -12,6 +12,7 @@ import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
 import { GrantAccessButton } from "../identity/grant-access";
 import { routeHref } from "../router";
+import { verbatim } from "../translation";
 import { listFolder } from "./accessible-paths";
 import { AddSecretButton, CANNOT_LIST_MESSAGE, NoSecrets } from "./add-secret";
 import { CopySecretButton } from "./copy-secret";
@@ -37,10 +38,10 @@ function folderBreadcrumbs(kv: KvMount, folder: string): [string, string][] {
   const folders = folder.split("/").slice(0, -2);
   return [
     ["#/secrets", "Secrets"],
-    ...(folder ? [[routeHref("secrets", kv.path), kv.path.slice(0, -1)] as [string, string]] : []),
+    ...(folder ? [[routeHref("secrets", kv.path), verbatim(kv.path.slice(0, -1))] as [string, string]] : []),
     ...folders.map((name, depth): [string, string] => [
       routeHref("secrets", `${kv.path}${folders.slice(0, depth + 1).join("/")}/`),
-      name,
+      verbatim(name),
     ]),
   ];
 }
@@ -72,7 +73,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
     <>
       <Breadcrumbs links={folderBreadcrumbs(kv, folder)} />
       <header class="pane-head">
-        <h1>{title}</h1>
+        <h1>{verbatim(title)}</h1>
         {folder && names?.length && !query.value?.listError && may?.read ? (
           <MoveButton
             path={kv.path + folder}
@@ -213,7 +214,7 @@ function FolderEntries({ kv, folder, names, current, selected, onSelect }: Folde
             {isFolder ? null : selected ? (
               <input
                 type="checkbox"
-                aria-label={`Select ${name}`}
+                aria-label={`Select ${verbatim(name)}`}
                 checked={selected.includes(name)}
                 onChange={(event) => onSelect(name, event.currentTarget.checked)}
               />

@@ -9,6 +9,7 @@ import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { WarningList } from "../components/warning-list";
 import { navigate } from "../router";
+import { serverText, verbatim } from "../translation";
 import { findWritableLocations, formatLocation } from "./accessible-paths";
 import { moveFavourites } from "./favourites";
 import { listKvMounts, toKvMount } from "./kv";
@@ -33,14 +34,14 @@ export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JS
     return mayCreate ? sourcePath : location && `${formatLocation(location)}/${name}`;
   }, [mayCreate]).value;
   if (!suggested) return null;
+  const isFolder = path.endsWith("/");
   const actionLabel = !mayRemove ? "Copy" : mayCreate ? "Move, rename or copy" : "Move or copy";
   return (
     <DialogButton
-      label={`${actionLabel} ${name}`}
+      label={isFolder ? `${actionLabel} ${verbatim(name)}` : actionLabel}
       heading={actionLabel}
       icon={mayRemove ? FolderInput : CopyPlus}
-      iconOnly
-      caption={path.endsWith("/") ? undefined : mayRemove ? "Move" : "Copy"}
+      iconOnly={isFolder}
     >
       {(close) => (
         <MoveForm path={path} suggested={suggested} mayMove={mayRemove} onChanged={onChanged} onClose={close} />
@@ -83,7 +84,7 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
   };
   const copy = async (): Promise<void> => {
     const { warnings } = await apiRequest("POST", "sys/copy", { from: sourcePath, to: to() });
-    showToast([`Copied to ${to()}.`, ...warnings].join(" "));
+    showToast([`Copied to ${verbatim(to())}.`, ...warnings.map(serverText)].join(" "));
     openDestination(to());
   };
   const moveWithUndo = async (): Promise<void> => {
@@ -93,7 +94,9 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
       if (warnings.length) return setPreview({ destination, warnings });
     }
     const warnings = await move(sourcePath, destination);
-    showToast([`Moved to ${destination}.`, ...warnings].join(" "), () => move(destination, sourcePath));
+    showToast([`Moved to ${verbatim(destination)}.`, ...warnings.map(serverText)].join(" "), () =>
+      move(destination, sourcePath),
+    );
   };
   return (
     <Form

@@ -6,6 +6,7 @@ import { Checkbox } from "../components/checkbox";
 import { Dialog } from "../components/dialog";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { verbatim } from "../translation";
 
 interface Props {
   /** The key that the password is for. */
@@ -24,7 +25,7 @@ export function PasswordGeneratorDialog({ name, onAccept, onClose }: Props): JSX
     setText(generatePassword(next));
   };
   return (
-    <Dialog title={name ? `Generate a new value for ${name}` : "New value"} onClose={onClose}>
+    <Dialog title={name ? `Generate a new value for ${verbatim(name)}` : "New value"} onClose={onClose}>
       <Form submitLabel="Use this value" action={async () => onAccept(text)} onCancel={onClose}>
         <div class="suggestion">
           <output>{text}</output>

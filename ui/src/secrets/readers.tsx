@@ -4,6 +4,7 @@ import { fetchCapabilities } from "../capabilities";
 import { OnDemandTable } from "../components/on-demand-table";
 import { useQuery } from "../components/use-query";
 import { RelativeTime } from "../components/relative-time";
+import { verbatim } from "../translation";
 
 const READERS_PATH = "sys/internal/audit/readers";
 const WHO_CAN_PATH = "sys/internal/acl/who-can";
@@ -35,9 +36,9 @@ export function SecretReaders({ path }: { path: string }): JSX.Element | null {
           emptyText="Only root tokens can read this secret."
           load={async () =>
             (await fetchForSecret<{ holders: Holder[] }>(WHO_CAN_PATH)).holders.map((holder) => [
-              holder.kind === "token" ? <code>{holder.name}</code> : holder.name,
+              holder.kind === "token" ? <code>{holder.name}</code> : verbatim(holder.name),
               holder.kind,
-              holder.policies.join(", "),
+              verbatim(holder.policies.join(", ")),
             ])
           }
         />
@@ -50,7 +51,7 @@ export function SecretReaders({ path }: { path: string }): JSX.Element | null {
           emptyText="The audit log contains no reads of this secret."
           load={async () =>
             (await fetchForSecret<{ readers: Reader[] }>(READERS_PATH)).readers.map((reader) => [
-              reader.identity,
+              verbatim(reader.identity),
               <RelativeTime time={reader.time} />,
               reader.address,
             ])

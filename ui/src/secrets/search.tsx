@@ -6,6 +6,7 @@ import { ListItem } from "../components/list-item";
 import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
 import { navigate, routeHref } from "../router";
+import { verbatim } from "../translation";
 import {
   canReuseResults,
   exactMatchesFirst,
@@ -159,7 +160,7 @@ function SearchResults({
             <ListItem
               {...attributes}
               name={name}
-              subtitle={[path.slice(0, -name.length), ...matchingFields].join(", ")}
+              subtitle={verbatim([path.slice(0, -name.length), ...matchingFields].join(", "))}
               href={routeHref("secrets", path)}
             />
           );

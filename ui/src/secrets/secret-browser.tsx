@@ -3,7 +3,6 @@ import type { JSX } from "preact";
 import { useCallback, useState } from "preact/hooks";
 import { nullOnClientError } from "../api";
 import { EmptyState } from "../components/empty-state";
-import { useWindowTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { endSessionIfTokenInvalid } from "../denials";
@@ -17,7 +16,6 @@ import { SecretDetail } from "./secret-detail";
 export function SecretBrowser({ path }: { path: string }): JSX.Element {
   const [reloadCount, setReloadCount] = useState(0);
   const reloadFolder = useCallback(() => setReloadCount((count) => count + 1), []);
-  useWindowTitle(path.split("/").filter(Boolean).pop() ?? "Secrets");
   const folderPath = path.replace(/[^/]*$/, "") || path;
   const mount = useQuery(async () => {
     const resolved = await nullOnClientError(fetchMountForPath(folderPath));
@@ -48,11 +46,7 @@ export function SecretBrowser({ path }: { path: string }): JSX.Element {
               {hasOpenSecret ? (
                 <SecretDetail key={name} kv={kv} name={name} onChanged={reloadFolder} />
               ) : (
-                <EmptyState
-                  icon={KeyRound}
-                  title="Select a secret"
-                  text="Its values and previous versions will appear here."
-                />
+                <EmptyState icon={KeyRound} title="Select a secret" text="Its values will appear here." />
               )}
             </div>
           </div>

@@ -1,13 +1,16 @@
-import { ChevronLeft, Pencil, Share2 } from "lucide-preact";
+import { Braces, ChevronLeft, History, List, Pencil, Share2, Terminal } from "lucide-preact";
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
+import { ActionMenu } from "../components/action-menu";
 import { Button } from "../components/button";
+import { copyToClipboard } from "../components/clipboard";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { formatTimeAgo } from "../format";
 import { GrantAccessButton } from "../identity/grant-access";
 import { focusContent, navigate, routeHref } from "../router";
+import { verbatim } from "../translation";
 import { EditMetadataButton } from "./custom-metadata";
 import { DeleteSecretButton } from "./delete-secret";
 import { ExportDotenvButton } from "./dotenv-transfer";
@@ -39,6 +42,8 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
   const [version, setVersion] = useState(0);
   /** Null unless editing. Otherwise the key to generate a new password for, or "". */
   const [editing, setEditing] = useState<string | null>(null);
+  const [showVersions, setShowVersions] = useState(false);
+  const [showJson, setShowJson] = useState(false);
   const query = useQuery(() => readSecret(kv, name, version), [version]);
   useEffect(focusContent, []); // the first secret opened in a mount renders after the route change
   const refresh = (): void => {
@@ -52,12 +57,13 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
     onChanged();
     navigate("secrets", folder);
   };
-  const title = name.split("/").pop() ?? "";
+  const baseName = name.split("/").pop() ?? "";
+  const title = verbatim(baseName);
   return (
     <>
       <a class="back" href={routeHref("secrets", folder)}>
         <ChevronLeft />
-        {folder.split("/").at(-2)}
+        {verbatim(folder.split("/").at(-2) ?? "")}
       </a>
       {query.error ? <PageTitle text={title} /> : null}
       <QueryResult query={query}>
@@ -96,34 +102,20 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
               </>
             );
           }
+          // The list is the way back from a deleted or older version.
+          const needsVersions = !secret.data || secret.version < secret.latestVersion;
           const mayEdit = secret.may.write && !secret.hasLossyNumbers;
           return (
             <>
               <PageTitle text={title} description={describeVersion(secret)}>
                 <FavouriteButton path={kv.path + name} />
                 {secret.data && secret.may.share ? (
-                  <a
-                    class="button"
-                    href={routeHref("share", kv.path + name)}
-                    aria-label={`Share ${title}`}
-                    title={`Share ${title}`}
-                  >
+                  <a class="button" href={routeHref("share", kv.path + name)} aria-label="Share this secret">
                     <Share2 />
                     Share
                   </a>
                 ) : null}
                 {secret.latestVersion ? <GrantAccessButton kv={kv} path={name} /> : null}
-                {secret.latestVersion && secret.may.editMetadata ? (
-                  <EditMetadataButton kv={kv} name={name} notes={secret.notes} onSaved={refresh} />
-                ) : null}
-                {secret.latestVersion && (secret.data || mayRemove) ? (
-                  <MoveButton
-                    path={kv.path + name}
-                    mayRemove={mayRemove}
-                    mayCreate={secret.may.create}
-                    onChanged={onChanged}
-                  />
-                ) : null}
                 {mayEdit ? (
                   <Button
                     label={secret.data ? "Edit" : secret.latestVersion ? "Create new version" : "Create new secret"}
@@ -132,13 +124,50 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                     onClick={() => setEditing("")}
                   />
                 ) : null}
+                {secret.latestVersion ? (
+                  <ActionMenu label="Tools">
+                    {secret.may.editMetadata ? (
+                      <EditMetadataButton kv={kv} name={name} notes={secret.notes} onSaved={refresh} />
+                    ) : null}
+                    {secret.data || mayRemove ? (
+                      <MoveButton
+                        path={kv.path + name}
+                        mayRemove={mayRemove}
+                        mayCreate={secret.may.create}
+                        onChanged={onChanged}
+                      />
+                    ) : null}
+                    {Object.keys(secret.versions).length && !needsVersions ? (
+                      <Button
+                        label={showVersions ? "Hide versions" : "Show versions"}
+                        icon={History}
+                        onClick={() => setShowVersions(!showVersions)}
+                      />
+                    ) : null}
+                    {secret.data ? (
+                      <>
+                        <Button
+                          label={showJson ? "Show as a list" : "Show as JSON"}
+                          icon={showJson ? List : Braces}
+                          onClick={() => setShowJson(!showJson)}
+                        />
+                        {secret.hasLossyNumbers ? null : <ExportDotenvButton name={baseName} data={secret.data} />}
+                      </>
+                    ) : null}
+                    <Button
+                      label="Copy command"
+                      icon={Terminal}
+                      onClick={() => void copyToClipboard(kv.cliCommand(name), "the command")}
+                    />
+                  </ActionMenu>
+                ) : null}
               </PageTitle>
               {secret.data ? (
                 <SecretValues
                   key={secret.version}
                   data={secret.data}
                   notes={secret.notes}
-                  command={kv.cliCommand(name)}
+                  showJson={showJson}
                   onRotate={mayEdit && secret.version === secret.latestVersion ? setEditing : undefined}
                 />
               ) : (
@@ -149,10 +178,11 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                   This secret contains a number that your browser would round. Use the CLI to edit it.
                 </p>
               ) : null}
-              <VersionHistory kv={kv} name={name} secret={secret} onSelectVersion={setVersion} onChanged={refresh} />
+              {showVersions || needsVersions ? (
+                <VersionHistory kv={kv} name={name} secret={secret} onSelectVersion={setVersion} onChanged={refresh} />
+              ) : null}
               {secret.latestVersion ? <SecretReaders path={kv.apiPath("data", name)} /> : null}
               <div class="buttons">
-                {secret.data && !secret.hasLossyNumbers ? <ExportDotenvButton name={title} data={secret.data} /> : null}
                 <DeleteSecretButton kv={kv} name={name} secret={secret} onChanged={refresh} onDeleted={backToFolder} />
               </div>
             </>

@@ -4,6 +4,7 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
 import { navigate } from "../router";
+import { verbatim } from "../translation";
 import { formatLocation, type KvLocation } from "./accessible-paths";
 
 interface Props {
@@ -28,7 +29,7 @@ export function SecretNameForm({ locations, submitLabel, onClose }: Props): JSX.
         <Select
           label="Location"
           value={selectedIndex}
-          options={locations.map((location, index) => [String(index), formatLocation(location)])}
+          options={locations.map((location, index) => [String(index), verbatim(formatLocation(location))])}
           onValueChange={setSelectedIndex}
         />
       ) : null}

@@ -11,6 +11,7 @@ import {
 } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { WRAP_PATH } from "../share/one-time-link";
+import { verbatim } from "../translation";
 import type { KvMount } from "./kv";
 
 /**
@@ -177,7 +178,7 @@ export async function writeSecretWithoutReading(
     await post(kv.encodedApiPath("data", name), kv.versioned ? { data } : data).catch((error) => {
       throw hasStatus(error, 403)
         ? new Error(
-            `There is no secret named ${title}, and you only have permission to overwrite existing secrets. Check the name.`,
+            `There is no secret named ${verbatim(title)}, and you only have permission to overwrite existing secrets. Check the name.`,
           )
         : error;
     });
@@ -187,7 +188,7 @@ export async function writeSecretWithoutReading(
     // KV v1 has no check-and-set, and an overwritten secret cannot be restored.
     if (!replace && may.replace)
       throw new Error(
-        `A secret named ${title} may already exist. Select the option to overwrite it, or choose a different name.`,
+        `A secret named ${verbatim(title)} may already exist. Select the option to overwrite it, or choose a different name.`,
       );
     await post(kv.encodedApiPath("data", name), data);
     return null;
@@ -198,7 +199,7 @@ export async function writeSecretWithoutReading(
   } catch (error) {
     if (!hasStatus(error, 400) || !/did not match/.test((error as Error).message)) throw error;
     throw new Error(
-      `A secret named ${title} already exists. Select the option to overwrite it, or choose a different name.`,
+      `A secret named ${verbatim(title)} already exists. Select the option to overwrite it, or choose a different name.`,
     );
   }
 }

@@ -1,10 +1,11 @@
-import { Braces, Copy, ExternalLink, Eye, EyeOff, List, RefreshCw, Terminal } from "lucide-preact";
+import { Copy, ExternalLink, Eye, EyeOff, RefreshCw } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { Button } from "../components/button";
 import { copyToClipboard } from "../components/clipboard";
 import { MaskedValue } from "../components/masked-value";
 import { RelativeTime } from "../components/relative-time";
+import { verbatim } from "../translation";
 import { EXPIRES_KEY } from "./custom-metadata";
 import { formatValue } from "./diff";
 import { OneTimeCode } from "./one-time-code";
@@ -14,26 +15,25 @@ import { isHttpUrl, isNonSensitive, isTotp, sortedEntries } from "./value-kinds"
 interface Props {
   data: NonNullable<StoredSecret["data"]>;
   notes: StoredSecret["notes"];
-  /** The CLI command that reads the secret. */
-  command: string;
+  showJson: boolean;
   /** Called to generate a new value for a key. Omit it if the token may not write. */
   onRotate?: (name: string) => void;
 }
 
 /** Renders a secret's masked values and custom metadata, or its data as JSON. */
-export function SecretValues({ data, notes, command, onRotate }: Props): JSX.Element {
+export function SecretValues({ data, notes, showJson, onRotate }: Props): JSX.Element {
   const [showAll, setShowAll] = useState(false);
-  const [showJson, setShowJson] = useState(false);
   const values = sortedEntries(data);
   const text = JSON.stringify(data, null, 2);
   const renderValue = (name: string, value: string): JSX.Element => {
-    if (isTotp(name, value) && !showAll) return <OneTimeCode value={value} label={name} />;
+    const label = verbatim(name);
+    if (isTotp(name, value) && !showAll) return <OneTimeCode value={value} label={label} />;
     const alwaysVisible = isNonSensitive(name, value);
     return (
       <MaskedValue
         key={String(showAll)}
         value={value}
-        label={name}
+        label={label}
         initiallyVisible={showAll}
         alwaysVisible={alwaysVisible}
       >
@@ -43,15 +43,15 @@ export function SecretValues({ data, notes, command, onRotate }: Props): JSX.Ele
             href={value}
             target="_blank"
             rel="noreferrer"
-            aria-label={`Open ${name}`}
-            title={`Open ${name}`}
+            aria-label={`Open ${label}`}
+            title={`Open ${label}`}
           >
             <ExternalLink />
           </a>
         ) : null}
         {onRotate && !alwaysVisible ? (
           <Button
-            label={`Generate a new value for ${name}`}
+            label={`Generate a new value for ${label}`}
             icon={RefreshCw}
             iconOnly
             kind="bare"
@@ -69,15 +69,15 @@ export function SecretValues({ data, notes, command, onRotate }: Props): JSX.Ele
         <dl>
           {values.map(([name, value]) => (
             <div key={name}>
-              <dt>{name}</dt>
+              <dt>{verbatim(name)}</dt>
               <dd>{renderValue(name, formatValue(value))}</dd>
             </div>
           ))}
           {Object.entries(notes).map(([name, value]) => (
             <div key={`note ${name}`}>
-              <dt>{name}</dt>
+              <dt>{verbatim(name)}</dt>
               <dd>
-                {value}
+                {verbatim(value)}
                 {name === EXPIRES_KEY ? <RelativeTime time={value} warn /> : null}
               </dd>
             </div>
@@ -96,19 +96,6 @@ export function SecretValues({ data, notes, command, onRotate }: Props): JSX.Ele
             onClick={() => setShowAll(!showAll)}
           />
         )}
-        <Button
-          label="Copy command"
-          title={command}
-          icon={Terminal}
-          kind="bare"
-          onClick={() => void copyToClipboard(command, "the command")}
-        />
-        <Button
-          label={showJson ? "List" : "JSON"}
-          icon={showJson ? List : Braces}
-          kind="bare"
-          onClick={() => setShowJson(!showJson)}
-        />
       </footer>
     </section>
   );

@@ -12,6 +12,7 @@ import { formatDateTime } from "../format";
 import { useUnsavedChangesWarning } from "../router";
 import { formatValue } from "../secrets/diff";
 import { isNonSensitive, sortedEntries } from "../secrets/value-kinds";
+import { verbatim } from "../translation";
 import { fetchLinkState, parseOneTimeLink, unwrapLink } from "./one-time-link";
 
 /** Renders the public page on which a recipient opens a one-time link. `path` is `TOKEN/EXPIRY`. */
@@ -69,10 +70,10 @@ function RevealedSecret({ values }: { values: Data }): JSX.Element {
       <p>Save the secret now. It will no longer be available after you leave this page.</p>
       <DescriptionList
         items={sortedEntries(values).map(([name, value]) => [
-          name,
+          verbatim(name),
           <MaskedValue
             value={formatValue(value)}
-            label={name}
+            label={verbatim(name)}
             alwaysVisible={isNonSensitive(name, formatValue(value))}
           />,
         ])}

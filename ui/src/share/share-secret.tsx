@@ -12,6 +12,7 @@ import { GrantAccessButton } from "../identity/grant-access";
 import { routeHref } from "../router";
 import { toKvMount } from "../secrets/kv";
 import { readSecretData } from "../secrets/secrets-api";
+import { verbatim } from "../translation";
 import { ShareLinkForm } from "./link-form";
 
 /** Shares selected values of a stored secret through a one-time link. `path` includes the mount. */
@@ -26,9 +27,9 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
   const name = path.split("/").pop() ?? "";
   return (
     <>
-      <Breadcrumbs links={[[routeHref("secrets", path), path]]} />
+      <Breadcrumbs links={[[routeHref("secrets", path), verbatim(path)]]} />
       <PageTitle
-        text={`Share ${name}`}
+        text={`Share ${verbatim(name)}`}
         description="The recipient of a link can view the secret once and does not need an account."
       >
         {kv ? <GrantAccessButton label="Share with a user or group" kv={kv} path={path.slice(kv.path.length)} /> : null}
@@ -46,7 +47,7 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
               {Object.keys(data).map((key) => (
                 <Checkbox
                   key={key}
-                  label={key}
+                  label={verbatim(key)}
                   checked={!excludedKeys.includes(key)}
                   onChange={(checked) =>
                     setExcludedKeys(

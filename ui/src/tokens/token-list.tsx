@@ -9,6 +9,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { RelativeTime } from "../components/relative-time";
 import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { verbatim } from "../translation";
 import { formatPolicies, type Token } from "./token";
 
 const REVOKE_ACCESSOR_PATH = "auth/token/revoke-accessor";
@@ -43,14 +44,14 @@ export function TokenList({ reloadCount }: { reloadCount: number }): JSX.Element
                   key={token.accessor}
                   icon={Ticket}
                   name={token.display_name}
-                  subtitle={`Policies: ${formatPolicies(token)}. Accessor: ${token.accessor}`}
+                  subtitle={`Policies: ${formatPolicies(token)}. Accessor: ${verbatim(token.accessor)}`}
                 >
                   <Badge>{token.expire_time ? <RelativeTime time={token.expire_time} /> : "never expires"}</Badge>
                   {mayRevoke ? (
                     <ConfirmButton
                       label="Revoke"
                       icon={Trash2}
-                      question={`Revoke the token of ${token.display_name}, including its child tokens and leases?`}
+                      question={`Revoke the token of ${verbatim(token.display_name)}, including its child tokens and leases?`}
                       action={() => revoke(token.accessor)}
                     />
                   ) : null}

@@ -8,6 +8,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { listMounts } from "../engines/mounts";
+import { verbatim } from "../translation";
 import { TransitKeyCard } from "./key-card";
 import { NewKeyButton } from "./new-key";
 
@@ -45,7 +46,7 @@ export function TransitPage(): JSX.Element {
                     label="Key"
                     value={mount + name}
                     onValueChange={setSelectedKey}
-                    options={keys.map((mountAndName) => [mountAndName.join(""), mountAndName.join("")])}
+                    options={keys.map((mountAndName) => [mountAndName.join(""), verbatim(mountAndName.join(""))])}
                   />
                   <TransitKeyCard key={mount + name} mount={mount} name={name} />
                 </>

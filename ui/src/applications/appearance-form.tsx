@@ -1,0 +1,60 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { post } from "../api";
+import { Checkbox } from "../components/checkbox";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { type Client, clientPath } from "./clients-api";
+
+/** Twice the size of a tile's icon. Even random pixels then stay within the server's size limit. */
+const ICON_PIXELS = 104;
+
+/** Scale a raster image to fit the icon, and return it as a base64-encoded PNG without the file's metadata. */
+async function toIcon(file: File): Promise<string> {
+  const image = await createImageBitmap(file).catch(() => {
+    throw new Error("The icon must be a PNG, JPEG, WebP or GIF image.");
+  });
+  const scale = ICON_PIXELS / Math.max(image.width, image.height);
+  const canvas = document.createElement("canvas");
+  canvas.width = Math.ceil(image.width * scale);
+  canvas.height = Math.ceil(image.height * scale);
+  const context = canvas.getContext("2d") as CanvasRenderingContext2D;
+  context.imageSmoothingQuality = "high";
+  context.drawImage(image, 0, 0, canvas.width, canvas.height);
+  return canvas.toDataURL("image/png").replace(/^.*,/, "");
+}
+
+interface Props {
+  name: string;
+  client: Client;
+  onSaved: () => void;
+  onClose: () => void;
+}
+
+/** Changes the name and icon that users see for an application. */
+export function AppearanceForm({ name, client, onSaved, onClose }: Props): JSX.Element {
+  const [displayName, setDisplayName] = useState(client.display_name ?? "");
+  const [removeIcon, setRemoveIcon] = useState(false);
+  const save = async (fields: FormData): Promise<void> => {
+    const file = fields.get("icon") as File;
+    const icon = file.name ? await toIcon(file) : removeIcon ? "" : undefined;
+    await post(clientPath(name), { display_name: displayName.trim(), icon });
+    onSaved();
+    onClose();
+  };
+  return (
+    <Form action={save} submitLabel="Save" onCancel={onClose}>
+      <Field
+        label="Name"
+        hint="Users see it on their dashboard and when they log in. The client ID does not change."
+        placeholder={name}
+        maxLength={64}
+        autofocus
+        value={displayName}
+        onValueChange={setDisplayName}
+      />
+      <Field label="Icon" name="icon" type="file" accept="image/png,image/jpeg,image/webp,image/gif" />
+      {client.icon ? <Checkbox label="Remove the current icon" checked={removeIcon} onChange={setRemoveIcon} /> : null}
+    </Form>
+  );
+}

@@ -1,0 +1,31 @@
+// Rewords the API's errors for readers who do not know its terms. The API keeps its messages, which clients compare.
+
+import { ApiError } from "./api";
+import { serverText, verbatim } from "./translation";
+
+/** Pairs of the server's message and its replacement, in which NAME stands for the pattern's group. */
+const REWORDINGS: [RegExp, string][] = [
+  [/^an? (?:user|entity) named (.+) already exists/, "The username NAME is already taken. Choose another one."],
+  [/^another entity still has the alias (\S+)/, "A former user still has the username NAME. Delete that user first."],
+  [
+    /^name must have 1 to 128 letters/,
+    "A username must begin and end with a letter or digit, and have at most 128 characters.",
+  ],
+  [/^(?:entity|group) name is already in use/, "This name is already taken. Choose another one."],
+  [/^a secret already exists at (.+)/, "There is already a secret at NAME. Choose another path."],
+  [/^path (?:is )?already in use(?: at .*)?$/, "This path is already in use. Choose another one."],
+  [/^(?:from|to) must be the path of a secret/, "Start the path with the name of a mount, such as secret/wifi."],
+  [/^the new password must differ/, "The new password must be different from the current one."],
+  [/^the password has more than/, "This password is too long."],
+  [/^permission denied$/, "You do not have permission to do this."],
+];
+
+/** Return the text to display for an error. */
+export function errorText(error: Error): string {
+  if (!(error instanceof ApiError) || !error.status) return error.message;
+  for (const [pattern, text] of REWORDINGS) {
+    const match = pattern.exec(error.message);
+    if (match) return text.replace("NAME", () => verbatim(match[1] ?? ""));
+  }
+  return serverText(error.message);
+}
