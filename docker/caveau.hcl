@@ -15,6 +15,11 @@ ui       = true
 # generate-root and rekey require a token. If nobody can log in: see "Generate a root token" in docs/seal.md.
 enable_unauthenticated_access = []
 
+# Notifications go to CAVEAU_NOTIFY_URLS, if that is set. The container's hostname would mean nothing to their reader.
+notify {
+  server_name = "Docker Compose"
+}
+
 # Auto-unseal: unseals the server after every start.
 seal "static" {
   current_key_id = "compose"

@@ -11,13 +11,11 @@ import asyncio
 import contextlib
 import logging
 import os
-import shlex
 import signal
 import socket
 import sys
 from collections.abc import Coroutine
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from ...framework.clients import resolver
@@ -26,7 +24,7 @@ from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.host import memory
 from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
-from ...storage.repair.location import RepairNeeded, location_of, repair_advice
+from ...storage.repair.location import location_of
 from ..clock.server_clock import ServerClock
 from ..cluster.ha_lock import HaLock
 from ..config import ConfigError, ServerConfig
@@ -47,6 +45,7 @@ from .os_integration import (
     start_logging,
 )
 from .signals import SHUTDOWN_SIGNALS, Signals
+from .storage_hints import repair_hint, storage_path_hint, with_repair_command
 from .supervision import ExitOnFailure, roll_metrics_periodically
 
 if TYPE_CHECKING:
@@ -101,25 +100,12 @@ def run(
             for listener in process.frontend.listeners:
                 listener.close()
     except StorageDamaged as error:
-        print(f"Error: {_with_repair_command(error, config)}", file=sys.stderr)
+        print(f"Error: {with_repair_command(error, config)}", file=sys.stderr)
         return 1
     except (ConfigError, CaveauError) as error:
         print(f"Error: {error}", file=sys.stderr)
         return 1
     return 0
-
-
-def _with_repair_command(error: StorageDamaged, config: ServerConfig) -> str:
-    """Return the message for damage that prevents the start, with the command that repairs this server's files."""
-    advice = _repair_advice(config)
-    return f"{error.problem if isinstance(error, RepairNeeded) else error}. {advice}" if advice else str(error)
-
-
-def _repair_advice(config: ServerConfig) -> str:
-    """Return how to repair this server's files, or an empty string if it has no files or no configuration file."""
-    if not (config.sources and config.storage and config.storage.type in ("raft", "sqlite", "file")):
-        return ""
-    return repair_advice(shlex.join(f"-config={Path(source).absolute()}" for source in config.sources))
 
 
 def _create_worker_pool(config: ServerConfig, dev: DevOptions | None) -> WorkerPool | None:
@@ -242,7 +228,7 @@ class _Process:
             from .seal_entries import check_seal_entries
 
             await check_seal_entries(self.physical, location)
-        core.seal.repair_advice = _repair_advice(self.config)
+        core.seal.repair_advice = repair_hint(self.config)
         await core.lost_writes.load()
         if isinstance(core.role, HaLock):
             await core.role.become_active()
@@ -426,7 +412,7 @@ class _Process:
             return
         with contextlib.suppress(StoreUnreachable):
             if not await core.seal.initialized():
-                _log.info("this server is not initialized%s", _storage_path_hint(self.config))
+                _log.info("this server is not initialized%s", storage_path_hint(self.config))
                 if self.raft is not None:
                     from ..maintenance.integrity.rollback import warn_of_missing_data
 
@@ -497,9 +483,3 @@ class _Process:
             self.frontend.reload_requested.set()
         if signals.shutdown:
             request_shutdown()
-
-
-def _storage_path_hint(config: ServerConfig) -> str:
-    """Return a log message suffix with the absolute storage path, since a relative path may now resolve elsewhere."""
-    path = config.storage.options.get("path") if config.storage else None
-    return f": there is no data in {Path(path).absolute()} yet" if path else ""
