@@ -33,10 +33,10 @@ def check(
     if names.common_name and not _is_common_name_allowed(names.common_name, role, domains, display_name):
         raise InvalidRequest(f"common name {names.common_name[:256]} not allowed by this role")
     for host in names.hosts:
-        if not _is_name_allowed(host, role, domains, display_name):
+        if not is_name_allowed(host, role, domains, display_name):
             raise InvalidRequest(f"subject alternate name {host} not allowed by this role")
     for email in names.emails:
-        if not _is_name_allowed(email, role, domains, display_name):
+        if not is_name_allowed(email, role, domains, display_name):
             raise InvalidRequest(f"email address {email} not allowed by this role")
     _check_ip_sans(names, role)
     _check_uris(names, uri_patterns)
@@ -64,10 +64,10 @@ def _is_common_name_allowed(name: str, role: RoleFields, domains: Sequence[str],
         return False
     if name.endswith("."):
         raise InvalidRequest(f"the common name {name[:256]} ends in a dot, which is not allowed in certificates")
-    return _is_name_allowed(name, role, domains, display_name)
+    return is_name_allowed(name, role, domains, display_name)
 
 
-def _is_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
+def is_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
     """Return whether ``role`` allows a host name, or the host of an e-mail address."""
     _, at, host = name.rpartition("@")
     if not host.isascii():

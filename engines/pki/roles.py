@@ -13,6 +13,7 @@ from ...framework.routes import delete, list_, patch, read, update
 from ...framework.stored_record import to_stored
 from .authorities import DEFAULT, Authorities
 from .constraints import violations_by_issuer
+from .name_policy import is_name_allowed
 from .names import Names, ip_address
 from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
 from .store import ROLES, Store
@@ -90,6 +91,12 @@ async def _try_domains(role: RoleFields, authorities: Authorities) -> None:
     ]
     if domains and not (role.allow_bare_domains or role.allow_subdomains or role.allow_glob_domains):
         raise InvalidRequest("it allows no name without allow_bare_domains, allow_subdomains or allow_glob_domains")
+    if not role.allow_glob_domains:
+        # Such a domain is correct if the role allows the wildcard certificate itself, or its hosts by another domain.
+        for pattern in (domain for domain in domains if "*" in domain and "{{" not in domain):
+            names = (pattern, pattern.replace("*", "host"))
+            if not any(is_name_allowed(name, role, role.allowed_domains, "") for name in names):
+                raise InvalidRequest(f"the * in {pattern[:256]!r} matches no name without allow_glob_domains")
     if (issuer := authorities.issuer(role.issuer_ref)) is None:
         return
     hosts = tuple(

@@ -8,6 +8,7 @@ from typing import Annotated, Any
 
 from ...framework.errors import InvalidRequest
 from ...framework.formats.cidr import check_cidrs
+from ...framework.messages import Advice
 from ...framework.params import Field, Params
 from ...framework.wire import COMMA_INTS, COMMA_TEXT, OBJECT, PAIRS, SECONDS
 from .certificates import RSA_ALGORITHMS
@@ -141,13 +142,18 @@ def _parse_key_lengths(lengths: dict[str, Any]) -> dict[str, list[int]]:
 
 
 def role_warnings(p: RoleFields) -> list[str]:
-    """Return a warning for each type of key that is allowed, but not supported."""
+    """Return a warning for each type of key that is allowed but not supported, and for an unusable default user."""
     supported = {*KEY_TYPE_ALIASES, *(short for aliases in KEY_TYPE_ALIASES.values() for short in aliases)}
-    return [
+    warnings = [
         f"allowed_user_key_lengths: keys of type {name[:64]!r} are not supported; use rsa, ec or ed25519"
         for name in p.allowed_user_key_lengths
         if name not in supported
     ]
+    is_literal = not (p.allowed_users == "*" or p.allowed_users_template or p.default_user_template)
+    is_listed = set(split_names(p.default_user)) <= set(split_names(p.allowed_users))
+    if p.key_type == CA and p.allow_user_certificates and is_literal and not is_listed:
+        warnings.append(Advice("default_user gets no certificate, because it is not in allowed_users."))
+    return warnings
 
 
 def check_key(role: RoleFields, key: PublicKey) -> None:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import Annotated, Any
 
 import orjson
 
-from ...framework.errors import NotFound
+from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
-from ...framework.messages import Request, Response
+from ...framework.messages import Request, Response, Trial
 from ...framework.params import Field, PageParams, Params
 from ...framework.routes import delete, list_, read, update
 from .role_fields import CA, RoleFields, role_warnings, validate_role
@@ -61,7 +62,16 @@ class RoleRoutes(Store):
     async def write_role(self, req: Request, p: RoleParams) -> Response:
         """Create or replace a role. Omitted fields are set to their defaults."""
         req.storage.put(ROLES + p.role, orjson.dumps(validate_role(p)))
+        if p.key_type == CA:
+            req.try_setting(Trial("the test of ttl", partial(self._try_ttl, req, p), ()))
         return Response(warnings=role_warnings(p))
+
+    async def _try_ttl(self, req: Request, p: RoleParams) -> None:
+        """Raise InvalidRequest if the mount shortens the role's TTL, and the caller could see that by signing a key."""
+        system = self.context.system
+        assert system is not None
+        if p.ttl > system.max_ttl() and req.subrequests().may("update", f"sign/{p.role}"):
+            raise InvalidRequest(f"the mount's max_lease_ttl limits certificates to {system.max_ttl()} seconds")
 
     @delete("roles/{role:account}", loses="nothing")
     async def delete_role(self, req: Request, p: RoleName) -> None:

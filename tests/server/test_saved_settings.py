@@ -20,6 +20,7 @@ HOOK, CLIENT = "sys/events/webhooks/chat", "identity/oidc/client/app"
 NOWHERE = f"http://{REFUSING_ADDRESS}"
 ADVICE = {"X-Caveau-Advice": "true"}
 UNREACHABLE_DIRECTORY = {"url": f"ldap://{REFUSING_ADDRESS}", "binddn": "cn=a", "bindpass": "b"}
+ASSIGNMENT, SSH_ROLE = "identity/oidc/assignment/a", {"key_type": "ca", "allow_user_certificates": True}
 SUBSCRIBER = 'path "a/*" { capabilities = ["subscribe"]\nsubscribe_event_types = ["kv-v2/write"] }'
 
 
@@ -27,7 +28,7 @@ SUBSCRIBER = 'path "a/*" { capabilities = ["subscribe"]\nsubscribe_event_types =
 async def server(monkeypatch):
     monkeypatch.setattr(trials, "_TIMEOUT_SECONDS", 60)  # The machine may be busy.
     server = await Server(unsafe_allow_api_audit_creation=True).start(
-        ("pki", "aws", "ldap", "database", "consul", "kubernetes")
+        ("pki", "aws", "ldap", "database", "consul", "kubernetes", "ssh")
     )
     yield server
     await server.seal()
@@ -59,6 +60,10 @@ async def save(server, path_, **fields) -> str:
     (CLIENT, {"post_logout_redirect_uris": "https://a.example/*"}, "compared exactly"),
     (CLIENT, {"redirect_uris": "https://a.example"}, "assignments is empty"),
     (CLIENT, {"assignments": "allow_all"}, "redirect_uris is empty"),
+    (ASSIGNMENT, {"group_ids": "family"}, "no group has the ID 'family'"),
+    (ASSIGNMENT, {"entity_ids": "mia"}, "no entity has the ID 'mia'"),
+    ("ssh/roles/a", SSH_ROLE | {"allowed_users": "ann,deploy", "default_user": "pi"}, "not in allowed_users"),
+    ("ssh/roles/a", SSH_ROLE | {"ttl": "8760h"}, "limits certificates to 2764800 seconds"),
     ("ldap/config", UNREACHABLE_DIRECTORY, "cannot be reached"),
     ("aws/config/root", {"iam_endpoint": NOWHERE, "rotation_schedule": "TZ=UTC * 3 * * SUN"}, "every minute"),
     ("aws/config/root", {"iam_endpoint": NOWHERE, "access_key": "a", "secret_key": "b", "rotation_period": "1h",
@@ -187,6 +192,41 @@ async def test_a_role_is_compared_with_the_name_constraints_of_its_issuer(server
     assert "allows no name" in await save(server, "pki/roles/a", allowed_domains="a.lan")
     assert not await save(server, "pki/roles/a", allowed_domains="a.lan,192.0.2.1", allow_bare_domains=True)
     assert not await save(server, "pki/roles/a", allowed_domains="localhost")
+
+
+async def test_a_pki_domain_with_an_asterisk_is_reported_only_if_it_allows_nothing(server):
+    async def is_reported(domains, **fields):
+        return "matches no name" in await save(server, "pki/roles/a", allowed_domains=domains, **fields)
+
+    assert await is_reported("*.a.lan", allow_subdomains=True)
+    assert not await is_reported("*.a.lan", allow_glob_domains=True)
+    assert not await is_reported("*.a.lan", allow_bare_domains=True)
+    assert not await is_reported("*.a.lan,a.lan", allow_subdomains=True)
+
+
+async def test_an_ssh_role_that_works_causes_no_warning(server):
+    await save(server, "sys/mounts/ssh/tune", max_lease_ttl="8760h")
+    for fields in (
+        {"allowed_users": "ann, pi", "ttl": "8760h"},
+        {"allowed_users": "*"},
+        {"allowed_users": "{{identity.entity.name}}", "allowed_users_template": True},
+        {"allowed_users": "pi", "default_user": "{{identity.entity.name}}", "default_user_template": True},
+        {"key_type": "otp"},
+    ):
+        assert not await save(server, "ssh/roles/a", **SSH_ROLE | {"default_user": "pi"} | fields)
+
+
+async def test_an_assignment_that_works_causes_no_warning(server):
+    entity, group = [(await server.call("update", f"identity/{kind}")).data["id"] for kind in ("entity", "group")]
+    assert not await save(server, ASSIGNMENT, entity_ids=[entity, "*"], group_ids=[group])
+
+
+@pytest.mark.parametrize(
+    ("path", "fields"), [(ASSIGNMENT, {"group_ids": "x"}), ("ssh/roles/a", SSH_ROLE | {"ttl": "8760h"})]
+)
+async def test_advice_reveals_neither_groups_nor_the_ttl_of_a_mount(server, path, fields):
+    await server.policy("writer", f'path "{path}" {{ capabilities = ["create", "update"] }}')
+    assert not (await server.call("update", path, fields, await server.token(["writer"]), headers=ADVICE)).warnings
 
 
 async def test_a_mysql_option_without_effect_is_reported(server, caplog):

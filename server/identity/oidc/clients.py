@@ -8,12 +8,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from functools import partial
 from typing import Annotated, Any
 
 from ....framework import Field, NoParams, Response, View, delete, list_, read, update
 from ....framework.errors import InvalidRequest, PermissionDenied, existing
 from ....framework.formats.redirect_uris import redirect_mistake
-from ....framework.messages import Advice
+from ....framework.messages import Advice, Trial
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
@@ -30,6 +31,7 @@ _UUID_PATTERN = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", re.IGNO
 _MAX_REUSE_INTERVAL_SECONDS = 60
 _MAX_DISPLAY_NAME_LENGTH = 64
 _MAX_WARNINGS = 10
+_MAX_TRIED_IDS = 100
 SECRET_PREFIX = "hvo_secret_"
 CONFIDENTIAL, PUBLIC = "confidential", "public"
 
@@ -172,7 +174,20 @@ class AssignmentRoutes(OidcEngine):
         if p.name in self.oidc.assignments.builtin:
             raise InvalidRequest(f'modification of assignment "{p.name}" not allowed')
         old = await self.oidc.assignments.get(req.storage, p.name) or Assignment()
-        self.oidc.assignments.put(req.storage, p.name, replace(old, **requested_changes(p)))
+        assignment = replace(old, **requested_changes(p))
+        self.oidc.assignments.put(req.storage, p.name, assignment)
+        req.try_setting(Trial("the test of the IDs", partial(self._try_ids, req, assignment), ()))
+
+    async def _try_ids(self, req: CoreRequest, assignment: Assignment) -> None:
+        """Raise InvalidRequest for an entity or group that does not exist, if the caller may read it."""
+        for kind, records, ids in (
+            ("entity", self.identity.entities, [id_ for id_ in assignment.entity_ids if id_ != ANY]),
+            ("group", self.identity.groups, assignment.group_ids),
+        ):
+            for id_ in ids[:_MAX_TRIED_IDS]:
+                may_read = Subrequests(req).may("read", f"{req.mount_point}{kind}/id/{id_}")
+                if may_read and await records.get(self.identity.area.committed, id_) is None:
+                    raise InvalidRequest(f"no {kind} has the ID {id_[:64]!r}")
 
     @delete("oidc/assignment/{name}", loses="nothing")
     async def delete_oidc_assignment(self, req: CoreRequest, p: Name) -> None:
