@@ -138,14 +138,15 @@ class RequestForwarder:
         while True:
             connection = await (self._acquire_connection() if stream is None else self._connect())
             client.has_no_limit = had_no_limit or is_write
+            reserve, reservation = partial(_reserve, request, logical_request), request.reservation
             try:
-                reserve = partial(_reserve, request, logical_request)
                 async with asyncio.timeout(seconds if stream is None else _UPLOAD_TIMEOUT_SECONDS):
                     response = await self._exchange(connection, raw_request, stream, reserve, expect_body=expect_body)
             except (OSError, EOFError, TimeoutError, ValueError) as error:
                 if is_write:
                     raise OutcomeUnknown("the active node did not respond") from error
-                if connection.used:
+                # The active node may have aborted its response as stalled while this node waited for memory.
+                if connection.used or request.reservation is not reservation:
                     continue
                 raise Unavailable("the active node did not respond, and nothing was read; try again") from error
             finally:

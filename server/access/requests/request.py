@@ -183,7 +183,8 @@ class CoreRequest(Request):
         return self.logical_request.connection is not None and self.logical_request.connection.disconnected
 
     def reserve_memory(self, size: int) -> Awaitable[None] | None:
-        request, token = self.logical_request, self.token
+        request = self.logical_request
+        token = None if self.acl is None else self.token  # a public path ignores the token and its policies
         # Only a read that the client can repeat may wait, because the wait can fail.
         is_single_use = request.parent or request.approved or request.wrap_ttl or (token and token.num_uses)
         if request.connection is None or request.op not in ("read", "list", "scan") or is_single_use:

@@ -7,10 +7,12 @@ import contextlib
 import random
 import socket
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
 import pytest
+from caveau.engines.pki.crl_store import CrlStore
 from caveau.server.http import body_budget
-from caveau.tests.server.cluster.fake import cluster
+from caveau.tests.server.cluster.fake import Node, cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, RawResponse, serving
 from caveau.tests.support.waiting import eventually
@@ -66,7 +68,7 @@ def _manual_checks(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 async def readers() -> AsyncIterator[Readers]:
-    server = await Server(max_total_request_size=BUDGET).start(("kv",))
+    server = await Server(max_total_request_size=BUDGET).start(("kv", "kv-v2"))
     for name in "abc":
         await server.call("update", f"kv/{name}", secret(name))
     await server.policy("reader", 'path "kv/*" { capabilities = ["read"] }')
@@ -157,13 +159,19 @@ async def test_pipelined_responses_do_not_pile_up(readers):
     assert [(await read(client)).status for _ in range(200)] == 200 * [200]
 
 
-async def test_a_forwarded_read_waits_for_the_memory_of_the_standby():
+@contextlib.asynccontextmanager
+async def forwarding() -> AsyncIterator[tuple[Node, Readers]]:
+    """Yield an active node, and the readers of a standby that forwards all reads."""
     async with cluster(max_total_request_size=BUDGET) as two, contextlib.AsyncExitStack() as stack:
         active, standby = two.nodes
         for name in "abc":
             await active.ask("POST", f"kv-v2/data/{name}", {"data": secret(name)})
         standby.core.role.standby_reads = False
-        readers = Readers(standby.client, stack)
+        yield active, Readers(standby.client, stack)
+
+
+async def test_a_forwarded_read_waits_for_the_memory_of_the_standby():
+    async with forwarding() as (_, readers):
         first = await readers.start("kv-v2/data/a")
         await readers.start("kv-v2/data/b")
         waiting = await readers.start("kv-v2/data/c", waits=True)
@@ -171,3 +179,59 @@ async def test_a_forwarded_read_waits_for_the_memory_of_the_standby():
         response = await read(waiting)
         assert response.json["data"]["data"] == secret("c")
         assert "x-caveau-repeatable" not in response.headers
+
+
+async def test_a_forwarded_read_is_repeated_if_the_active_node_gave_up_while_it_waited():
+    async with forwarding() as (active, readers):
+        first = await readers.start("kv-v2/data/a")
+        await readers.start("kv-v2/data/b")
+        readers.server.core.role._forwarder.reset(graceful=False)  # a reused connection would be retried anyway
+        waiting = await readers.start("kv-v2/data/c", waits=True)
+        (held,) = active.core.bodies.for_body(SIZE, authenticated=True)._global_pool.responses
+        held.abort()
+        await received(first)
+        assert (await read(waiting)).status == 200
+
+
+async def test_a_forwarded_read_does_not_wait_beyond_the_time_limit():
+    async with forwarding() as (_, readers):
+        await readers.start("kv-v2/data/a")
+        await readers.start("kv-v2/data/b")
+        waiting = await readers.start("kv-v2/data/c", waits=True)
+        listener = readers.http.listener
+        for connection in listener._server.connections:
+            if connection._request is not None:
+                connection.check_timeouts(connection.started_at + 91, replace(listener.config, max_request_duration=90))
+        await eventually(lambda: not readers.budget._waiting)
+        assert (await read(waiting)).status == 503
+
+
+async def test_a_secret_that_is_replaced_while_its_read_waits_comes_with_its_own_metadata(readers):
+    await readers.server.call("update", "kv-v2/data/c", {"data": secret("b")})
+    first = await readers.start("kv/a")
+    await readers.start("kv/b")
+    waiting = await readers.start("kv-v2/data/c", waits=True)
+    await readers.server.call("delete", "kv-v2/metadata/c")
+    readers.server.clock.advance(1)
+    await readers.server.call("update", "kv-v2/data/c", {"data": secret("c")})
+    await readers.server.call("update", "kv-v2/delete/c", {"versions": [1]})
+    await received(first)
+    assert (await read(waiting)).status == 404
+
+
+@pytest.mark.parametrize("num_uses", [0, 1])  # anyone can get a wrapping token, which has one use
+async def test_a_public_read_waits_as_anonymous_whatever_its_token(readers, monkeypatch, num_uses):
+    async def different_crl(*_):
+        return random.randbytes(SIZE)
+
+    await readers.server.call("update", "sys/mounts/pki", {"type": "pki"})
+    await readers.server.call("update", "pki/root/generate/internal", {"common_name": "CA", "key_type": "ec"})
+    monkeypatch.setattr(CrlStore, "crl", different_crl)
+    token = await readers.server.token(["default"], num_uses=num_uses)
+    readers.budget = readers.server.core.bodies.for_body(SIZE, authenticated=False)
+    readers.pool = readers.budget._global_pool
+    first = await readers.start("pki/crl", token)
+    await readers.start("pki/crl", token)
+    waiting = await readers.start("pki/crl", token, waits=True)
+    await read(first)
+    assert (await read(waiting)).status == 200
