@@ -198,8 +198,6 @@ class Broker(Devices):
                 record.response = None  # it is not sent, but the request must still be in the log
                 with suppress(Exception):
                     self.enqueue(record, now)
-        for device in self.devices.values():
-            device.channel.flush()
         for record, waiter in batch.records:
             must_wait = False
             for group in record.response_groups or record.request_groups or ():
@@ -210,6 +208,8 @@ class Broker(Devices):
                 waiter.set_result(None)
             if record.response_groups is not None and self.on_completed is not None:
                 self.on_completed(record)
+        for device in self.devices.values():  # last, or the threads would wake up only to wait for the GIL
+            device.channel.flush()
 
     def _now(self) -> bytes:
         """Return the current time as RFC 3339 bytes."""
