@@ -19,8 +19,8 @@ class Consistency:
 
     def __init__(self, engine: ClusterEngine) -> None:
         self._engine = engine
-        # shared by the requests of this event loop iteration
-        self._pending_read_index: asyncio.Task[bool | Unavailable] | None = None
+        self._waiters: list[asyncio.Future[bool | Unavailable]] = []  # the requests of this event loop iteration
+        self._query: asyncio.Task[None] | None = None  # the event loop has only a weak reference
 
     async def wait_until_current(self) -> bool:
         """Wait until this node has applied every write that was acknowledged before the call (ReadIndex).
@@ -33,31 +33,36 @@ class Consistency:
         """
         if self._engine.leader is None and not self._engine.is_leader:
             raise NoActiveNode
-        if self._pending_read_index is None:
-            self._pending_read_index = asyncio.create_task(self._wait_for_read_index())
-        result = await asyncio.shield(self._pending_read_index)
+        loop = asyncio.get_running_loop()
+        if not self._waiters:
+            self._query = loop.create_task(self._wait_for_read_index())
+        waiter: asyncio.Future[bool | Unavailable] = loop.create_future()
+        self._waiters.append(waiter)
+        result = await waiter
         if isinstance(result, Unavailable):
             raise result
         return result
 
-    async def _wait_for_read_index(self) -> bool | Unavailable:
-        """Fetch the read index from the leader and wait briefly until it is applied. Returns False on timeout.
-
-        An error is returned, because asyncio would log a raised one if all waiting requests have been cancelled.
-        """
-        self._pending_read_index = None
+    async def _wait_for_read_index(self) -> None:
+        """Fetch the read index from the leader, wait briefly until it is applied, and resume the waiting requests."""
+        waiters, self._waiters = self._waiters, []
+        result: bool | Unavailable = False
         try:
             index = await self._engine.fetch_read_index()
             if index > self._engine.last_applied:
                 async with asyncio.timeout(_APPLY_TIMEOUT_SECONDS):
                     await self._engine.wait_until_applied(index)
-            return True
+            result = True
         except TimeoutError:
-            return False
+            pass
         except StoreUnreachable as error:
-            return Unavailable(str(error))
+            result = Unavailable(str(error))
         except Exception:
-            return Unavailable("the active node of the cluster cannot be reached; try again")
+            result = Unavailable("the active node of the cluster cannot be reached; try again")
+        finally:
+            for waiter in waiters:
+                if not waiter.done():  # its request may have been cancelled
+                    waiter.set_result(result)
 
     async def wait_for_required_state(self, headers: Mapping[str, str], cluster: str) -> bool:
         """Wait until this node has the state that the request's consistency headers require, or by default the latest

@@ -306,15 +306,17 @@ class Driver:
             if self._supervisor.failure:
                 raise StoreError(self._supervisor.failure)
             response: asyncio.Future[int | None] = loop.create_future()
-            if raft.reads.request(partial(_set_result_unless_done, response)):
+            if raft.reads.request(respond := partial(_set_result_unless_done, response)):
                 node_loop.wake()
+            timer = loop.call_at(deadline, respond, None)  # cheaper than ``asyncio.timeout``
             try:
-                async with asyncio.timeout_at(deadline):
-                    index = await response
-            except TimeoutError:
-                raise NotLeader(raft.leader) from None
+                index = await response
+            finally:
+                timer.cancel()
             if index is not None:
                 return index
+            if loop.time() >= deadline:
+                raise NotLeader(raft.leader)
             await asyncio.sleep(raft.timeouts.heartbeat)
 
     async def read_index(self) -> int:
