@@ -232,14 +232,9 @@ class NodeLoop:
         self._flush_started_at = inf if self.raft.log.is_durable else self._clock()
         error = flush.exception()
         if error is None:
-            # An ordinary write needs no second cycle. But a cycle that has moved on may have left messages in the
-            # outbox, and a sole voter serves its first reads and notifies a removed node only in the next cycle.
-            raft = self.raft
-            changes_members = raft.log.configuration.index > raft.replication.commit_index
-            if can_commit.done() or raft.reads.has_pending or changes_members:
-                self.wake()
             if not can_commit.done():
                 can_commit.set_result(None)
+            self.wake()  # messages may be waiting in the outbox
         elif can_commit.done():
             self._call_next_cycle(partial(_raise, error))
         else:

@@ -16,7 +16,6 @@ from typing import Any
 
 import pytest
 from caveau.framework.errors import OutcomeUnknown, StoreError
-from caveau.storage.raft.consensus.raft import Raft
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Overloaded, Role, Server
 from caveau.storage.raft.log.disk import Directory, File, OsFile
@@ -359,16 +358,6 @@ async def test_concurrent_proposals_share_one_entry(tmp_path: Path) -> None:
         indexes = await asyncio.gather(*(node.propose({"shared": bytes([i]), f"k{i}": b""}) for i in range(64)))
         assert set(indexes) == {before + 1}
         assert node.table.get("shared") == bytes([63])
-
-
-async def test_a_write_takes_one_cycle(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    cycles, begin_cycle = [], Raft.begin_cycle
-    async with opened(tmp_path) as node:
-        monkeypatch.setattr(Raft, "begin_cycle", lambda raft: cycles.append(begin_cycle(raft)))
-        for _ in range(20):
-            await node.propose({"k": b"v"})
-            await asyncio.sleep(0)  # an empty cycle would run now
-        assert len(cycles) < 30
 
 
 async def test_last_applied_advances_only_when_the_cycle_finishes(
