@@ -46,7 +46,7 @@ class ApplicationRoutes(AssignmentRoutes):
         applications = [
             {"name": name, "url": url}
             | ({"display_name": client.display_name} if client.display_name else {})
-            | await icon_field(req.storage, name)
+            | await icon_field(req.storage, name, client)
             async for name, client in self.oidc.clients.items(req.storage)
             if client.authorization_code
             and client.redirect_uris

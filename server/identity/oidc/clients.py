@@ -46,15 +46,14 @@ class ClientRoutes(KeyRoutes):
         """Read a client, including its secret."""
         client = existing(await self.oidc.clients.get(req.storage, p.name))
         secret = {"client_secret": client.client_secret} if client.client_type == CONFIDENTIAL else {}
-        return client.wire() | secret | await icon_field(req.storage, p.name)
+        return client.wire() | secret | await icon_field(req.storage, p.name, client)
 
     @update("oidc/client/{name}", exists="oidc_exists")
     async def write_oidc_client(self, req: CoreRequest, p: ClientParams) -> Response | None:
         """Create or update a client. Its ID and its generated secret never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
         updates = requested_changes(p)
-        if updates.pop("icon", None) is not None or old is None:
-            set_icon(req.storage, p.name, p.icon)
+        icon = updates.pop("icon", None)
         if not updates.get("client_id"):
             updates.pop("client_id", None)
         if old is not None:
@@ -90,6 +89,8 @@ class ClientRoutes(KeyRoutes):
             self.add_client(req.storage, p.name, client)
         else:
             self.oidc.clients.put(req.storage, p.name, client)
+        if icon is not None:
+            set_icon(req.storage, p.name, client, icon)
         warnings = list(_client_warnings(client))
         if client.redirect_uris and not {ANY, client.client_id} & set(key.allowed_client_ids):
             warnings.append(f'Logins will fail until the client ID is in allowed_client_ids of the key "{client.key}".')
@@ -133,7 +134,7 @@ class ClientRoutes(KeyRoutes):
             req.storage.delete(_CLIENT_ID_PREFIX + client.client_id)
             self.remove_key_reference(req.storage, client.key, "clients", p.name)
             self.oidc.clients.delete(req.storage, p.name)
-            set_icon(req.storage, p.name, "")
+            set_icon(req.storage, p.name, client, "")
 
     @list_("oidc/client")
     async def list_oidc_clients(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from typing import Final
 from ....framework import View
 from ....framework.errors import InvalidRequest
 from ....framework.storage import ReadView
+from .records import Client
 
 _PREFIX: Final = "oidc/icon/"
 _MAX_BASE64_BYTES: Final = 64 << 10
@@ -18,13 +19,17 @@ _MAX_SIDE_PIXELS: Final = 512  # a small file can declare an image that fills a 
 _PNG: Final = re.compile(rb"\x89PNG\r\n\x1a\n\0\0\0\rIHDR(.{8}).*IEND\xaeB`\x82", re.DOTALL)
 
 
-async def icon_field(view: ReadView, client_name: str) -> dict[str, str]:
+async def icon_field(view: ReadView, client_name: str, client: Client) -> dict[str, str]:
     """Return a client's icon as response data, which is empty if there is none."""
-    icon = await view.get(_PREFIX + client_name)
-    return {"icon": icon.decode()} if icon else {}
+    stored = await view.get(_PREFIX + client_name)
+    if stored is None:
+        return {}
+    client_id, instance, icon = stored.decode().rsplit(" ", 2)
+    # An older release deletes a client without its icon, which must not pass to a new client of the same name.
+    return {"icon": icon} if client.is_same(client_id, instance) else {}
 
 
-def set_icon(view: View, client_name: str, icon: str) -> None:
+def set_icon(view: View, client_name: str, client: Client, icon: str) -> None:
     """Store a base64-encoded PNG image, or remove the icon if ``icon`` is empty. Raises InvalidRequest."""
     if not icon:
         view.delete(_PREFIX + client_name)
@@ -39,4 +44,5 @@ def set_icon(view: View, client_name: str, icon: str) -> None:
         raise InvalidRequest("icon must be a PNG image in base64")
     if not all(0 < side <= _MAX_SIDE_PIXELS for side in struct.unpack(">II", png[1])):
         raise InvalidRequest(f"icon must have a width and height of 1 to {_MAX_SIDE_PIXELS} pixels")
-    view.put(_PREFIX + client_name, icon.encode())  # unchanged, so that declarative configuration sees no difference
+    # The icon keeps its line breaks, so that declarative configuration sees no difference.
+    view.put(_PREFIX + client_name, f"{client.client_id} {client.instance} {icon}".encode())

@@ -38,6 +38,15 @@ async def test_deleting_a_client_deletes_its_icon(provider):
     assert not [key for key in await provider.server.keys_stored() if "/oidc/icon/" in key]
 
 
+async def test_an_icon_that_an_older_release_left_behind_does_not_pass_to_a_new_client(provider, monkeypatch):
+    server = provider.server
+    await server.write("oidc/client/photos", client_id="photos", icon=image())
+    monkeypatch.setattr("caveau.server.identity.oidc.clients.set_icon", lambda *arguments: None)
+    await server.call("delete", "identity/oidc/client/photos")
+    await server.write("oidc/client/photos", client_id="photos")
+    assert "icon" not in await server.read("oidc/client/photos")
+
+
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
