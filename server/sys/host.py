@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
+from pathlib import Path
 from typing import Any
 
 import orjson
@@ -61,7 +62,7 @@ class HostRoutes(RouteGroup):
             data[name] = int(getattr(config, name))
         data["enable_ui"] = config.ui
         data["listeners"] = [
-            {"type": listener.type, "config": _sanitized_listener(listener)} for listener in config.listeners
+            {"type": listener.type, "config": await _sanitized_listener(listener)} for listener in config.listeners
         ]
         data["seals"] = [
             {"type": seal.type, "name": seal.name or seal.type, "priority": seal.priority, "disabled": seal.disabled}
@@ -97,13 +98,24 @@ _FIXED_SETTINGS: Mapping[str, Any] = {
 _RAFT_OPTIONS = ("max_entry_size", "node_id", "path")
 
 
-def _sanitized_listener(config: ListenerConfig) -> dict[str, Any]:
+async def _sanitized_listener(config: ListenerConfig) -> dict[str, Any]:
     """Return the settings of a listener that are safe to expose."""
     data: dict[str, Any] = {"address": config.address, "tls_disable": config.tls_disable}
     if config.tls_acme_domains:  # With these, the UI helps devices to trust the certificate, and recognizes it.
-        data["tls_acme_domains"] = config.tls_acme_domains
         data["tls_acme_ca_directory"] = config.tls_acme_ca_directory
+        data["tls_serial_number"] = await asyncio.to_thread(_read_serial_number, config.tls_cert_file)
     for name in ("disable_unauthed_generate_root_endpoints", "disable_unauthed_rekey_endpoints"):
         if getattr(config, name):  # for the UI's warning about operations that need no token
             data[name] = True
     return data
+
+
+def _read_serial_number(file: str) -> str:
+    """Return the serial number of the first certificate in a PEM file as a PKI mount lists it, or "" without one."""
+    from cryptography import x509
+
+    try:
+        number = x509.load_pem_x509_certificate(Path(file).read_bytes()).serial_number
+    except (OSError, ValueError):
+        return ""
+    return number.to_bytes((number.bit_length() + 7) // 8).hex(":")

@@ -41,6 +41,7 @@ FONTS = """
 def write_sample_secrets(server: Server) -> None:
     client = hvac.Client(url=server.address, token=server.token)
     with closing(client.adapter):
+        client.write("sys/config/address", address=server.address)  # without one, a new CA causes a warning
         client.sys.enable_secrets_engine("kv", path="home", options={"version": "2"})
         for name in NAMES:
             client.write_data(f"home/data/{name}", data={"data": {"username": "home", "password": "correct horse"}})

@@ -168,7 +168,7 @@ def test_the_login_test_tells_an_administrator_outside_the_groups_what_to_do(pag
 def test_the_openid_client_library(page, accessible, server, client, ada, node, tmp_path):
     port = free_port()
     address = f"http://127.0.0.1:{port}"
-    fields = {"Name": "my-wiki", "Address": address, "Redirect URI": f"{address}/callback"}
+    fields = {"Client ID": "my-wiki", "Address": address, "Redirect URI": f"{address}/callback"}
     add_application(page, "Other application", fields)
     arguments = [str(port), copy(page, "Issuer URL"), copy(page, "Client ID")]
     (tmp_path / "secret").write_text(copy(page, "Client secret"))

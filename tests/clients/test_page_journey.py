@@ -254,7 +254,7 @@ def add_oauth2_proxy(admin, stack, home, public_ca):
 
 def add_browser_client(admin, stack, home, node):
     port, address = start_guide(admin, "Other application")
-    admin.fill("Name", "notes")
+    admin.fill("Client ID", "notes")
     admin.fill("Redirect URI", f"{address}/")
     admin.toggle("The application has no server that can keep a client secret (public client)")
     admit_family(admin)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 
 import hvac
 import pytest
+from caveau.tests.support.peers import caveau_server
 from caveau.tests.support.waiting import until
 
 from .conftest import log_in, log_out
@@ -400,3 +402,24 @@ def test_users_are_directed_to_their_namespace(chromium, accessible, page_server
     assert "Edit" not in chromium.text
     assert not chromium.run(HAS_LABEL_JS, "Share this secret")
     inside.adapter.close()
+
+
+def test_an_invitation_leads_to_api_addr_without_access_to_the_configuration(chromium, tmp_path):
+    (tmp_path / "server.hcl").write_text('api_addr = "http://caveau.home.arpa:8200"')
+    with caveau_server(f"-config={tmp_path / 'server.hcl'}") as server:
+        client = hvac.Client(url=server.address, token=server.token)
+        with closing(client.adapter):
+            client.sys.enable_auth_method("userpass")
+            rules = """
+                path "*" { capabilities = ["create", "read", "update", "list", "sudo"] }
+                path "sys/config/*" { capabilities = ["deny"] }
+            """
+            client.sys.create_or_update_policy("help-desk", rules)
+            token = client.auth.token.create(policies=["help-desk"])["auth"]["client_token"]
+        log_in(chromium, replace(server, token=token))
+        chromium.click("Users")
+        chromium.click("Add user")
+        chromium.fill("Username", "ada")
+        chromium.click("Add")
+        link = "return document.querySelector('dialog input[readonly]').value"
+        until(lambda: chromium.run(link).startswith("http://caveau.home.arpa:8200/ui/#/invitation/"))

@@ -99,15 +99,17 @@ def test_caddy_on_the_same_machine_gets_a_certificate(page, accessible, home, tm
 
 def test_the_certificate_of_the_server_is_named_and_cannot_be_revoked(page, home):
     home.client.write("pki/roles/other", allow_any_name=True, ttl="1h")
-    home.client.write("pki/issue/other", common_name="other.home.arpa")
+    lookalike = {"common_name": "localhost", "alt_names": "caveau,127.0.0.1"}  # newer, and with the server's names
+    serial = home.client.write("pki/issue/other", **lookalike)["data"]["serial_number"]
     log_in(page, home)
     page.click("Certificates")
     page.wait_for_text("This server")
     can_revoke = page.run("""
         const rows = [...document.querySelectorAll("main .item")];
-        return Object.fromEntries(rows.map((row) => [row.innerText.split("\\n")[0], !!row.querySelector(".danger")]));
+        const subtitle = (row) => row.querySelector("small").innerText;
+        return Object.fromEntries(rows.map((row) => [subtitle(row), !!row.querySelector(".danger")]));
     """)
-    assert (can_revoke["This server"], can_revoke["other.home.arpa"]) == (False, True)
+    assert (can_revoke["Renewed automatically before it expires"], can_revoke[serial]) == (False, True)
 
 
 def test_the_setup_tidies_certificates_but_keeps_acme_accounts(home):

@@ -74,6 +74,20 @@ def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, ac
     page.wait_for_text("Your passkey is ready")
 
 
+def test_lost_phone_does_not_lock_out_an_administrator_without_a_password(page, client):
+    address = turn_on_passkeys(client)
+    entity_id = add_user_with_passkey(page, client, "ada")
+    client.sys.create_or_update_policy("users", 'path "identity/*" { capabilities = ["read", "list", "update"] }')
+    client.write(f"identity/entity/id/{entity_id}", policies="users")
+    open_login_page(page, address)
+    log_in_with_passkey(page)
+    page.wait_for_text("Dashboard")
+    page.run("location.hash = arguments[0]", f"#/entity/{entity_id}")
+    page.click("Lost phone")
+    page.wait_for_text("this would lock you out")
+    assert "Remove and log out" not in page.text
+
+
 def test_an_invitation_at_an_ip_address_leads_to_the_address_of_the_passkeys(page, server, client):
     address = turn_on_passkeys(client)
     invitation = client.write_data("identity/user", data={"name": "ada"})["data"]["invitation"]

@@ -116,3 +116,15 @@ def test_a_user_is_added_on_translated_pages(page, client):
     page.click("Delete")
     page.wait_for_text("zq-ann deleted.")
     assert_only_the_wording_was_sent(page, "is already taken. Choose another one.", "now has access to")
+
+
+def test_the_names_of_an_application_are_not_translated(page, client):
+    client.write_data("identity/oidc/client/zq-app", data={"display_name": "zq-photos"})
+    page.run(TRANSLATOR_JS)
+    page.click("OIDC applications")
+    page.click("zq-photos")
+    page.click("Name and icon")
+    page.click("Cancel")
+    page.click("Delete application")
+    page.wait_for_text("Delete zq-app?")
+    assert_only_the_wording_was_sent(page, "Name and icon")

@@ -1,7 +1,7 @@
 // The server's address for links that are opened on other devices. It includes a reverse proxy's sub-path, if any.
 
 import type { JSX } from "preact";
-import { apiRequest, nullOnClientError } from "./api";
+import { get, nullOnClientError } from "./api";
 import { BASE_URL } from "./base-url";
 import { useQuery } from "./components/use-query";
 
@@ -15,23 +15,15 @@ export const publicOrigin = (pageOrigin: string, apiAddr = ""): string =>
     ? new URL(apiAddr).origin + new URL(apiAddr).pathname.replace(/\/+$/, "")
     : pageOrigin;
 
-/** Fetch the public address that is stored on the server, or "" if there is none. */
-export async function fetchPublicAddress(): Promise<string> {
-  const response = await nullOnClientError(apiRequest<{ address: string }>("GET", "sys/internal/ui/address"));
-  return response?.data.address ?? "";
+/** Fetch the public address, which is "" if none is stored, and `api_addr` if other devices cannot use that address. */
+export async function fetchPublicAddress(): Promise<{ address: string; api_addr?: string }> {
+  return (await nullOnClientError(get<{ address: string }>("sys/internal/ui/address"))) ?? { address: "" };
 }
 
 /** Return the server's URL for shared links: its public address, or else the page's, unless that is loopback. */
 async function fetchPublicOrigin(): Promise<string> {
-  const address = await fetchPublicAddress();
-  if (address && !isLoopbackUrl(address)) return address;
-  const pageOrigin = BASE_URL;
-  if (!isLoopbackUrl(pageOrigin)) return pageOrigin;
-  const options = { namespace: "" };
-  const response = await nullOnClientError(
-    apiRequest<{ api_addr?: string }>("GET", "sys/config/state/sanitized", undefined, options),
-  );
-  return publicOrigin(pageOrigin, response?.data.api_addr);
+  const { address, api_addr: apiAddr } = await fetchPublicAddress();
+  return address && !isLoopbackUrl(address) ? address : publicOrigin(BASE_URL, apiAddr);
 }
 
 /** Return the server's URL for links that are sent to other people. It is `BASE_URL` until loaded. */

@@ -4,6 +4,7 @@ import { post } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { verbatim } from "../translation";
 import { type Client, clientPath } from "./clients-api";
 
 /** Twice the size of a tile's icon. Even random pixels then stay within the server's size limit. */
@@ -47,13 +48,19 @@ export function AppearanceForm({ name, client, onSaved, onClose }: Props): JSX.E
       <Field
         label="Name"
         hint="Users see it on their dashboard and when they log in. The client ID does not change."
-        placeholder={name}
+        placeholder={verbatim(name)}
         maxLength={64}
         autofocus
         value={displayName}
         onValueChange={setDisplayName}
       />
-      <Field label="Icon" name="icon" type="file" accept="image/png,image/jpeg,image/webp,image/gif" />
+      <Field
+        label="Icon"
+        hint="A PNG, JPEG, WebP or GIF image."
+        name="icon"
+        type="file"
+        accept="image/png,image/jpeg,image/webp,image/gif"
+      />
       {client.icon ? <Checkbox label="Remove the current icon" checked={removeIcon} onChange={setRemoveIcon} /> : null}
     </Form>
   );

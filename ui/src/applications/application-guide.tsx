@@ -86,8 +86,8 @@ function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => 
         onValueChange={(chosen) => setPreset(PRESETS.find((option) => option.name === chosen) ?? OTHER)}
       />
       <Field
-        label="Name"
-        hint="The name is also the client ID."
+        label="Client ID"
+        hint="To choose what users see, select “Name and icon” on the application's page afterwards."
         value={name}
         onValueChange={setEditedName}
         {...NAME_FIELD}

@@ -16,6 +16,7 @@ import { useQuery } from "../components/use-query";
 import { useChanges } from "../guides/changes";
 import { GUIDES_ROUTE } from "../guides/guide";
 import { navigate, routeHref } from "../router";
+import { verbatim } from "../translation";
 import { addressOf } from "./address";
 import { AddressForm } from "./address-form";
 import { AppearanceForm } from "./appearance-form";
@@ -83,7 +84,7 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
   return (
     <>
       <Breadcrumbs links={[[routeHref(APPLICATIONS_ROUTE), "OIDC applications"]]} />
-      <PageTitle text={loaded?.client.display_name ?? name} description={loaded && addressOf(loaded.client)}>
+      <PageTitle text={verbatim(loaded?.client.display_name ?? name)} description={loaded && addressOf(loaded.client)}>
         {loaded?.may(path, "update") ? (
           <>
             <DialogButton label="Name and icon" icon={Image}>
@@ -110,7 +111,7 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
             {may(path, "delete") ? (
               <ConfirmButton
                 label="Delete application"
-                question={`Delete ${name}? Users can then no longer log in to it, and its refresh tokens stop working.`}
+                question={`Delete ${verbatim(name)}? Users can then no longer log in to it, and its refresh tokens stop working.`}
                 action={() => deleteApplication(name, client).then(() => navigate(APPLICATIONS_ROUTE))}
               />
             ) : null}

@@ -15,6 +15,7 @@ import { Snippet } from "../components/snippet";
 import { useQuery } from "../components/use-query";
 import { CA_FILE, useServerAccess } from "../guides/server-access";
 import { isLoopbackUrl } from "../origin";
+import { verbatim } from "../translation";
 import { type Client, type Discovery, fetchDiscovery, PROVIDER_PATH, testLogin } from "./clients-api";
 import { detectPreset, OAUTH2_PROXY, SCOPES } from "./presets";
 
@@ -139,7 +140,7 @@ function Configuration({ client, discovery }: { client: Client; discovery: Disco
 function LoginTest({ client }: { client: Client }): JSX.Element {
   const [claims, setClaims] = useState<Record<string, unknown> | null>(null);
   const { address } = detectPreset(client.redirect_uris);
-  const show = (claim: string): string => [claims?.[claim] ?? []].flat().join(", ") || "none";
+  const show = (claim: string): string => verbatim([claims?.[claim] ?? []].flat().join(", ")) || "none";
   return (
     <Card title="Test the login">
       <Form action={() => testLogin(client).then(setClaims)} submitLabel="Test with my account" secondary />

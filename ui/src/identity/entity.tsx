@@ -76,7 +76,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               <p class="quiet">Your policies do not let you edit your own profile. Ask another administrator.</p>
             ) : null}
             {entity.aliases?.length ? (
-              <LoginsCard entity={entity} onSessionsRevoked={() => setReloadCount(reloadCount + 1)} />
+              <LoginsCard entity={entity} isSelf={isSelf} onSessionsRevoked={() => setReloadCount(reloadCount + 1)} />
             ) : null}
             <SessionsCard path={entityOperationPath(entity.id, "sessions")} reloadCount={reloadCount} />
             <Collapsible label="Advanced" open={!entity.aliases?.length}>

@@ -12,18 +12,22 @@ import { isUserpassAlias, toUserpassAccount } from "./users-api";
 
 interface Props {
   entity: Entity;
+  isSelf: boolean;
   onSessionsRevoked: () => void;
 }
 
 const accountPath = (alias: Alias): string => userPath(toUserpassAccount(alias));
 
 /** Lists the ways in which a user logs in, with actions for a forgotten password and a lost phone. */
-export function LoginsCard({ entity, onSessionsRevoked }: Props): JSX.Element {
+export function LoginsCard({ entity, isSelf, onSessionsRevoked }: Props): JSX.Element {
   const aliases = entity.aliases ?? [];
   const paths = aliases.filter(isUserpassAlias).map(accountPath);
   const may = useQuery(() => fetchCapabilities(...paths), [paths.join()]).value;
   return (
-    <Card title="Login" actions={<LostPhoneButton entity={entity} onSessionsRevoked={onSessionsRevoked} />}>
+    <Card
+      title="Login"
+      actions={<LostPhoneButton entity={entity} isSelf={isSelf} onSessionsRevoked={onSessionsRevoked} />}
+    >
       <ul class="list">
         {aliases.map((alias) => (
           <ListItem

@@ -20,6 +20,7 @@ import { entityOperationPath, type User } from "./users-api";
 
 interface Props {
   entity: Entity;
+  isSelf: boolean;
   onSessionsRevoked: () => void;
 }
 
@@ -38,7 +39,7 @@ export function LostPhoneButton(props: Props): JSX.Element | null {
  * Confirms and performs the MFA reset. Then shows replacement keys if the user's logins require TOTP, and a new
  * invitation if the user has no password.
  */
-function LostPhoneForm({ entity, onSessionsRevoked, onClose }: Props & { onClose: () => void }): JSX.Element {
+function LostPhoneForm({ entity, isSelf, onSessionsRevoked, onClose }: Props & { onClose: () => void }): JSX.Element {
   const [keys, setKeys] = useState<TotpKey[]>([]);
   const [invited, setInvited] = useState<User | Error | null>(null);
   const name = verbatim(entityDisplayName(entity));
@@ -75,6 +76,15 @@ function LostPhoneForm({ entity, onSessionsRevoked, onClose }: Props & { onClose
         <p>{name} has been logged out. With this invitation, they can create a passkey on their new phone.</p>
         <NewCredentialsDisplay user={invited} password="" onClose={onClose} />
       </>
+    );
+  }
+  if (isSelf && hasNoPassword) {
+    // The default policy does not let users reset their own password, so they would get no invitation.
+    return (
+      <p>
+        You have no password, so this would lock you out. On your account page, add a new passkey, remove the old one,
+        and log out your other sessions.
+      </p>
     );
   }
   return (

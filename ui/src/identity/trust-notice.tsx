@@ -4,24 +4,30 @@ import { useQuery } from "../components/use-query";
 import { usePublicOrigin } from "../origin";
 import { trustPageUrl } from "../pki/trust-instructions";
 
-interface Configuration {
-  listeners: { config: { tls_acme_ca_directory?: string; tls_acme_domains?: string[] } }[];
+interface Listener {
+  tls_acme_ca_directory?: string;
+  tls_serial_number?: string;
 }
 
-/** Return the PKI mount that issues the server's own TLS certificate, and the names in it. Empty for an external CA. */
-export async function fetchServerCertificateSource(): Promise<{ mount: string; names: string[] }> {
+async function fetchListeners(): Promise<Listener[]> {
   const options = { namespace: "" }; // only the root namespace has this path
   const response = await nullOnClientError(
-    apiRequest<Configuration>("GET", "sys/config/state/sanitized", undefined, options),
+    apiRequest<{ listeners: { config: Listener }[] }>("GET", "sys/config/state/sanitized", undefined, options),
   );
-  const sources = (response?.data.listeners ?? []).map(({ config }) => ({
-    mount: config.tls_acme_ca_directory ?? "",
-    names: config.tls_acme_domains ?? [],
-  }));
-  return sources.find(({ mount }) => mount && !mount.includes("://")) ?? { mount: "", names: [] };
+  return (response?.data.listeners ?? []).map(({ config }) => config);
 }
 
-export const fetchServerCaMount = async (): Promise<string> => (await fetchServerCertificateSource()).mount;
+/** Return the PKI mount that issues the server's own TLS certificate, or "" if an external CA does. */
+export async function fetchServerCaMount(): Promise<string> {
+  const directories = (await fetchListeners()).map((listener) => listener.tls_acme_ca_directory ?? "");
+  return directories.find((directory) => directory && !directory.includes("://")) ?? "";
+}
+
+/** Return the serial numbers of the certificates that the PKI mount `mount` of the root namespace issued to listeners. */
+export const fetchServerSerials = async (mount: string): Promise<string[]> =>
+  (await fetchListeners())
+    .filter(({ tls_acme_ca_directory: directory }) => directory?.replace(/\/*$/, "/") === mount)
+    .map((listener) => listener.tls_serial_number ?? "");
 
 /** If the server uses its own CA, warns that a new user's browser will not trust it, and links to the trust page. */
 export function TrustCaNotice(): JSX.Element | null {

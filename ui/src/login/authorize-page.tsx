@@ -56,7 +56,7 @@ export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Eleme
   return (
     <main class="narrow">
       <Brand />
-      <PageTitle text={`Log in to ${name || "an application"}`} />
+      <PageTitle text={`Log in to ${verbatim(name) || "an application"}`} />
       {error ? (
         <ErrorMessage error={error} />
       ) : step?.kind === "log out" ? (

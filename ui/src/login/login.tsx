@@ -7,6 +7,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { fetchPasskeyStatus } from "../passkeys/availability";
 import { session } from "../session";
+import { verbatim } from "../translation";
 import { takeAutoRedirectMethod } from "./auto-redirect";
 import { ExternalLoginPrompt } from "./external-login";
 import { LoginOptions } from "./login-options";
@@ -45,7 +46,7 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
   return (
     <main class="narrow" tabIndex={-1}>
       <Brand />
-      <PageTitle text={application?.name ? `Log in to ${application.name}` : "Log in"} />
+      <PageTitle text={application?.name ? `Log in to ${verbatim(application.name)}` : "Log in"} />
       {props.reason ? (
         <p class="problem" role="alert">
           {props.reason}

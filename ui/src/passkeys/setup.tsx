@@ -68,7 +68,7 @@ export function PasskeySetup({
   }
   // Only the page's own origin is offered, because it is known to work in a browser.
   const turnOn = async (): Promise<void> => {
-    const address = await fetchPublicAddress();
+    const { address } = await fetchPublicAddress();
     const followsAddress = address && new URL(address).origin === location.origin;
     await post(CONFIG_PATH, { origins: followsAddress ? [] : [location.origin] });
     showToast("Passkeys are on. Users can add them on their account page.");

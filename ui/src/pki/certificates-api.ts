@@ -52,18 +52,6 @@ export async function listCertificates(mount: string): Promise<Certificate[]> {
   return certificates.sort((a, b) => a.notAfter.localeCompare(b.notAfter));
 }
 
-/** Return the certificate that a listener with these host names and IP addresses uses: the newest one for its names. */
-export function findListenerCertificate(certificates: Certificate[], listenerNames: string[]): Certificate | undefined {
-  // The first name is the common name. Other IP addresses are missing from the list of certificates.
-  const required = listenerNames.filter((name, index) => index === 0 || !/^[\d.]+$|:/.test(name));
-  return certificates
-    .filter(
-      ({ names, revoked }) => !revoked && required.length && required.every((name) => names.split(",").includes(name)),
-    )
-    .sort((a, b) => a.notBefore.localeCompare(b.notBefore))
-    .at(-1);
-}
-
 /** The final fraction of its lifetime in which a certificate is overdue. Automated clients renew earlier. */
 const RENEWAL_WINDOW_FRACTION = 1 / 6;
 

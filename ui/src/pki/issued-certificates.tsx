@@ -17,10 +17,10 @@ import { RelativeTime } from "../components/relative-time";
 import { showErrorToast, showToast } from "../components/toast";
 import { VirtualList } from "../components/virtual-list";
 import { secondsUntil } from "../format";
-import { fetchServerCertificateSource } from "../identity/trust-notice";
+import { fetchServerSerials } from "../identity/trust-notice";
 import { routeHref } from "../router";
 import { session } from "../session";
-import { type Certificate, findListenerCertificate, listCertificates } from "./certificates-api";
+import { type Certificate, listCertificates } from "./certificates-api";
 import { NewCertificateForm } from "./new-certificate";
 import { PkiSetupWizard } from "./setup-wizard";
 
@@ -36,7 +36,7 @@ async function rolesFromAclRules(mount: string): Promise<string[]> {
 /** Fetch a mount's leaf certificates, the roles that the token can issue with, and its related capabilities. */
 async function fetchMountOverview(mount: string) {
   const path = encodePath(mount);
-  const [listResult, may, issuers, listedRoles, source] = await Promise.all([
+  const [listResult, may, issuers, listedRoles, serverSerials] = await Promise.all([
     listCertificates(mount).catch((error: Error) => {
       if (hasStatus(error, 403)) return error;
       throw error;
@@ -44,7 +44,7 @@ async function fetchMountOverview(mount: string) {
     fetchCapabilities(`${mount}revoke`, `${mount}roles/new`, `${mount}root/generate/internal`),
     nullOnClientError(listWithInfo<{ serial_number: string }>(`${path}issuers`)),
     nullOnClientError(listKeys(`${path}roles`)),
-    fetchServerCertificateSource(),
+    session.namespace ? [] : fetchServerSerials(mount),
   ]);
   const roles = listedRoles ?? (await rolesFromAclRules(mount));
   const mayIssue = roles.length
@@ -54,9 +54,9 @@ async function fetchMountOverview(mount: string) {
   if (listResult instanceof Error && !usableRoles.length) throw listResult;
   const certificates = listResult instanceof Error ? null : listResult;
   const issuerSerials = Object.values(issuers?.key_info ?? {}).map((issuer) => issuer.serial_number);
-  const issuesServerCertificate = !session.namespace && source.mount.replace(/\/*$/, "/") === mount;
   return {
-    own: issuesServerCertificate ? findListenerCertificate(certificates ?? [], source.names) : undefined,
+    // Not by its names, which a certificate of someone else can have too.
+    isOwn: ({ serial }: Certificate) => serverSerials.some((own) => own === serial),
     certificates: (certificates ?? []).filter(({ serial }) => !issuerSerials.includes(serial)),
     mayList: certificates !== null,
     mayRevoke: may(`${mount}revoke`, "update"),
@@ -85,7 +85,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
   };
   return (
     <QueryResult query={query}>
-      {({ own, certificates, mayList, mayRevoke, roles, incomplete }) => {
+      {({ isOwn, certificates, mayList, mayRevoke, roles, incomplete }) => {
         const visible = showInactive
           ? certificates
           : certificates.filter((certificate) => !isRevokedOrExpired(certificate));
@@ -120,9 +120,9 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
                 {(certificate, attributes) => (
                   <ListItem
                     icon={BadgeCheck}
-                    name={certificate === own ? "This server" : certificate.name}
-                    isTranslatable={certificate === own}
-                    subtitle={certificate === own ? "Renewed automatically" : certificate.serial}
+                    name={isOwn(certificate) ? "This server" : certificate.name}
+                    isTranslatable={isOwn(certificate)}
+                    subtitle={isOwn(certificate) ? "Renewed automatically before it expires" : certificate.serial}
                     {...attributes}
                   >
                     <Badge kind={certificate.revoked ? "bad" : undefined}>
@@ -135,7 +135,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
                       kind="bare"
                       onClick={() => void download(certificate).catch(showErrorToast)}
                     />
-                    {mayRevoke && certificate !== own && !isRevokedOrExpired(certificate) ? (
+                    {mayRevoke && !isOwn(certificate) && !isRevokedOrExpired(certificate) ? (
                       <ConfirmButton
                         label="Revoke"
                         icon={Ban}

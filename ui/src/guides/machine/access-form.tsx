@@ -5,6 +5,7 @@ import { Form } from "../../components/form";
 import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "../../identity/grant-fields";
 import type { GrantsByPath } from "../../identity/grants-api";
 import type { KvMount } from "../../secrets/kv";
+import { verbatim } from "../../translation";
 
 export const NEW_GRANT: GrantDraft = { ...EMPTY_GRANT, level: "reader" };
 
@@ -21,7 +22,7 @@ export function AccessForm({ kvs, drafts, onChange, onDone }: Props): JSX.Elemen
     const grants: GrantsByPath = {};
     for (const grant of await Promise.all(drafts.map((draft) => toGrant(draft, kvs)))) {
       if (!grant) continue;
-      if (grant.path in grants) throw new Error(`${grant.path} is listed twice.`);
+      if (grant.path in grants) throw new Error(`${verbatim(grant.path)} is listed twice.`);
       grants[grant.path] = grant.level;
     }
     onDone(grants);
