@@ -128,8 +128,8 @@ class Snapshots(Protocol):
 
 
 LEADER_ADDRESS = "core/leader-address"
-"""Key of the active server's API address in PostgreSQL, for the standbys of releases without leases. It is not
-encrypted. Stores of another kind have it too if they were migrated from such a store."""
+"""Key under which 0.1.0 left the active server's API address in PostgreSQL. It is not encrypted.
+Stores of another kind have it too if they were migrated from such a store."""
 
 
 @runtime_checkable

@@ -207,9 +207,6 @@ class PostgresqlNode(ClusterNode):
                     str(member.info.get("mac")).encode(), self._address_mac(info).encode()
                 )
                 return info if is_authentic or self._barrier is None else replace(info, api_addr="", cluster_addr="")
-        if (address := self.engine.exclusive_address) is not None:
-            # A release without leases does not authenticate its address, so trust it only during the upgrade.
-            return NodeInfo(server.id, "", "" if self.engine.is_upgraded else address, "", "")
         return None
 
     @property
@@ -225,7 +222,7 @@ class PostgresqlNode(ClusterNode):
 
     @property
     def receives_changes(self) -> bool:
-        return self.engine.exclusive_address is None
+        return not self.engine.has_exclusive_server
 
     async def _probe_loop(self) -> None:
         """Check the cluster port of each new leader, until it responds. Clients are redirected if it does not."""

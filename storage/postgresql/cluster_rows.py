@@ -8,8 +8,8 @@ table or privilege, and listings and snapshots never contain the rows. They are 
 - The *change log* lists the keys of each recent commit (see ``commits``).
 
 There are two kinds of advisory locks. Every server that may lead shares the *store lock*, which a server without
-``ha_enabled`` or of a release without leases needs exclusively. And each session holds its server's *session lock*,
-which shows to the others that the server's process is still connected.
+``ha_enabled`` needs exclusively. And each session holds its server's *session lock*, which shows to the others
+that the server's process is still connected.
 """
 
 from __future__ import annotations
@@ -23,7 +23,6 @@ import orjson
 from sqlalchemy import select
 
 from ...framework.records import dataclass
-from ...framework.storage import LEADER_ADDRESS
 from ..listing import prefix_end
 from .commits import CHANGE_LOG_PREFIX, change_log_key, changed_keys
 from .database import END_OF_ENTRIES, Database
@@ -72,7 +71,6 @@ class Member:
 class DatabaseState:
     """The state of the database at one moment. ``lease`` is None unless a member of a cluster started ``epoch``."""
 
-    schema: int
     epoch: int
     commits: int
     lease: Lease | None
@@ -118,14 +116,13 @@ class ClusterSession:
         self._database, self._connection = database, connection
         self.has_store_lock = False
         self._state_sql = (
-            "SELECT ctid, current_setting('transaction_read_only'), schema, epoch, commits,"  # noqa: S608 - quoted, here and below
+            "SELECT ctid, current_setting('transaction_read_only'), epoch, commits,"  # noqa: S608 - quoted, here and below
             f" (SELECT value FROM {database.name} WHERE key = $1),"
             f" CASE WHEN commits - $3 BETWEEN 1 AND {_MAX_FETCHED_COMMITS} THEN ARRAY(SELECT value FROM {database.name}"
             " WHERE key > $2::bytea || int8send($3) AND key <= $2::bytea || int8send(commits)) END"
             f" FROM {database.leader_name} WHERE ctid >= $4"
         )
         key, values = database.entries.c.key, select(database.entries.c.value)
-        self._value_sql = to_sql(values.where(key == argument(1)))
         self._members_sql = to_sql(
             values.where(key >= argument(1), key < argument(2)).order_by(key).limit(_MAX_MEMBERS)
         )
@@ -146,12 +143,12 @@ class ClusterSession:
         )
         if row is None:
             raise self._database.missing_row_error()
-        read_only, schema, epoch, commits, lease_row, changes = row
+        read_only, epoch, commits, lease_row, changes = row
         require_writable(read_only)
         if lease_row != self._lease_row:
             self._lease_row, self._lease = lease_row, _decode_row(Lease, lease_row)
         lease = self._lease if self._lease is not None and self._lease.epoch == epoch else None
-        state = DatabaseState(schema, epoch, commits, lease)
+        state = DatabaseState(epoch, commits, lease)
         if after is None or len(changes or ()) != commits - after:
             return state, None
         try:
@@ -202,17 +199,11 @@ class ClusterSession:
             await self._query_locks(f"SELECT pg_advisory_unlock_shared({_TABLE_OID}::bigint)")
             self.has_store_lock = False
 
-    async def exclusive_server_address(self) -> str | None:
-        """Return None unless a server holds the store lock exclusively. Otherwise return the API address that a server
-        of a release without leases has announced, or "".
-        """
-        if not await self._query_locks(
+    async def is_store_locked_exclusively(self) -> bool:
+        return await self._query_locks(
             f"SELECT EXISTS (SELECT FROM {_ADVISORY_LOCKS}"  # noqa: S608
             f" AND classid = 0 AND objid = {_TABLE_OID} AND objsubid = 1 AND mode = 'ExclusiveLock')"
-        ):
-            return None
-        address: bytes = await self._connection.fetchval(self._value_sql, LEADER_ADDRESS.encode()) or b""
-        return address.decode(errors="replace")
+        )
 
     async def is_connected(self, session_lock: int) -> bool:
         """Return whether the server with this session lock has a session. The probe's own lock ends with the query."""

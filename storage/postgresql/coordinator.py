@@ -20,7 +20,7 @@ from ...framework.errors import StoreError, StoreUnreachable
 from ..raft.interface import Configuration, MembershipRefused, NotLeader, Role, Server, Status
 from .cluster_rows import ClusterSession, DatabaseState, Lease, Member
 from .commits import Commit
-from .database import READ_LEASE_SECONDS, SCHEMA_VERSION, TAKEOVER_WAIT_SECONDS, Database
+from .database import READ_LEASE_SECONDS, TAKEOVER_WAIT_SECONDS, Database
 from .election import Election
 from .errors import DATABASE_ERRORS
 from .follower import TICK_SECONDS, Follower
@@ -29,7 +29,7 @@ from .lease_writer import LeaseWriter
 _log = logging.getLogger(__name__)
 
 EXCLUSIVE_SERVER = Server("exclusive", "", voter=False)
-"""Stands for an active server that is not a member: it has no ``ha_enabled``, or is of a release without leases."""
+"""Stands for an active server that is not a member, because it has no ``ha_enabled``."""
 _EXCLUSIVE_TICK_SECONDS = 1.0  # such a server logs no changes, so each tick after a write reloads everything
 _HEARTBEAT_SECONDS = 0.35  # every second tick
 _TRANSFER_TIMEOUT_SECONDS = 2.0  # how long a leader that has stepped down leaves the lease to others
@@ -48,10 +48,8 @@ class Coordinator(Follower):
         self.node = str(uuid.uuid4())
         """This process's ID. A server that restarts is a new member."""
         self.election = Election(self.node, multiplier)
-        self.exclusive_address: str | None = None
-        """The API address of ``EXCLUSIVE_SERVER`` while there is one, or "" if it has announced none."""
-        self.is_upgraded = False
-        """Whether this process has ever seen the schema version that excludes releases without leases."""
+        self.has_exclusive_server = False
+        """Whether ``EXCLUSIVE_SERVER`` was active at the last tick."""
         self.key_term: Callable[[], int] = lambda: 0
         """Set this to a function that returns the term of the newest encryption key that this server has loaded."""
         self._writer = LeaseWriter(database, self._session_lock, self._abandon_lease)
@@ -97,7 +95,7 @@ class Coordinator(Follower):
         if self._takeover is not None or self._holds_lease:
             return Server(self.node, self._address, voter=False)
         if (lease := self._state.lease) is None:
-            return None if self.exclusive_address is None else EXCLUSIVE_SERVER
+            return EXCLUSIVE_SERVER if self.has_exclusive_server else None
         return None if lease.released or lease.node == self.node else Server(lease.node, lease.address, voter=False)
 
     @property
@@ -186,7 +184,7 @@ class Coordinator(Follower):
         self._tasks.spawn(self._writer.keep_connected(), "reserve the write connection")
 
     def join(self, address: str, info: Mapping[str, Any]) -> None:
-        """Become a member that may lead. ``address`` is its cluster port, and ``info`` must have its ``api_addr``."""
+        """Become a member that may lead. ``address`` is its cluster port, and ``info`` is published in its row."""
         self._address, self._info, self._heartbeat_at = address, info, -inf
 
     async def leave(self) -> None:
@@ -225,45 +223,36 @@ class Coordinator(Follower):
 
     def _on_state(self, sent_at: float) -> None:
         """Extend the read lease if the database has confirmed the epoch, and give up a lease that is lost."""
-        self.is_upgraded |= self._state.schema >= SCHEMA_VERSION
         if (lease := self._writer.lease) is not None:
             if self._state.epoch != lease.epoch:
                 self._abandon_lease("another server has become the leader")
             elif self._is_ready and not self.is_leader:
                 self._abandon_lease(f"it could not renew its lease for {self._lease_seconds:g} seconds")
-            elif self._state.schema >= SCHEMA_VERSION:
+            else:
                 # The time counts from before the query. Any takeover that the query did not see commits later than
-                # that, and the successor then waits longer than the read lease lasts. A release without leases would
-                # not wait, so there is no read lease until the schema version excludes those.
+                # that, and the successor then waits longer than the read lease lasts.
                 self._read_lease_expiry = sent_at + READ_LEASE_SECONDS
         self._report_leader()
 
-    async def _take_over(self, state: DatabaseState, api_addr: str) -> None:
+    async def _take_over(self, state: DatabaseState) -> None:
         """Try to start the epoch after ``state``, and become the leader once the predecessor cannot serve reads."""
         previous = state.lease
         transferred = previous is not None and previous.released
         lease = Lease(state.epoch + 1, self.node, self._address, self._session_lock, state.commits, transferred)
         try:
-            if (schema := await self._writer.acquire(lease, api_addr)) is None:
+            if not await self._writer.acquire(lease):
                 return
-            self._state = DatabaseState(schema, lease.epoch, lease.commits, lease)
+            self._state = DatabaseState(lease.epoch, lease.commits, lease)
             self._lease_expiry, self._pruned_up_to = boot_time() + self._lease_seconds, 0
-            # Only a member can have a read lease, and only from schema version 2 on. A server that released its lease,
-            # or that succeeds itself, has already waited for all of its own predecessors.
-            if (
-                previous is not None
-                and schema >= SCHEMA_VERSION
-                and not transferred
-                and state.epoch != self._ready_epoch
-            ):
+            # Only a member can have a read lease. A server that released its lease, or that succeeds itself, has
+            # already waited for all of its own predecessors.
+            if previous is not None and not transferred and state.epoch != self._ready_epoch:
                 await asyncio.sleep(TAKEOVER_WAIT_SECONDS)
             await self.refresh()  # confirms the lease
             if self._writer.lease is not lease or self.failure:
                 return
             self._is_ready, self._ready_epoch, self._reported = True, lease.epoch, None
             _log.info("this server has acquired the lease for epoch %d", lease.epoch)
-            if schema < SCHEMA_VERSION:
-                _log.info("requests are confirmed with the database until you finish the upgrade (docs/upgrading.md)")
             for listener in self._listeners:
                 listener.on_leader_ready(lease.epoch)
         except (*DATABASE_ERRORS, StoreError) as error:
@@ -320,8 +309,7 @@ class Coordinator(Follower):
         now, state = boot_time(), self._state
         info = None if self._has_lost_writes else self._info
         await self._send_heartbeat(session, info, now)
-        self.exclusive_address = await session.exclusive_server_address() if state.lease is None else None
-        is_exclusive = self.exclusive_address is not None
+        self.has_exclusive_server = is_exclusive = state.lease is None and await session.is_store_locked_exclusively()
         self.election.observe(state, await session.read_members(), now, is_exclusive=is_exclusive)
         if info is None:
             await session.release_store_lock()
@@ -334,7 +322,7 @@ class Coordinator(Follower):
             connected = state.lease is not None and await session.is_connected(state.lease.session_lock)
             is_vacant = self.election.is_vacant(state, now, leader_is_connected=connected)
             if is_vacant and await session.try_store_lock() and self._info is not None and not self.outage:
-                self._takeover = self._tasks.spawn(self._take_over(state, info["api_addr"]), "acquire the lease")
+                self._takeover = self._tasks.spawn(self._take_over(state), "acquire the lease")
         if not self._has_lost_writes:
             self._report_leader()
         if self._is_ready and now - self._pruned_at >= _PRUNE_INTERVAL_SECONDS:

@@ -20,8 +20,8 @@ from .tables import column_types, creation_statements, define_tables, quote_iden
 _log = logging.getLogger(__name__)
 
 SCHEMA_VERSION = 2
-"""The highest version of the tables that this release can use. Versions 1 and 2 have the same columns. Releases
-without leases accept only version 1, so version 2 guarantees that none of them becomes active."""
+"""The highest version of the tables that this release can use. Versions 1 and 2 have the same columns. A
+cluster sets version 2, which means that a leader may have a read lease."""
 INITIAL_SCHEMA_VERSION = 1
 READ_LEASE_SECONDS = 0.7
 """How long a leader serves reads from its cache after it sent a query that confirmed its epoch."""

@@ -40,7 +40,7 @@ class Follower(ABC):
         self._session: ClusterSession | None = None
         self._listeners: list[Listener] = []
         self._tasks = tasks.Group()
-        self._state = DatabaseState(0, 0, 0, None)  # the newest state that this server knows
+        self._state = DatabaseState(0, 0, None)  # the newest state that this server knows
         self.last_applied = 0
         """The number of the last commit whose changes this server's caches reflect."""
         self._applied = asyncio.Event()  # set and replaced whenever ``last_applied`` changes

@@ -11,11 +11,10 @@ from math import inf
 import asyncpg
 
 from ...framework.errors import CaveauError, OutcomeUnknown, StoreError
-from ...framework.storage import LEADER_ADDRESS
 from ..raft.interface import NotLeader
 from .cluster_rows import LEASE_KEY, Lease, encode_row, open_member_session
 from .commits import Commit
-from .database import INITIAL_SCHEMA_VERSION, SCHEMA_VERSION, Database
+from .database import SCHEMA_VERSION, Database
 from .errors import DATABASE_ERRORS, is_disconnect
 
 _RECONNECT_TIMEOUT_SECONDS = 10.0
@@ -40,25 +39,14 @@ class LeaseWriter:
         self.unsettled_epoch = 0
         """The last epoch in which the outcome of a commit stayed unknown. It can still commit until the epoch ends."""
         leader, entries = database.leader_name, database.name
-        # A release without leases stores LEADER_ADDRESS whenever it runs with ha_enabled. If that row is missing, no
-        # such server is waiting as a standby, and the schema version can be raised without stopping one.
         self._acquire_sql = (
-            f"WITH address AS (SELECT FROM {entries} WHERE key = $5),"  # noqa: S608 - quoted, here and below
-            f" won AS (UPDATE {leader} SET epoch = $1,"
-            f" schema = CASE WHEN EXISTS (TABLE address) THEN schema ELSE greatest(schema, {SCHEMA_VERSION}) END"
-            " WHERE epoch = $1::bigint - 1 AND commits = $2 RETURNING schema),"
-            f" lease AS (INSERT INTO {entries} SELECT $3, $4 FROM won"
-            " ON CONFLICT (key) DO UPDATE SET value = excluded.value),"
-            f" announced AS (UPDATE {entries} SET value = $6 FROM won WHERE key = $5)"
-            " SELECT schema FROM won"
+            f"WITH won AS (UPDATE {leader} SET epoch = $1, schema = greatest(schema, {SCHEMA_VERSION})"  # noqa: S608 - quoted, here and below
+            " WHERE epoch = $1::bigint - 1 AND commits = $2 RETURNING 1)"
+            f" INSERT INTO {entries} SELECT $3, $4 FROM won"
+            " ON CONFLICT (key) DO UPDATE SET value = excluded.value RETURNING 1"
         )
-        # Version 2 only protects read leases, and there is none after a release. Going back to version 1 lets operators
-        # downgrade a stopped cluster. Deleting the address makes the next leader raise the version again.
         self._release_sql = (
-            f"WITH was_raised AS (SELECT FROM {leader} WHERE schema = {SCHEMA_VERSION}),"  # noqa: S608
-            f" fence AS (UPDATE {leader} SET schema = CASE schema WHEN {SCHEMA_VERSION} THEN {INITIAL_SCHEMA_VERSION}"
-            " ELSE schema END WHERE epoch = $1 RETURNING 1),"
-            f" address AS (DELETE FROM {entries} USING fence, was_raised WHERE key = $4)"
+            f"WITH fence AS (UPDATE {leader} SET epoch = epoch WHERE epoch = $1 RETURNING 1)"  # noqa: S608
             f" UPDATE {entries} SET value = $3 FROM fence WHERE key = $2"
         )
         self._confirm_sql = f"UPDATE {leader} SET commits = commits WHERE epoch = $1 AND commits = $2 RETURNING 1"  # noqa: S608
@@ -71,25 +59,22 @@ class LeaseWriter:
                     await self._connect()
             await asyncio.sleep(_RESERVE_INTERVAL_SECONDS)
 
-    async def acquire(self, lease: Lease, api_addr: str) -> int | None:
+    async def acquire(self, lease: Lease) -> bool:
         """Start the epoch of ``lease``, unless the database has moved on from the state that it is based on.
 
-        Returns the schema version, or None if the lease was not acquired. Raises StoreError or one of DATABASE_ERRORS.
+        Returns whether the lease was acquired. Raises StoreError or one of DATABASE_ERRORS.
         """
         async with self._lock:
             try:
                 rows = await (await self._connect()).fetch(
-                    self._acquire_sql,
-                    *(lease.epoch, lease.commits, LEASE_KEY, encode_row(lease)),
-                    *(LEADER_ADDRESS.encode(), api_addr.encode()),
+                    self._acquire_sql, lease.epoch, lease.commits, LEASE_KEY, encode_row(lease)
                 )
             except BaseException:
                 self.abandon()
                 raise
-            if not rows:
-                return None
-            self.lease, self.last_commit = lease, lease.commits
-            return int(rows[0][0])
+            if rows:
+                self.lease, self.last_commit = lease, lease.commits
+            return bool(rows)
 
     async def release(self) -> None:
         """Wait for the commit in flight, and then record that the next leader need not wait for this one.
@@ -101,7 +86,7 @@ class LeaseWriter:
             if lease is not None:
                 row = encode_row(replace(lease, released=True))
                 connection = await self._connect()
-                await connection.execute(self._release_sql, lease.epoch, LEASE_KEY, row, LEADER_ADDRESS.encode())
+                await connection.execute(self._release_sql, lease.epoch, LEASE_KEY, row)
 
     def abandon(self) -> None:
         """Stop using the lease without telling the database, and fail the commit in flight."""

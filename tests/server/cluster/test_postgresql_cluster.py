@@ -291,12 +291,8 @@ def test_a_standby_takes_over_behind_a_full_pgbouncer(servers, postgresql):
         assert servers.call(standby, "GET", "kv/a")["data"] == {"a": "b"}
 
 
-WITHOUT_LEASES = list(released.RELEASES)[:2]
-
-
-@pytest.mark.parametrize("release", [released.parameter(name) for name in [*released.RELEASES][2:]])
-def test_servers_of_two_releases_form_one_cluster(servers, tmp_path, release):
-    as_released = tuple(released.command(release)[:2])
+def test_servers_of_two_releases_form_one_cluster(servers):
+    as_released = tuple(released.command(released.NEWEST)[:2])
     pair = servers.add(wrapper=as_released), servers.add()
     for number, leader in enumerate(pair):
         while active_first(servers, *pair)[0] is not leader:
@@ -305,39 +301,3 @@ def test_servers_of_two_releases_form_one_cluster(servers, tmp_path, release):
             servers.call(writer, "POST", "kv/a", {"number": number, "port": port_of(writer)})
             for reader in pair:
                 assert servers.call(reader, "GET", "kv/a")["data"] == {"number": number, "port": port_of(writer)}
-
-
-@pytest.mark.long
-@pytest.mark.parametrize("release", WITHOUT_LEASES)
-def test_a_cluster_is_upgraded_server_by_server(servers, tmp_path, postgresql, database, release):
-    as_released = tuple(released.command(release)[:2])  # env with the release's PYTHONPATH
-    old = servers.add(wrapper=as_released)
-    servers.call(old, "POST", "kv/a", {"by": "old"})
-
-    new = servers.add()
-    for _ in range(3):
-        until(lambda: servers.send(new, "GET", "kv/a")[1].get("Location") == f"{api_address(old)}/v1/kv/a")
-        assert (servers.health(old), servers.health(new) != ACTIVE) == (ACTIVE, True)
-    servers.call(old, "POST", "sys/mounts/late", {"type": "kv"})
-    servers.call(old, "POST", "late/a", {"by": "old"})
-    assert old.end() == 0
-    assert servers.call(new, "GET", "late/a")["data"] == {"by": "old"}
-    servers.call(new, "POST", "kv/a", {"by": "new"})
-
-    # A server that is not upgraded yet waits, and takes over only when no upgraded server can.
-    waiting = servers.launch(wrapper=as_released)
-    waiting.wait_for(lambda: "Listener 1" in waiting.out)
-    servers.wait_for_health(waiting, 429)
-    assert servers.send(waiting, "GET", "kv/a")[1]["Location"] == f"{api_address(new)}/v1/kv/a"
-    servers.call(new, "POST", "sys/seal")
-    servers.unseal(waiting.started())
-    assert servers.call(waiting, "GET", "kv/a")["data"] == {"by": "new"}
-    servers.unseal(new)
-    assert servers.health(new) != ACTIVE
-    assert waiting.end() == 0
-
-    postgresql.psql("UPDATE caveau_leader SET schema = 2", database)  # the last step in the upgrade guide
-    servers.call(new, "POST", "kv/a", {"by": "the upgraded cluster"})
-    too_old = servers.launch(wrapper=as_released)
-    assert too_old.process.wait(120) == 1
-    assert "newer Caveau" in too_old.log

@@ -55,7 +55,7 @@ async def take_over(engine):
     """Make one attempt, as if the leader had failed, and return whether it succeeded."""
     stay_standby(engine)
     await engine.refresh()
-    engine._takeover = attempt = asyncio.create_task(engine._take_over(engine._state, "https://new"))
+    engine._takeover = attempt = asyncio.create_task(engine._take_over(engine._state))
     await attempt
     assert engine._takeover is None
     return engine.is_leader
@@ -136,18 +136,6 @@ async def test_a_successor_waits_only_for_a_read_lease_that_may_exist(member, cl
         assert all(other.leads == 0 for other in old.members if other.node == old.node)
 
 
-async def test_there_is_no_read_lease_while_a_release_without_leases_could_take_over(member, clock):
-    store = await member(leads=True)
-    stay_standby(store.engine)
-    await store._read("INSERT INTO caveau_store VALUES ('core/leader-address', 'https://old')")
-    await store._read("UPDATE caveau_leader SET schema = 1")
-    new = (await member()).engine
-    assert await take_over(new)
-    await store.engine.refresh()
-    assert (new.has_lease, clock.waits) == (False, [])
-    assert (store.engine.is_upgraded, new.is_upgraded) == (True, False)
-
-
 @pytest.mark.parametrize("change", ["epoch = epoch + 1", "commits = commits - 1"])
 async def test_a_takeover_is_abandoned_if_the_database_changes_during_the_wait(member, clock, change):
     store = await member(leads=True)
@@ -175,7 +163,7 @@ async def test_a_takeover_that_fails_gives_up_its_lease(member, clock, caplog):
 
 
 def state(epoch, commits, node=None, began=0):
-    return DatabaseState(2, epoch, commits, node and Lease(epoch, node, "", 0, began, False))
+    return DatabaseState(epoch, commits, node and Lease(epoch, node, "", 0, began, False))
 
 
 @pytest.mark.parametrize(

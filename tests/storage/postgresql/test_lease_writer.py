@@ -15,7 +15,6 @@ from caveau.storage.postgresql.database import Database
 from caveau.storage.postgresql.lease_writer import LeaseWriter
 from caveau.storage.raft.interface import NotLeader
 
-ADDRESS = b"core/leader-address"
 LEASE = Lease(epoch=4, node="a", address="", session_lock=1, commits=7, transferred=False)
 
 
@@ -74,40 +73,32 @@ async def tables(url, monkeypatch):
 
 @pytest.fixture
 async def leading(tables):
-    assert await tables.writer.acquire(LEASE, "https://a") == 2
+    assert await tables.writer.acquire(LEASE)
     return tables
 
 
 async def test_a_lease_is_acquired_used_and_released(tables):
     writer = tables.writer
     assert (writer.lease, writer.unsettled_epoch) == (None, 0)
-    assert await writer.acquire(LEASE, "https://a") == 2
+    assert await writer.acquire(LEASE)
     assert [await writer.write(tables.put) for _ in range(2)] == [8, 9]
     assert await tables.row() == (2, 4, 9)
     assert orjson.loads((await tables.entries())[LEASE_KEY])["released"] is False
-    await tables.database.fetch("INSERT INTO caveau_store VALUES ($1, 'outdated')", ADDRESS)
     for _ in range(2):
         await writer.release()
     entries = await tables.entries()
-    assert (await tables.row(), entries.keys()) == ((1, 4, 9), {b"k", LEASE_KEY})
+    assert (await tables.row(), entries.keys()) == ((2, 4, 9), {b"k", LEASE_KEY})
     assert orjson.loads(entries[LEASE_KEY])["released"] is True
     with pytest.raises(NotLeader):
         await writer.write(tables.put)
-    assert (writer.lease, tables.reasons, await tables.row()) == (None, [], (1, 4, 9))
-
-
-async def test_the_schema_version_stays_if_a_release_without_leases_may_be_waiting(tables):
-    await tables.database.fetch("INSERT INTO caveau_store VALUES ($1, 'https://old')", ADDRESS)
-    assert await tables.writer.acquire(LEASE, "https://a") == 1
-    await tables.writer.release()
-    assert (await tables.entries())[ADDRESS] == b"https://a"
+    assert (writer.lease, tables.reasons, await tables.row()) == (None, [], (2, 4, 9))
 
 
 @pytest.mark.parametrize("change", ["epoch = 4", "commits = 8"])
 async def test_a_server_that_has_missed_a_takeover_or_a_commit_does_not_acquire_the_lease(tables, change):
     await tables.set_row(change)
     before = await tables.row()
-    assert await tables.writer.acquire(LEASE, "https://a") is None
+    assert not await tables.writer.acquire(LEASE)
     assert (tables.writer.lease, await tables.row(), await tables.entries()) == (None, before, {})
 
 
@@ -116,7 +107,7 @@ async def test_a_failed_attempt_to_acquire_the_lease_closes_its_connection(table
     connection = await tables.writer._connect()
     await tables.database.fetch("ALTER TABLE caveau_leader ADD CHECK (epoch = 3)")
     with pytest.raises(asyncpg.CheckViolationError):
-        await tables.writer.acquire(LEASE, "https://a")
+        await tables.writer.acquire(LEASE)
     assert connection.is_closed()
 
 

@@ -212,19 +212,6 @@ async def test_a_cluster_and_an_exclusive_server_exclude_each_other(member, url,
         await PostgresqlStore(url).open()
 
 
-async def test_older_releases_are_locked_out_only_while_a_leader_may_have_a_read_lease(member, psql):
-    await (await member(leads=True)).close()
-    await psql("INSERT INTO caveau_store VALUES ('core/leader-address', 'announced by an older release')")
-    upgrading = await member(leads=True)
-    assert (await psql("SELECT schema FROM caveau_leader"), upgrading.engine.has_lease) == ("1", False)
-    await psql("UPDATE caveau_leader SET schema = 2")
-    await eventually(lambda: upgrading.engine.has_lease)
-    await upgrading.close()
-    assert await psql("SELECT schema FROM caveau_leader") == "1"
-    await member(leads=True)
-    assert await psql("SELECT schema FROM caveau_leader") == "2"
-
-
 async def test_a_cluster_needs_no_privilege_to_create_or_alter_tables(member, url, psql, postgresql, database):
     await psql("; ".join(PostgresqlStore(url).statements))
     await psql(
