@@ -1,10 +1,10 @@
 """The digest of an SQLite store, which reveals entries that are missing, outdated or back after their deletion.
 
 It is the sum of a number for each value, taken from the last four bytes of its GCM tag. Decryption finds all other
-damage. Triggers keep the sum, so it needs no Python in a commit, and earlier releases maintain it after a downgrade.
+damage. Triggers keep the sum, so it needs no Python in a commit.
 
 It is stored as the row ID of the one row that has the store's position. Each commit writes that page anyway, and
-earlier releases would reject another column or row. A new row ID of 1, as after VACUUM, means that there is no digest.
+0.4.0 expects it there. A new row ID of 1, as after VACUUM, means that there is no digest.
 """
 # ruff: noqa: S608 - the statements are built from constants
 

@@ -3,7 +3,7 @@
 SQLite gives a new row the highest ID plus one. After the disk has lost a write, an entry may still refer to that ID.
 A counter could lose a write too, so the IDs are random: SQLite picks 62 random bits once a table has a row with the
 highest possible ID (https://sqlite.org/autoinc.html). That row belongs to no entry. It leaves the schema as it is,
-which earlier releases require, and they also use random IDs after a downgrade.
+which 0.4.0 requires.
 
 A new copy is filled before it gets the row, because appending is faster.
 """

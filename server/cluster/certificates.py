@@ -4,8 +4,8 @@ The CA is created when the server is initialized, and is stored behind the barri
 certificate and renews it long before it expires. The CA itself does not expire (RFC 5280 section 4.1.2.5), since
 nothing outside the cluster has a reason to trust it. A node's ID is the only DNS name in its certificate.
 
-Nodes ignore the dates of each other's certificates, because a wrong clock must not split the cluster. The dates are
-still set, for nodes of earlier releases. Only the certificate in ``peer.json`` expires, since its key is on disk.
+Nodes ignore the dates of each other's certificates, because a wrong clock must not split the cluster. Only the
+certificate in ``peer.json`` expires, since its key is on disk.
 
 Rotation replaces the CA with a new one of the same name. The old CA cross-signs the new key (RFC 4210 section 4.4, "new
 with old"). Nodes send that certificate along with their own, so that nodes that know only the old CA trust them. Nodes
@@ -41,7 +41,7 @@ CA_OVERLAP_SECONDS = CERT_TTL_SECONDS + 3600.0
 RENEW_BEFORE_SECONDS = CERT_TTL_SECONDS / 3
 """Seconds before its expiry at which a node's certificate is renewed."""
 MAX_CLOCK_SKEW = timedelta(hours=1)
-"""The difference between the clocks of two nodes that earlier releases tolerate."""
+"""How far certificates are backdated. A node that joins with a larger clock skew logs a warning."""
 _X509_V_FLAG_NO_CHECK_TIME = 0x200000  # the ssl module has no name for this flag of OpenSSL
 _NO_EXPIRY = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551

@@ -246,7 +246,7 @@ class Cluster(ClusterNode):
         if credentials is None:
             return False
         outdated = self.peer_unseal is not None and self.peer_unseal.outdated
-        # Earlier releases reject a certificate that is not yet valid, because this node's clock was ahead.
+        # A certificate from a clock that was ahead is replaced too, or the one in peer.json would expire too late.
         return (
             outdated or not credentials.not_before <= self.clock.time() < credentials.not_after - RENEW_BEFORE_SECONDS
         )

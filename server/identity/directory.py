@@ -97,9 +97,8 @@ class Directory(Folder[T]):
     async def _link(self, view: View, record: T, index_keys: set[str]) -> None:
         """Write these index entries of a record, but only one of the two for the name of an alias.
 
-        Names that differ only in case share an entry, which is the only one that releases before 0.4.0 read. The first
-        alias takes it, and any other gets the entry for its exact name. The index is thus the same whether a mount is
-        case-sensitive or not, and needs no conversion when that changes.
+        Names that differ only in case share an entry. The first alias takes it, and any other gets the entry for its
+        exact name. The index thus needs no conversion when a mount becomes case-sensitive.
         """
         for alias in record.aliases:
             keys = shared_key, exact_key = self._alias_name_keys(alias.mount_accessor, alias.name)

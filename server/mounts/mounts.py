@@ -208,9 +208,7 @@ class MountEntry:
         """Serialize the entry. Catalog plugin types get a marker, so that older servers do not load a built-in
         engine.
 
-        ``case_sensitive_alias`` is stored as an option, which every release keeps. New mounts have it by default, and
-        as a field it would keep the first release from unsealing, and be lost when another one tunes the mount. For
-        0.4.0, ``NOT_CHOSEN`` is true, as on its own new mounts.
+        ``case_sensitive_alias`` is stored as an option, where 0.4.0 expects it. It reads ``NOT_CHOSEN`` as true.
         """
         entry = replace(self, type=_CATALOG_TYPE_MARKER + self.type, registered=False) if self.registered else self
         if (is_sensitive := self.config.case_sensitive_alias) is not None:

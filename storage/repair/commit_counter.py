@@ -2,7 +2,6 @@
 
 Each commit increments a counter in the database. Once the commit is durable, the counter is copied into the lock file,
 without an fsync. After a crash that copy can be behind the database, but it is never ahead unless commits were lost.
-Earlier releases change neither of the two, so a downgrade does not look like a loss.
 """
 
 from __future__ import annotations
@@ -34,7 +33,7 @@ _RECORD = struct.Struct("<qqI")
 
 
 class CommitCounter(NamedTuple):
-    """The random ID of a store, and the number of its commits. Only the repair of earlier releases uses
+    """The random ID of a store, and the number of its commits. Only the repair of 0.4.0 uses
     ``kv_root``, the root page of the table ``kv``."""
 
     store: int

@@ -13,7 +13,7 @@ import hvac
 import pytest
 import requests
 from caveau.tests.support.peers import CAVEAU
-from caveau.tests.support.released import unpack
+from caveau.tests.support.released import NEWEST, command
 from caveau.tests.support.three import ThreeNodeCluster
 from caveau.tests.support.waiting import until
 
@@ -159,7 +159,7 @@ def background_load(cluster: UpgradeCluster) -> Iterator[None]:
 
 
 def test_no_request_fails_during_upgrade_and_rollback(tmp_path: Path) -> None:
-    released = unpack(tmp_path / "released")
+    released = command(NEWEST)
     cluster = UpgradeCluster(tmp_path / "cluster", released)
     try:
         cluster.form()

@@ -1,22 +1,19 @@
-"""A damaged node next to nodes of an earlier release, which may not know its messages."""
+"""A damaged node next to nodes of the previous release."""
 
 from __future__ import annotations
 
 import pytest
 from caveau.tests.support.peers import CAVEAU
-from caveau.tests.support.released import RELEASES, unpack
+from caveau.tests.support.released import NEWEST, command
 from caveau.tests.support.waiting import until
 
 from .test_upgrade import UpgradeCluster, with_retries
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 
-WITHOUT_RECOVERY = list(RELEASES)[:2]
 
-
-@pytest.mark.parametrize("release", RELEASES)
-def test_older_nodes_keep_serving_and_the_node_recovers_after_their_upgrade(tmp_path, release):
-    cluster = UpgradeCluster(tmp_path, unpack(tmp_path / "released", release))
+def test_a_damaged_node_recovers_from_nodes_of_the_previous_release(tmp_path):
+    cluster = UpgradeCluster(tmp_path, command(NEWEST))
     damaged = cluster.nodes["c"]
     try:
         cluster.form()
@@ -28,12 +25,6 @@ def test_older_nodes_keep_serving_and_the_node_recovers_after_their_upgrade(tmp_
         for name in "abc":
             with_retries(lambda name=name: cluster.nodes[name].client.write_data("kv/x", data={"v": name}))
         marker = damaged.home / "data" / "recovering"
-        if release in WITHOUT_RECOVERY:
-            assert marker.exists()
-        else:
-            until(lambda: not marker.exists(), problem=lambda: damaged.log)
-        for name in "ab":
-            cluster.restart(name, CAVEAU)
         until(lambda: not marker.exists(), problem=lambda: damaged.log)
         until(lambda: damaged.get("kv/x", cluster.token)[1].get("data") == {"v": "c"})
     finally:

@@ -1,4 +1,4 @@
-"""The released version can read everything that this version stores, so an upgrade can be rolled back."""
+"""The previous release can read everything that this version stores, so an upgrade can be rolled back."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ import aiohttp
 import hvac
 import pytest
 from caveau.tests.support.peers import _run_server
-from caveau.tests.support.released import command
+from caveau.tests.support.released import NEWEST, command
 from caveau.tests.support.waiting import until
 
 from .formats.content import KINDS, Client
@@ -22,7 +22,7 @@ pytestmark = pytest.mark.slow
 
 @pytest.fixture(scope="module")
 def released() -> list[str]:
-    return command()
+    return command(NEWEST)
 
 
 @pytest.fixture(scope="module")

@@ -1,4 +1,4 @@
-"""New fields of stored records must not prevent the released version from reading them."""
+"""New fields of stored records must not prevent the previous release from reading them."""
 
 from __future__ import annotations
 
@@ -21,29 +21,12 @@ from caveau.framework.stored_record import LATER
 from caveau.server.access.requests.control_group import Approval, Factor
 from caveau.server.access.requests.quotas import KINDS as QUOTAS
 from caveau.server.identity.mfa_records import METHOD_TYPES as METHODS
-from caveau.tests.support.released import unpack
+from caveau.tests.support.released import NEWEST, installed
 
 ROOT = Path(caveau.__file__).parent
 FOLDERS = ("auth", "engines", "framework", "server", "storage")
 BY_KIND = {Secret, Approval, Factor, *METHODS.values(), *QUOTAS.values()}
 """Record classes that are looked up by kind, so their names do not appear in ``from_stored`` calls."""
-RELEASED_NAMES = {
-    "auth.aws.ec2.AccessListEntry": "Known",
-    "engines.acl_tokens.nomad.LeaseConfig": "Lifetime",
-    "engines.aws.config.LeaseConfig": "Lifetime",
-    "engines.aws.config.RootConfig": "Root",
-    "engines.ldap.library_accounts.LibraryAccount": "LentAccount",
-    "engines.rabbitmq.config.LeaseConfig": "Lifetimes",
-    "engines.ssh.roles.IgnoredParams": "Ignored",
-    "server.audit.client_counts.ledger._ClientRecord": "_Seen",
-    "server.cluster.port.NodeInfo": "Description",
-    "server.cluster.proof.JoinRequest": "Answer",
-    "server.identity.oidc.signing.KeyPair": "Pair",
-    "server.mounts.catalog.PluginRegistration": "Registered",
-    "server.access.requests.control_group.PendingRequest": "Waiting",
-    "server.access.requests.wrapping.WrappedResponse": "Wrapped",
-}
-"""The names that renamed record classes have in the released version. Without them, they would count as new."""
 
 
 def record_modules() -> Iterator[tuple[ModuleType, ast.Module]]:
@@ -85,9 +68,9 @@ def stored_records() -> set[Any]:
 
 
 def released_fields(record: Any, released: Path) -> set[str] | None:
-    """Return the fields that the class itself declared in the released version, or None if it did not exist."""
+    """Return the fields that the class itself declared in the previous release, or None if it did not exist."""
     file = released / "caveau" / Path(inspect.getfile(record)).relative_to(ROOT)
-    name = RELEASED_NAMES.get(f"{record.__module__}.{record.__name__}".removeprefix("caveau."), record.__name__)
+    name = record.__name__
     field_sets = [
         {
             statement.target.id
@@ -113,16 +96,15 @@ def new_fields(record: Any, released: Path) -> set[str]:
     return set() if before is None else own_fields - before
 
 
-def test_new_fields_of_records_are_later_fields(tmp_path: Path) -> None:
-    """Otherwise cluster nodes that still run the released version would fail on each new record.
+def test_new_fields_of_records_are_later_fields() -> None:
+    """Otherwise cluster nodes that still run the previous release would fail on each new record.
 
     Declare the field with ``later_field``. See ``framework/stored_record.py``.
     """
-    unpack(tmp_path)
     records = stored_records()
     assert len(records) > 100
     classes = {
         base for record in records for base in record.__mro__ if base.__module__.partition(".")[2].startswith(FOLDERS)
     }
-    added = {f"{record.__module__}.{record.__name__}": new_fields(record, tmp_path) for record in classes}
+    added = {f"{record.__module__}.{record.__name__}": new_fields(record, installed(NEWEST)) for record in classes}
     assert {name: fields for name, fields in added.items() if fields} == {}

@@ -1,4 +1,4 @@
-"""The previous release and the current commit take turns on one store, and no revoked certificate becomes valid."""
+"""Earlier releases and the current commit take turns on one store, and no revoked certificate becomes valid."""
 
 from __future__ import annotations
 
@@ -6,22 +6,21 @@ import contextlib
 from dataclasses import replace
 
 import pytest
-import requests
 from caveau.tests.engines.pki.external_ca import ExternalCa
 from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
-from caveau.tests.support.released import V0_3, python
+from caveau.tests.support.released import NEWEST, V0_3, command
 
 from .changes.comparison import Api
 from .changes.test_certificates import Pki
 
 
 @pytest.mark.slow
-def test_revocations_survive_an_upgrade_and_a_downgrade(releases, tmp_path):
-    previous, secrets, ids = [*python(releases[V0_3]), "-m", "caveau"], {}, {}
+def test_revocations_survive_an_upgrade_and_a_downgrade(tmp_path):
+    secrets, ids = {}, {}
 
     @contextlib.contextmanager
-    def running(command):
-        with server_at(tmp_path, command, CAVEAU_CONFIG) as server:
+    def running(argv):
+        with server_at(tmp_path, argv, CAVEAU_CONFIG) as server:
             if not secrets:
                 secrets.update(Api(server).write("sys/init", {"secret_shares": 1, "secret_threshold": 1}).body)
             Api(server).write("sys/unseal", {"key": secrets["keys"][0]})
@@ -30,7 +29,7 @@ def test_revocations_survive_an_upgrade_and_a_downgrade(releases, tmp_path):
             yield pki
 
     ca, other, child = ExternalCa(), ExternalCa("Other"), ExternalCa("Child")
-    with running(previous) as pki:
+    with running(command(V0_3)) as pki:
         pki.api.write("sys/mounts/pki", {"type": "pki"})
         former = pki.add(ca, ca.root(b"former"))
         leaves = [pki.revoke(ca.sign(1, b"former"))]
@@ -45,15 +44,11 @@ def test_revocations_survive_an_upgrade_and_a_downgrade(releases, tmp_path):
         pki.revoke(ca.sign(3, None))
         twin = pki.revoke(other.sign(3, b"other"))
         assert (pki.crl(renewed), pki.crl(parent)) == ({1, 2, 3}, {3, 9})
-    with running(previous) as pki:
+    with running(command(NEWEST)) as pki:
         leaves.append(pki.revoke(ca.sign(4, b"former")))
         assert pki.crl(former) == {1, 2, 3, 4}
         assert all(pki.ocsp_says_revoked(renewed, leaf) for leaf in leaves)
         assert pki.ocsp_says_revoked(parent, intermediate)
-        with pytest.raises(requests.HTTPError):  # it cannot tell the two revocations of this serial number apart
-            pki.ocsp_says_revoked(parent, twin)
+        assert pki.ocsp_says_revoked(parent, twin)
     with running(CAVEAU) as pki:
-        assert pki.crl(renewed) == {1, 2, 3, 4}
-    with running(previous) as pki:
-        pki.api.read("pki/crl/rotate")
-        assert (pki.crl(former), pki.crl(renewed), pki.crl(parent)) == ({1, 2, 3, 4}, {1, 2, 3, 4}, {3, 9})
+        assert (pki.crl(renewed), pki.crl(parent)) == ({1, 2, 3, 4}, {3, 9})

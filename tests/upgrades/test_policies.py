@@ -66,11 +66,11 @@ async def test_an_ambiguous_policy_denies_slashes_and_is_logged_until_it_is_writ
 
 @pytest.mark.slow
 @pytest.mark.parametrize("config", [CAVEAU_CONFIG, RAFT_CONFIG], ids=["sqlite", "raft"])
-def test_policies_keep_their_meaning_across_upgrades_and_a_downgrade(releases, tmp_path, config):
+def test_policies_keep_their_meaning_across_upgrades(releases, tmp_path, config):
     programs = {release: [*python(directory), "-m", "caveau"] for release, directory in releases.items()}
     keys = {}
 
-    def run_version(program, prefix=""):
+    def run_version(program, prefix):
         """Start a version, write two policies with it, and return what all policies allow and the log."""
         with server_at(tmp_path, program, config) as server:
             client = hvac.Client(server.address)
@@ -79,7 +79,7 @@ def test_policies_keep_their_meaning_across_upgrades_and_a_downgrade(releases, t
             client.sys.submit_unseal_key(keys["keys"][0])
             until(lambda: client.sys.read_health_status(method="HEAD").status_code == 200)
             client.token = keys["root_token"]
-            for name, value in (("allow", True), ("deny", False)) if prefix else ():
+            for name, value in (("allow", True), ("deny", False)):
                 client.write_data(f"sys/policies/acl/{prefix}-{name}", data={"policy": RULE, SLASHES: value})
             names = [name for name in client.list("sys/policies/acl")["data"]["keys"] if "-" in name]
             allowed = {name: client.read(f"sys/policies/acl/{name}")["data"][SLASHES] for name in names}
@@ -96,4 +96,3 @@ def test_policies_keep_their_meaning_across_upgrades_and_a_downgrade(releases, t
     assert "ambiguous policies: sys/policies/acl/first-deny. " in log
     report = run([str(tmp_path / "server.hcl")], skip=["listener"])
     assert "These policies are ambiguous: first-deny (namespace ID root)." in repr(report)
-    assert run_version(programs["8a6bddb"])[0] == expected

@@ -88,7 +88,7 @@ class TokenEntry(NamedTuple):
         """The other entities that created this token or an ancestor, each as its ID and ``Namespace.token_id``.
 
         They contribute no policies, but the token stops working if one of them is disabled or deleted. The pairs are
-        stored as one flat list, of which earlier releases read only the first pair.
+        stored as one flat list.
         """
         value = self.extensions.get(CREATOR)
         return tuple(zip(value[::2], value[1::2], strict=True)) if value else ()

@@ -7,8 +7,7 @@ A node can be damaged in two ways:
 - Its *log* is incomplete, so it may have forgotten entries that it acknowledged, its term and its vote. See
   ``log_recovery``.
 
-A damaged node sends DamageReport to all peers. A healthy node sends nothing, so a healthy cluster uses no message that
-an older version does not know.
+A damaged node sends DamageReport to all peers. A healthy node sends nothing.
 """
 
 from __future__ import annotations
@@ -88,8 +87,6 @@ class Damage:
                 self._outbox.send_now(peer, report)
             self._sent_at.clear()
         else:
-            # A new connection is no reason to report earlier. The first release closes the connection when it receives
-            # an unknown message, and the two nodes would reconnect in a tight loop.
             now = self._clock()
             for peer in sorted(connected):
                 if report != previous or now >= self._sent_at.get(peer, -inf) + _REPORT_INTERVAL_SECONDS:

@@ -1,8 +1,7 @@
 """The wire format: each message is a msgpack map with a ``type``. Only this module knows the names on the wire.
 
 These names must never change, because nodes of different versions share a cluster during a rolling upgrade. A later
-version may add fields and message types. Older nodes ignore them, so the cluster must also work without them. Nodes up
-to commit 8a6bddb close the connection instead.
+version may add fields and message types. Older nodes ignore them, so the cluster must also work without them.
 """
 
 from __future__ import annotations

@@ -2,8 +2,6 @@
 
 import asyncio
 import shutil
-import sqlite3
-from contextlib import closing
 
 import pytest
 from caveau.storage import checkpoint_scheduler
@@ -122,15 +120,6 @@ def test_sqlite_starts_with_an_alarm_if_its_file_is_older_or_deleted(tmp_path, c
     for _ in range(2):  # the alarm outlasts a restart
         open_sqlite(path)
         assert Alarm.load(Location.find(path)).cause
-
-
-def test_a_crash_followed_by_a_downgrade_raises_no_alarm(tmp_path):
-    path = asyncio.run(write_sqlite(tmp_path / "data", batches(20), crashed=True))
-    open_sqlite(shutil.copytree(path, tmp_path / "copy"))
-    with closing(sqlite3.connect(path / "caveau.sqlite3")) as earlier_release, earlier_release:
-        earlier_release.execute("INSERT INTO entries VALUES ('other', x'01')")
-    open_sqlite(path)
-    assert Alarm.load(Location.find(path)) is None
 
 
 def test_an_idle_store_empties_its_wal(tmp_path, monkeypatch):

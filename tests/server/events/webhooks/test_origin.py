@@ -369,7 +369,7 @@ async def test_an_owner_in_a_deleted_namespace_is_not_described(server):
 
 
 async def test_a_token_without_a_uid_creates_a_webhook_that_stops_with_its_user(server, receiver, ann, monkeypatch):
-    """Releases before 0.3.0 issue such tokens, after a downgrade even for a user who has a uid."""
+    """Releases before 0.3.0 issued such tokens."""
     login_response = userpass._login_response
 
     async def without_uid(*args):
