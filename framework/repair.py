@@ -25,7 +25,7 @@ class Risk(Enum):
     """Like ``RESTRICTS``, but the server does not unseal while it is damaged, so it is deleted if there is no copy."""
 
 
-class Fate(StrEnum):
+class RepairResult(StrEnum):
     """What has become of a lost entry. The values are the headings of the report."""
 
     REPAIRED = "Repaired without loss"
@@ -43,6 +43,9 @@ class Fate(StrEnum):
     NEW_GENERATION = REVOCATION_RESTARTED = REVOKED
     RESET = WITHHELD = DISCARDED
     DENIED = LOST
+
+
+Fate = RepairResult  # Plugins of earlier releases import this name.
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,7 +82,7 @@ class RepairRules:
     async def missing(self, storage: ReadView, key: str) -> list[str]:
         return []
 
-    async def rebuild(self, lost: LostEntry) -> Fate | None:
+    async def rebuild(self, lost: LostEntry) -> RepairResult | None:
         return None
 
     async def discard(self, storage: View, key: str) -> None:

@@ -90,7 +90,8 @@ class Declaration:
     """
     restricts: bool = False
     """The route can reduce someone else's access, or is needed to do so. That person must not be able to use up its
-    rate limit, so an authorized caller has a reserve (see ``quota_enforcement``), and subrequests are not counted.
+    rate limit, so an authorized caller has a revocation quota (see ``quota_enforcement``), and subrequests are not
+    counted.
     """
     revokes: bool = False
     """Like ``restricts``, and the route's transaction also wins conflicts, so that its target cannot delay it. Do not

@@ -34,7 +34,7 @@ _MAX_RESERVED_BYTES = 64 << 20
 def check_free_space(place: Path | int, size: int, written: int = 0) -> None:
     """Raise OSError unless a copy of ``size`` bytes, of which ``written`` exist, fits on the disk of ``place``.
 
-    A copy must leave as much free as it takes, up to 64 MiB. A fixed reserve would exclude every small disk.
+    A copy must leave as much free as it takes, up to 64 MiB. A fixed margin would exclude every small disk.
     """
     disk = os.statvfs(place)
     free, needed = disk.f_bavail * disk.f_frsize, size - written + min(size, _MAX_RESERVED_BYTES)

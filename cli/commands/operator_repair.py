@@ -131,7 +131,7 @@ def _should_revoke_tokens(run: Invocation, outcome: Outcome) -> bool:
 def _conclusion(outcome: Outcome) -> list[str]:
     """Return the paragraphs that follow the report."""
     from ...server.maintenance.integrity.lost_writes import ACKNOWLEDGE_COMMAND
-    from ...server.offline.repair.outcome import REKEY_ADVICE, REKEY_WARNING, Fate
+    from ...server.offline.repair.outcome import REKEY_ADVICE, REKEY_WARNING, RepairResult
     from ...storage.repair.replacement import REPORT_FILE_NAME
 
     paragraphs = []
@@ -160,9 +160,9 @@ def _conclusion(outcome: Outcome) -> list[str]:
             'If nobody can log in, run "caveau operator generate-root", or "caveau setup -new-password" if that '
             'command installed the server. "caveau setup -restore" goes back to a snapshot completely.'
         )
-    if Fate.REBUILT in outcome.fates.values():
+    if RepairResult.REBUILT in outcome.results.values():
         paragraphs.append(REBUILT_NOTE)
-    if Fate.LOST in outcome.fates.values():
+    if RepairResult.LOST in outcome.results.values():
         paragraphs.append(
             'Some entries are still damaged. When the server is running, "caveau operator verify" lists them, and '
             "explains how to restore or delete them."

@@ -108,11 +108,11 @@ class SimulatedDisk:
         self.fail_after = None
         for data in {id(d): d for d in (*self.files.values(), *self._durable.values())}.values():
             for offset, piece in data.unsynced:
-                fate = rng.random()
-                if fate < 0.3:
+                draw = rng.random()
+                if draw < 0.3:
                     continue
                 start, end = 0, len(piece)
-                if fate < 0.6:
+                if draw < 0.6:
                     start, end = sorted((rng.randint(0, len(piece)), rng.randint(0, len(piece))))
                 data.durable[offset + start : offset + end] = piece[start:end]
             data.unsynced.clear()

@@ -1,7 +1,7 @@
 """A clock that returns the system time, and notices when it jumps.
 
-The *course* of a clock is the difference between its time and the monotonic time. It changes only if someone sets the
-clock. After a large change, nothing tells whether the old course or the new one is right, so the time is *in doubt*.
+The *offset* of a clock is the difference between its time and the monotonic time. It changes only if someone sets the
+clock. After a large change, nothing tells whether the old offset or the new one is right, so the time is *in doubt*.
 That has two effects: ``earliest`` postpones cleanup, and ``latest`` keeps expired tokens expired.
 """
 
@@ -27,8 +27,8 @@ _MAX_DOWNTIME_SECONDS: Final = 86400.0  # After a longer one, the clock may as w
 class ClockRecord(StoredRecord):
     """What a clock needs to know after a restart.
 
-    ``time`` is the time on the trusted course. ``ahead_since`` and ``behind_since`` are the times from which the hour
-    of doubt counts on either side of that course, or 0. ``set_back_from`` is that of ``Clock``.
+    ``time`` is the time with the trusted offset. ``ahead_since`` and ``behind_since`` are the times from which the hour
+    of doubt counts on either side of that time, or 0. ``set_back_from`` is that of ``Clock``.
     """
 
     time: float = 0.0
@@ -41,11 +41,11 @@ class ClockRecord(StoredRecord):
 
 
 class ServerClock(Clock):
-    """Follows the ``system`` clock, and keeps the old course while the time is in doubt."""
+    """Follows the ``system`` clock, and keeps the old offset while the time is in doubt."""
 
     def __init__(self, system: Clock | None = None) -> None:
         self._system = system or SystemClock()
-        self._course = self._system_course = self._system.time() - self._system.monotonic()
+        self._offset = self._system_offset = self._system.time() - self._system.monotonic()
         self._ahead_since = self._behind_since = self._doubt_deadline = 0.0
         self._has_record = self._expects_time_sync = False
 
@@ -59,7 +59,7 @@ class ServerClock(Clock):
         return min(self._read())
 
     def latest(self) -> float:
-        # The old course stops at the setback. A token that expired by it later would be valid again after the doubt.
+        # The trusted time stops at the setback. A token that expired by it later would be valid again after the doubt.
         return max(self.time(), self.set_back_from, self._ahead_since)
 
     def doubt(self) -> float:
@@ -86,7 +86,7 @@ class ServerClock(Clock):
         now, trusted = self._read()
         # An idle server does not update the record, so an old one is suspicious only after a start.
         if not self._has_record or trusted < record.time - JUMP_SECONDS:
-            self._course = (now if 0 <= now - record.time < _MAX_DOWNTIME_SECONDS else record.time) - self.monotonic()
+            self._offset = (now if 0 <= now - record.time < _MAX_DOWNTIME_SECONDS else record.time) - self.monotonic()
             self._ahead_since = record.ahead_since or (record.time + record.ahead if record.ahead else 0.0)
             self._behind_since, self.set_back_from = record.behind_since, record.set_back_from
             self._doubt_deadline = 0.0
@@ -94,18 +94,18 @@ class ServerClock(Clock):
         elif record.behind_since and now < trusted:  # the active node may have noticed the setback first
             self._behind_since, self.set_back_from = record.behind_since, record.set_back_from
         elif record.time - JUMP_SECONDS < now < max(trusted, record.time + JUMP_SECONDS):
-            self.confirm()  # the data has never seen this node's old course
+            self.confirm()  # the data has never seen this node's old offset
         self._has_record = True
 
     def _read(self) -> tuple[float, float]:
-        """Begin or end the doubt if necessary, and return the system time and the time on the trusted course."""
+        """Begin or end the doubt if necessary, and return the system time and the time with the trusted offset."""
         now, ticks = self._system.time(), self._system.monotonic()
-        trusted = self._course + ticks
-        step, self._system_course = now - ticks - self._system_course, now - ticks
+        trusted = self._offset + ticks
+        step, self._system_offset = now - ticks - self._system_offset, now - ticks
         if -JUMP_SECONDS < now - trusted < JUMP_SECONDS:
             if self._ahead_since or self._behind_since:
-                self._trust(now - ticks, "has returned to its old course")
-            self._course = now - ticks
+                self._trust(now - ticks, "has returned to its old offset")
+            self._offset = now - ticks
             return now, now
         # The system time measures the hour, so that downtime counts, but a jump begins the hour again. The exception is
         # the first jump ahead after a start in an older doubt: that is how a machine without a real-time clock learns
@@ -129,7 +129,7 @@ class ServerClock(Clock):
             )  # fmt: skip
         return now, trusted
 
-    def _trust(self, course: float, reason: str) -> None:
-        self._course, self._expects_time_sync = course, False
+    def _trust(self, offset: float, reason: str) -> None:
+        self._offset, self._expects_time_sync = offset, False
         self._ahead_since = self._behind_since = self.set_back_from = self._doubt_deadline = 0.0
         _log.info("the system time is trusted, because it %s", reason)

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
-from ..access.requests.quota_enforcement import forbid_reserve
+from ..access.requests.quota_enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
@@ -77,7 +77,7 @@ class AliasRoutes(RouteGroup):
         if p.mount_accessor:
             AliasFormatter(self.router).require_mount(p.mount_accessor)
         if owner is None or alias is None:
-            forbid_reserve(req.logical_request)
+            forbid_revocation_quota(req.logical_request)
             return await self._create_alias(req, p, custom_metadata or {})
         return await self._update_alias(req, p, owner, alias, custom_metadata)
 

@@ -12,7 +12,7 @@ from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, PAIRS
 from ..access.policy.policies import normalize_policy_names
-from ..access.requests.quota_enforcement import forbid_reserve
+from ..access.requests.quota_enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount, MountEntry, Router
 from .directory import Directory, T
@@ -152,7 +152,7 @@ async def find_update_target(
     if by_id is not None and by_name is not None and by_name.id != by_id.id:
         raise InvalidRequest(f"{directory.kind} name is already in use")
     if by_id is None and by_name is None:
-        forbid_reserve(req.logical_request)
+        forbid_revocation_quota(req.logical_request)
     return by_id or by_name
 
 

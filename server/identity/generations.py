@@ -14,7 +14,7 @@ import secrets
 from ...framework.storage import ReadView, View
 
 
-class Generations:
+class CredentialGenerations:
     """The generations of one ``kind`` of credential, in the namespace with the storage ``prefix``."""
 
     def __init__(self, prefix: str, kind: str) -> None:

@@ -25,9 +25,9 @@ from ..access.leases.leases import Leases
 from ..access.requests.privileged import root_view, with_root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
-from ..access.tokens.anchors import is_anchor, login_path, needs_anchor, own_anchor
 from ..access.tokens.entry import TokenEntry, login_key
 from ..access.tokens.generations import ALL_MOUNTS
+from ..access.tokens.lease_parents import is_lease_parent, login_path, needs_lease_parent, own_lease_parent
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
 from ..mounts.mounts import Router
@@ -97,10 +97,10 @@ class Sessions:
         This reads outside the transaction, which the entity could otherwise make conflict by renewing a token.
         """
         keys = await self._tokens.by_entity.keys(self._store, self._namespace.prefix, _ids(entity))
-        return [token async for token in self._read_tokens(keys) if not is_anchor(token.key)]
+        return [token async for token in self._read_tokens(keys) if not is_lease_parent(token.key)]
 
     async def _first_tokens_of(self, scopes: Sequence[Scope], limit: int) -> tuple[list[TokenEntry], bool]:
-        """Return up to ``limit`` stored tokens and anchors of the scopes' entities, and whether that is all.
+        """Return up to ``limit`` stored tokens and lease parents of the scopes' entities, and whether that is all.
 
         This is for what a revocation reports. It reads outside the transaction, so it conflicts with nothing.
         """
@@ -157,7 +157,7 @@ class Sessions:
         sessions, yielder = list[TokenEntry](), CooperativeYield()
         for token in candidates:
             await yielder.maybe_yield()
-            if is_anchor(token.key) or not _is_in(scopes, token) or 0 < token.expire_time <= now:
+            if is_lease_parent(token.key) or not _is_in(scopes, token) or 0 < token.expire_time <= now:
                 continue
             parent = await tokens.for_revocation(store, token.parent) if token.parent else None
             if (parent is None or not _is_in(scopes, parent)) and await tokens.unless_revoked(store, token):
@@ -222,7 +222,9 @@ class Sessions:
             if any(scope.has_user_of(token) for scope in scopes)
             and (parent is None or parent.entity_id != token.entity_id)
         }
-        return sessions | {own_anchor(req.caller).key} if sessions and needs_anchor(req.caller) else sessions
+        return (
+            sessions | {own_lease_parent(req.caller).key} if sessions and needs_lease_parent(req.caller) else sessions
+        )
 
     async def authorize(self, req: CoreRequest, accessors: Sequence[str]) -> None:
         """Raise PermissionDenied unless the caller may revoke each accessor. Subrequests name them in the audit log.

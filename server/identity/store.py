@@ -44,7 +44,7 @@ from ..access.requests.request import CoreRequest
 from ..mounts.mounts import MountEntry
 from .directory import Directory, GroupStore
 from .former_logins import FormerLogins
-from .generations import Generations
+from .generations import CredentialGenerations
 from .mfa_records import MfaStore
 from .records import EXTERNAL, Alias, Entity, Invitation, Profile, new_id
 from .refresh_grants import RefreshGrants
@@ -86,10 +86,10 @@ class IdentityStore:
         self.mfa = MfaStore(prefix)
         self.refresh_grants = RefreshGrants(prefix)
         self.former_logins = FormerLogins(prefix)
-        self.access_token_generations = Generations(prefix, "access-token")
-        self.issuer_generations = Generations(prefix, "issued-invitation")
-        self.login_generations = Generations(prefix, "pending-login")
-        self.webhook_generations = Generations(prefix, "webhook")
+        self.access_token_generations = CredentialGenerations(prefix, "access-token")
+        self.issuer_generations = CredentialGenerations(prefix, "issued-invitation")
+        self.login_generations = CredentialGenerations(prefix, "pending-login")
+        self.webhook_generations = CredentialGenerations(prefix, "webhook")
         self._prefix = prefix
         prefix = f"{prefix}identity/"
         self.entities = Directory(prefix, "entity", "alias", Entity)

@@ -6,7 +6,7 @@ import re
 from dataclasses import replace
 from uuid import uuid4
 
-from ...framework.repair import Fate
+from ...framework.repair import RepairResult
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from ..mounts.layout import NAMESPACES, REPAIR_LOCK, ROOT_NAMESPACE_ID, Namespace
@@ -40,7 +40,7 @@ async def can_return(storage: ReadView, key: str, older: bytes) -> bool:
     return not (is_taken or entry.tainted or await _is_being_deleted(storage, prefix + entry.storage_prefix))
 
 
-async def detach_mount(storage: View, key: str, older: bytes | None, now: float) -> Fate:
+async def detach_mount(storage: View, key: str, older: bytes | None, now: float) -> RepairResult:
     """Delete the damaged entry of a mount, and list its data in ``sys/deletions``, from where it can be restored."""
     _, namespace_id, _, table, uuid = key.split("/")
     entry = MountEntry(f"recovered-{uuid[:8]}/", "", table, uuid) if older is None else MountEntry.load(older)
@@ -49,11 +49,11 @@ async def detach_mount(storage: View, key: str, older: bytes | None, now: float)
     raw_namespace = await get_intact(storage, NAMESPACES + namespace_id)
     storage.delete(key)
     if not has_data:
-        return Fate.DISCARDED
+        return RepairResult.DISCARDED
     path = (Namespace.load(raw_namespace).path if raw_namespace else "") + entry.point
     retained = replace(entry, tainted=False).dump().decode()
     storage.put(FOLDER + uuid, Deletion(uuid, folder, path, entry.type, now, FOREVER, retained).dump())
-    return Fate.DETACHED
+    return RepairResult.DETACHED
 
 
 async def detach_namespace(storage: View, key: str) -> None:

@@ -44,7 +44,7 @@ from ...storage.transaction import begin_revocation
 from ..access.policy import Decision
 from ..access.requests.control_group import NeedsApproval
 from ..access.requests.privileged import root_view
-from ..access.requests.quota_enforcement import forbid_reserve, reserve_owner
+from ..access.requests.quota_enforcement import forbid_revocation_quota, revocation_quota_owner
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
 from ..access.requests.wrapping import (
@@ -181,7 +181,7 @@ class Pipeline:
     async def _enforce_rate_limit(
         self, tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath, *, has_body: bool = True
     ) -> None:
-        owner = partial(_reserve_owner, tenant, request, resolved)
+        owner = partial(_revocation_quota_owner, tenant, request, resolved)
         await tenant.quota_enforcer.enforce_rate_limit(request, resolved, owner, has_body=has_body)
 
     # Steps 4 and 11: transaction and commit
@@ -469,15 +469,16 @@ async def _authorize_path(call: Call) -> Decision:
     return authorize_without_body(req, call.route)
 
 
-async def _reserve_owner(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -> str:
-    """Return whose reserve a request may use if it exceeds a rate limit, or "" if it removes nobody else's access."""
+async def _revocation_quota_owner(tenant: Tenant, request: LogicalRequest, resolved: ResolvedPath) -> str:
+    """Return whose revocation quota a request may use if it is rate-limited, or "" if it removes nobody else's
+    access."""
     if resolved.route is not None and resolved.route.removes_access:
         call = new_call(tenant, request, resolved)
         with contextlib.suppress(CaveauError):
             call.token = await authenticate(tenant, tenant.store, request)
             # A templated rule is for the caller's own entity, account or leases, and every user may have one.
             if call.token is not None and not (await _authorize_path(call)).templated:
-                return reserve_owner(call.token)
+                return revocation_quota_owner(call.token)
     return ""
 
 
@@ -498,5 +499,5 @@ async def _check_existence(req: CoreRequest, call: Call) -> tuple[Params, list[s
         raise
     req.op = "update" if req.existing else "create"
     if not req.existing:
-        forbid_reserve(call.request)
+        forbid_revocation_quota(call.request)
     return params, warnings

@@ -16,7 +16,7 @@ from ...framework.toolkit.kv_backend import KvBackend
 from ...storage.prefix import PrefixView
 from ..access.logins.logins import ttl_bucket
 from ..access.requests.wrapping import WRAPPING_POLICY
-from ..access.tokens import anchors
+from ..access.tokens import lease_parents
 from ..access.tokens.entry import TokenEntry
 from ..mounts.layout import Namespace
 from ..mounts.mounts import stored_mounts
@@ -81,7 +81,7 @@ async def _stored_tokens(namespaces: Namespaces, folder: str) -> AsyncIterator[T
 
     The reads bypass the cache. Otherwise, each scan would replace the entries that requests need with idle tokens.
     """
-    barrier, after, yielder = namespaces.barrier, anchors.LAST_KEY, CooperativeYield()
+    barrier, after, yielder = namespaces.barrier, lease_parents.LAST_KEY, CooperativeYield()
     while keys := await namespaces.store.list(folder, after, _PAGE_SIZE):
         for key in keys:
             await yielder.maybe_yield()

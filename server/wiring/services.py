@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from ..access.requests.area import Area, Schedule
 from ..access.requests.privileged import root_view
-from ..access.tokens import anchors
+from ..access.tokens import lease_parents
 from ..installation import VERSIONS_KEY
 from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX
 from .kernel_services import KERNEL_SERVICES, inspector, proofs
@@ -87,7 +87,7 @@ def _counters(s: Scope) -> _ByField:
 
     store, prefix = s.tenant.store, s.tenant.namespace.prefix
     return {
-        "token_count": lambda: count_keys(store, f"{prefix}sys/token/id/", after=anchors.LAST_KEY),
+        "token_count": lambda: count_keys(store, f"{prefix}sys/token/id/", after=lease_parents.LAST_KEY),
         "entity_count": lambda: count_keys(store, f"{prefix}identity/entity/"),
         "allows_introspection": lambda: s.core.config.introspection_endpoint,
     }

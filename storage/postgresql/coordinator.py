@@ -181,7 +181,7 @@ class Coordinator(Follower):
 
     async def open(self) -> None:
         await super().open()
-        self._tasks.spawn(self._writer.keep_connected(), "reserve the write connection")
+        self._tasks.spawn(self._writer.keep_connected(), "keep the write connection open")
 
     def join(self, address: str, info: Mapping[str, Any]) -> None:
         """Become a member that may lead. ``address`` is its cluster port, and ``info`` is published in its row."""

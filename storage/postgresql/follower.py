@@ -235,7 +235,7 @@ class Follower(ABC):
             _log.info("the database is available again")
 
     def _record_error(self, error: Exception) -> None:
-        """Record the cause of a failure. If the session is unusable, drop all connections, which share its fate."""
+        """Record the cause of a failure. If the session is unusable, drop all other connections too."""
         if self._session is not None and is_disconnect(error):
             self._database.drop_connections()
             self._session = None

@@ -19,7 +19,7 @@ from .errors import DATABASE_ERRORS, is_disconnect
 
 _RECONNECT_TIMEOUT_SECONDS = 10.0
 _RETRY_INTERVAL_SECONDS = 0.1
-_RESERVE_INTERVAL_SECONDS = 1.0
+_CONNECTION_CHECK_INTERVAL_SECONDS = 1.0
 
 
 class LeaseWriter:
@@ -57,7 +57,7 @@ class LeaseWriter:
             with suppress(*DATABASE_ERRORS, CaveauError):  # the follower reports outages
                 async with self._lock:
                     await self._connect()
-            await asyncio.sleep(_RESERVE_INTERVAL_SECONDS)
+            await asyncio.sleep(_CONNECTION_CHECK_INTERVAL_SECONDS)
 
     async def acquire(self, lease: Lease) -> bool:
         """Start the epoch of ``lease``, unless the database has moved on from the state that it is based on.

@@ -33,7 +33,7 @@ class ReadPool:
         self._busy: set[asyncpg.Connection] = set()
         self._idle: deque[tuple[asyncpg.Connection, float]] = deque()  # each with the time of its last use, in order
         self._waiters: deque[asyncio.Future[asyncpg.Connection]] = deque()
-        self._demand = asyncio.Event()
+        self._wakeup = asyncio.Event()
         self._task = asyncio.create_task(self._maintain(), name="maintain the database connections")
 
     async def close(self) -> None:
@@ -78,7 +78,7 @@ class ReadPool:
         waiter: asyncio.Future[asyncpg.Connection] = self._loop.create_future()
         self._waiters.append(waiter)
         if len(self._busy) < self._size:
-            self._demand.set()
+            self._wakeup.set()
         try:
             async with asyncio.timeout(_WAIT_SECONDS):
                 return await waiter
@@ -91,7 +91,7 @@ class ReadPool:
         """Give a connection to the read that has waited longest, or keep it for later."""
         self._busy.discard(connection)
         if connection.is_closed():
-            self._demand.set()
+            self._wakeup.set()
         elif self._has_waiters():
             self._busy.add(connection)
             self._waiters.popleft().set_result(connection)
@@ -112,18 +112,18 @@ class ReadPool:
     def _drop_idle(self) -> None:
         while self._idle:
             self._idle.pop()[0].terminate()
-        self._demand.set()
+        self._wakeup.set()
 
     async def _maintain(self) -> None:
         """Open connections while reads are waiting or none is left, and close those that are no longer used."""
         while True:
-            self._demand.clear()
+            self._wakeup.clear()
             self._idle = deque(entry for entry in self._idle if not entry[0].is_closed())
             while len(self._idle) > 1 and self._loop.time() - self._idle[0][1] > IDLE_SECONDS:
                 self._idle.popleft()[0].terminate()
             count = len(self._busy) + len(self._idle)
             if count and (count >= self._size or not self._has_waiters()):
-                await tasks.wait_at_most(_MAINTENANCE_INTERVAL_SECONDS, self._demand)
+                await tasks.wait_at_most(_MAINTENANCE_INTERVAL_SECONDS, self._wakeup)
                 continue
             try:
                 self._release(await self._connect())
@@ -132,5 +132,5 @@ class ReadPool:
                     await asyncio.sleep(_MAINTENANCE_INTERVAL_SECONDS)
                 else:
                     self._fail_waiters(error)
-                    self._demand.clear()
-                    await tasks.wait_at_most(_MAINTENANCE_INTERVAL_SECONDS, self._demand)
+                    self._wakeup.clear()
+                    await tasks.wait_at_most(_MAINTENANCE_INTERVAL_SECONDS, self._wakeup)

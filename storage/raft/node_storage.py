@@ -19,10 +19,10 @@ from ..table import sqlite_store_error
 from . import quarantine
 from .interface import Configuration
 from .log.disk import Disk
+from .log.log_end import LogEndFile
 from .log.raft_log import RaftLog
 from .log.retention import Base, Retention
 from .log.wal import REPAIR_HINT, SEGMENT_BYTES, SEGMENT_SUFFIX, Wal, probe_free_space
-from .log.witness import Witness
 from .state_machine.base import INITIAL_INDEX, StateMachine
 from .state_machine.sqlite import SqliteStateMachine
 from .state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
@@ -52,7 +52,7 @@ class NodeStorage:
         self._open_disk = disk
         self._disk: Disk | None = None
         self.state_machine = SqliteStateMachine(path, critical_keys, node_id)
-        self.retention, self._witness = Retention(path), Witness(path)
+        self.retention, self._log_end_file = Retention(path), LogEndFile(path)
 
     async def bootstrap(self, configuration: Configuration) -> None:
         """Store the initial configuration of a new cluster. Raises StoreError if the node is not new."""
@@ -206,10 +206,10 @@ class NodeStorage:
     def _recover(self, disk: Disk) -> RaftLog:
         """Recover and flush the log, and make the state machine's writes wait for it from now on."""
         log = recover_log(Wal(disk, run_later=self.background_worker.submit_detached), self.state_machine)
-        self._witness.open()
+        self._log_end_file.open()
         self.retention.base = Base.load(self._path)
         log.wal.retain = self.retention.take
-        log.on_durable = lambda index: self._witness.write(index) if len(log.configuration.voters) == 1 else None
+        log.on_durable = lambda index: self._log_end_file.write(index) if len(log.configuration.voters) == 1 else None
         log.prepare_flush()()
         self.state_machine.wait_for_log = log.wait_until_durable
         return log
@@ -224,7 +224,7 @@ class NodeStorage:
     def _release_directory(self) -> None:
         """Close the state machine, and unlock the directory."""
         self.state_machine.close()
-        self._witness.close()
+        self._log_end_file.close()
         disk, self._disk = self._disk, None
         if disk is not None:
             disk.close()

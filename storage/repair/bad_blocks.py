@@ -12,8 +12,8 @@ from pathlib import Path
 
 from ...framework.host.files import UNREADABLE_ERRNOS
 from ...framework.host.paths import exists
+from ..raft.log.log_end import LOG_END_FILE_NAME
 from ..raft.log.salvage import SegmentData
-from ..raft.log.witness import WITNESS_FILE_NAME
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY
 from .alarm import ALARM_FILE_NAME
 from .location import Location
@@ -30,7 +30,7 @@ def find_unreadable(location: Location) -> list[Path]:
 def copy_readable(location: Location, directory: Path) -> Location:
     """Copy what a repair reads into the new ``directory``, and return the location of the copy. Raises OSError."""
     directory.mkdir(mode=0o700)
-    side_files = (location.side_file(name) for name in ("lock", ALARM_FILE_NAME, UNSEAL_COPY, WITNESS_FILE_NAME))
+    side_files = (location.side_file(name) for name in ("lock", ALARM_FILE_NAME, UNSEAL_COPY, LOG_END_FILE_NAME))
     for file in location.log_files():  # in a copy, an unreadable block could look like the end of the log
         (directory / file.name).symlink_to(file.absolute())
     for file in (*location.state_files(), *filter(exists, side_files)):

@@ -16,11 +16,11 @@ from ...framework.host.paths import is_directory, list_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands
+from ..raft.log.log_end import read_log_end
 from ..raft.log.raft_log import RaftLog
 from ..raft.log.retention import Base
 from ..raft.log.salvage import SalvagedLog
 from ..raft.log.wal import SEGMENT_SUFFIX, Entry, segment_name
-from ..raft.log.witness import witnessed_index
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.sqlite import SqliteStateMachine
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy, read_rows
@@ -178,13 +178,13 @@ def _heal_stopped_log(location: Location, position: StatePosition | None, log: S
     database, obsolete = location.database, list[Path]()
     if has_outdated_wal(database, position):
         position, obsolete = read_position(database, with_wal=False), [wal_path(database), Path(f"{database}-shm")]
-    witnessed, loss = witnessed_index(location.directory) or 0, find_loss(location, position, log)
+    recorded_end, loss = read_log_end(location.directory) or 0, find_loss(location, position, log)
     # A node that has shut down has applied its whole log.
-    needs_no_log = position and not has_wal(database) and position.applied == witnessed >= log.last_written_index
+    needs_no_log = position and not has_wal(database) and position.applied == recorded_end >= log.last_written_index
     if (loss and not needs_no_log) or ((loss or obsolete) and not _is_intact(database)):
         raise RepairNeeded(location, (loss or f"{wal_path(database)} is damaged") + failure)
-    if not needs_no_log and witnessed > log.last_written_index:
-        cause = f"the Raft log ends at entry {log.last_written_index}, but had reached entry {witnessed}"
+    if not needs_no_log and recorded_end > log.last_written_index:
+        cause = f"the Raft log ends at entry {log.last_written_index}, but had reached entry {recorded_end}"
         Alarm.after(Alarm.load(location), cause=cause).save(location.side_file(ALARM_FILE_NAME))
     if position is None or not (loss or log.damage or obsolete):
         return

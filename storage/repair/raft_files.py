@@ -15,10 +15,10 @@ from ..raft.interface import Configuration
 from ..raft.log import commands
 from ..raft.log.commands import EntryKind
 from ..raft.log.disk import Directory
+from ..raft.log.log_end import read_log_end
 from ..raft.log.retention import RETAINED_SUFFIX
 from ..raft.log.salvage import SalvagedLog, SegmentData, salvage_segments
 from ..raft.log.wal import SEGMENT_SUFFIX, Entry, Wal
-from ..raft.log.witness import witnessed_index
 from ..raft.quarantine import is_caused_by_damage
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID, POSITION
@@ -163,14 +163,14 @@ def find_loss(location: Location, position: StatePosition | None, log: SalvagedL
 
 def find_lost_end(location: Location, log: SalvagedLog, rebuilt: Path) -> str:
     """Describe why the log, from which the state ``rebuilt`` results, may lack its last entries, or return ""."""
-    end, witnessed = log.last_written_index, witnessed_index(location.directory)
+    end, recorded_end = log.last_written_index, read_log_end(location.directory)
     positions = [read_position(location.database, with_wal=with_wal) for with_wal in (True, False)]
     applied = max((position.applied for position in positions if position), default=None)
     if applied is not None and applied > end:
         with suppress(sqlite3.Error), read_only(location.database) as damaged, read_only(rebuilt) as state:
             if positions[0] and positions[0].applied == applied and digest.stored(damaged) == digest.stored(state):
                 applied = None  # it has had no other writes, so the damage is in its position
-    reached = max((index for index in (witnessed, applied) if index is not None), default=None)
+    reached = max((index for index in (recorded_end, applied) if index is not None), default=None)
     if reached is not None and reached > end:
         return f"the Raft log ends at entry {end}, but had reached entry {reached}"
     return "the end of the Raft log cannot be confirmed" if log.end_is_lost or reached is None else ""

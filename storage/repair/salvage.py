@@ -17,9 +17,9 @@ from ..data_file import StoredRows
 from ..raft.interface import Configuration, Server
 from ..raft.log import commands
 from ..raft.log.commands import EntryKind
+from ..raft.log.log_end import read_log_end
 from ..raft.log.salvage import SalvagedLog
 from ..raft.log.wal import Entry
-from ..raft.log.witness import witnessed_index
 from ..raft.quarantine import is_caused_by_damage
 from ..raft.state_machine import state_file
 from ..raft.state_machine.base import INITIAL_INDEX
@@ -185,7 +185,7 @@ class Salvage:
             self.lost_writes.append(f"the last {lost} commits were missing")
 
     def _read_raft(self) -> None:
-        database, witnessed = self._database, witnessed_index(self._location.directory)
+        database, recorded_end = self._database, read_log_end(self._location.directory)
         log = read_log(self._location, with_retained=database == self._location.database)
         position = read_position(database)
         is_foreign = raft_files.has_foreign_wal(database, position, log)
@@ -204,9 +204,9 @@ class Salvage:
             self.index, self._term = max(self.index, applied), max(self._term, position.term)
         else:  # the log is compacted only up to an entry that is durable in the state file
             applied = next(iter(log.entries), INITIAL_INDEX)
-        if log.end_is_lost or log.last_written_index < max(applied, witnessed or 0):
+        if log.end_is_lost or log.last_written_index < max(applied, recorded_end or 0):
             self.lost_writes.append("the end of the Raft log was lost")
-        elif position is None and witnessed is None:
+        elif position is None and recorded_end is None:
             self.lost_writes.append("the end of the Raft log cannot be confirmed")
         self._apply_log(log, applied)
         self._find_corrections(log)

@@ -144,11 +144,11 @@ def test_a_node_does_not_use_a_part_of_its_copy(owner, pattern):
     assert "cannot heal itself" in owner.node.log
 
 
-@pytest.mark.parametrize("has_witness", [True, False])
-def test_a_log_whose_end_is_not_confirmed_revives_no_token_silently(owner, has_witness):
+@pytest.mark.parametrize("has_log_end_file", [True, False])
+def test_a_log_whose_end_is_not_confirmed_revives_no_token_silently(owner, has_log_end_file):
     owner.file().unlink()
     shutil.copy(owner.deployment.image("crashed-2", owner.node) / owner.file("*.wal").name, owner.node.data)
-    if not has_witness:
+    if not has_log_end_file:
         owner.file("log-end").unlink()
     assert not owner.start()
     owner.repair()
@@ -157,10 +157,10 @@ def test_a_log_whose_end_is_not_confirmed_revives_no_token_silently(owner, has_w
     owner.assert_data(writes_ago=2)
 
 
-def test_the_witness_reveals_that_all_other_files_have_gone_back(owner):
-    witness = owner.file("log-end").read_bytes()
+def test_the_log_end_file_reveals_that_all_other_files_have_gone_back(owner):
+    log_end = owner.file("log-end").read_bytes()
     owner.deployment.restore("crashed-2")
-    owner.file("log-end").write_bytes(witness)
+    owner.file("log-end").write_bytes(log_end)
     assert owner.start()
     assert "had reached entry" in owner.problems()["storage_lost_writes"]
 

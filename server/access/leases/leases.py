@@ -135,7 +135,8 @@ class Leases:
     async def issue(self, view: View, mount: Mount, lease: Lease, token: TokenEntry | None) -> Lifetime:
         """Store a new lease, which is revoked together with ``token`` at the latest. Raises InvalidRequest.
 
-        Batch tokens are not stored, so their leases are revoked when the token expires, or with its parent or anchor.
+        Batch tokens are not stored, so their leases are revoked when the token expires, or with its parent or
+        lease parent.
         """
         if token is not None and token.num_uses < 0:
             raise InvalidRequest(_LAST_USE_MESSAGE)

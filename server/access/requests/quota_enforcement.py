@@ -2,7 +2,7 @@
 
 A client must not be able to block its own revocation by using up a rate limit that it shares with the administrator.
 Every request is counted in the same way, but once the limit is used up, one that may remove someone else's access is
-counted against a *reserve* of the same size. See ``reserve_owner`` for who shares one.
+counted against a *revocation quota* of the same size. See ``revocation_quota_owner`` for who shares one.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ class QuotaEnforcer:
         self,
         request: LogicalRequest,
         resolved: ResolvedPath,
-        find_reserve_owner: Callable[[], Awaitable[str]],
+        find_revocation_quota_owner: Callable[[], Awaitable[str]],
         *,
         has_body: bool = True,
     ) -> None:
         """Count a request against its rate limit quota. Raises RateLimited if it exceeds the quota.
 
         Without ``has_body``, the request is not counted yet, and is rejected only if it would certainly be rejected
-        later. ``find_reserve_owner`` returns "" if the request may not use a reserve.
+        later. ``find_revocation_quota_owner`` returns "" if the request may not use a revocation quota.
         """
         quotas, namespace = self._quotas(), self._namespace.path
         if quotas.is_exempt(namespace, request.path, resolved.names):
@@ -64,8 +64,8 @@ class QuotaEnforcer:
             return
         meter = quotas.meter(quota)  # fetched now, because the quota may be deleted while the client is determined
         client, secondary = await self._client_key(quota, request)
-        owner = await find_reserve_owner() if meter.would_reject(client, self._clock.monotonic()) else ""
-        client += owner and f" reserve of {owner}"
+        owner = await find_revocation_quota_owner() if meter.would_reject(client, self._clock.monotonic()) else ""
+        client += owner and f" revocation quota of {owner}"
         if not has_body:
             if meter.would_reject(client, self._clock.monotonic()):
                 raise RateLimited
@@ -79,7 +79,7 @@ class QuotaEnforcer:
             error = _exceeded(request)
             error.response = None if mount is None else mount.engine.refusal(path, error)
             raise error
-        request.outcome.uses_reserve = bool(owner)
+        request.outcome.uses_revocation_quota = bool(owner)
 
     async def enforce_lease_quota(self, req: CoreRequest, *, login: bool = False) -> str:
         """Raise RateLimited if the lease count quota is exhausted. Return the role of a ``login``, if a quota needed
@@ -126,18 +126,19 @@ class QuotaEnforcer:
         return ("" if group == "none" else request.remote_address), False
 
 
-def reserve_owner(token: TokenEntry) -> str:
-    """Return the name of a token's reserve.
+def revocation_quota_owner(token: TokenEntry) -> str:
+    """Return the name of a token's revocation quota.
 
-    Each origin has one reserve for itself, and one for all tokens that were created from it. So more tokens give it no
-    more requests, and neither they nor another origin can use up the reserve with which it revokes them.
+    Each origin has one revocation quota for itself, and one for all tokens that were created from it. So more tokens
+    give it no more requests, and neither they nor another origin can use up the revocation quota with which it revokes
+    them.
     """
     return f"tokens from {token.origin}" if ORIGIN in token.extensions else token.origin
 
 
-def forbid_reserve(request: LogicalRequest) -> None:
+def forbid_revocation_quota(request: LogicalRequest) -> None:
     """Raise RateLimited if a request has exceeded its limit. Call this when it turns out to remove no access."""
-    if request.outcome.uses_reserve:
+    if request.outcome.uses_revocation_quota:
         raise _exceeded(request)
 
 

@@ -84,7 +84,7 @@ class Outcome:
     timed_as_login: bool = False  # selects the metric for its duration
     invalid_token: bool = False  # whether its token does not exist or is no longer valid
     exempts_subrequests: bool = False  # whether rate limit quotas ignore its subrequests
-    uses_reserve: bool = False  # whether it exceeds a rate limit, and was admitted because it may remove access
+    uses_revocation_quota: bool = False  # it exceeds a rate limit, and was admitted because it may remove access
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
     result: tuple[Any] | None = None  # cached result of ``Request.once``
     trials: tuple[Trial, ...] = ()  # to run after the commit

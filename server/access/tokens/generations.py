@@ -25,8 +25,8 @@ from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ...mounts.layout import ROOT, Namespace
 from ..expiry.expiry_index import entry_key
-from .anchors import login_path
 from .entry import GENERATION, MOUNT, TokenEntry
+from .lease_parents import login_path
 
 FOLDER: Final = "sys/token/generation/"
 CLEANUP_KIND: Final = "sessions-of"
@@ -113,7 +113,7 @@ class Generation(StoredRecord):
 FIRST: Final = Generation()
 
 
-class Generations:
+class TokenGenerations:
     """The current generations of the entities in all namespaces. ``namespace`` is always a ``Namespace.token_id``."""
 
     def __init__(self) -> None:

@@ -35,13 +35,13 @@ from ....storage.store import Store, Transaction
 from ...mounts.layout import ROOT, Namespace, cubbyholes_prefix, token_namespace_prefix
 from ..expiry.expiry_index import ExpiryIndex
 from ..expiry.lease_index import LeaseIndexes
-from . import adopted, anchors
+from . import adopted, lease_parents
 from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH
-from .anchors import is_anchor, needs_anchor
 from .entity_index import EntityIndex
 from .entry import GENERATION, IN_DOUBT, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, random_id, token_key_of_lease
-from .generations import FIRST, Generation, Generations
+from .generations import FIRST, Generation, TokenGenerations
+from .lease_parents import is_lease_parent, needs_lease_parent
 from .token_trees import DisabledMounts, TokenTrees
 
 __all__ = ["ROOT_PATH", "ROOT_POLICY", "TokenEntry", "token_key_of_lease"]  # others import them from here
@@ -94,7 +94,7 @@ class TokenStore:
         self._decoded = Memo(TokenEntry.load)
         self.on_revoke = list(on_revoke)
         self.by_entity = EntityIndex()
-        self.generations = Generations()
+        self.generations = TokenGenerations()
         self.trees = TokenTrees(self)
         self.disabled = DisabledMounts(clock)
 
@@ -247,9 +247,9 @@ class TokenStore:
 
     def _predates_setback(self, entry: TokenEntry) -> bool:
         """Return whether a token was last issued or renewed before the setback that is in doubt."""
-        # Nodes notice a setback at different times. An anchor serves tokens from both sides of it.
+        # Nodes notice a setback at different times. A lease parent serves tokens from both sides of it.
         is_marked = abs(entry.extensions.get(IN_DOUBT, 0) - self._clock.set_back_from) < JUMP_SECONDS
-        return not is_marked and not is_anchor(entry.key)
+        return not is_marked and not is_lease_parent(entry.key)
 
     def _marked_if_in_doubt(self, entry: TokenEntry) -> TokenEntry:
         """Mark a token that is issued or renewed after a setback, because its times do not tell it from an old one."""
@@ -262,7 +262,7 @@ class TokenStore:
             migrated[(await view.get(folder + accessor) or b"").decode()] = accessor
         return [
             migrated.get(key) or self._accessors.from_key(key)
-            for key in await view.list(_storage_prefix(namespace.prefix, "id"), anchors.LAST_KEY)
+            for key in await view.list(_storage_prefix(namespace.prefix, "id"), lease_parents.LAST_KEY)
         ]
 
     async def create(self, view: View, entry: TokenEntry, text: str = "") -> tuple[TokenEntry, str]:
@@ -303,15 +303,15 @@ class TokenStore:
     async def lease_owner(self, view: View, token: TokenEntry) -> str:
         """Return the key of the stored token with which the leases of ``token`` are revoked, or "" if there is none.
 
-        For a batch token from a login, this creates its own anchor if necessary.
+        For a batch token from a login, this creates its own lease parent if necessary.
         """
-        if not needs_anchor(token):
+        if not needs_lease_parent(token):
             return token.key or token.parent
         generation = (await self.generations.get(view, token.namespace, token.entity_id)).number
-        anchor = anchors.own_anchor(token, generation)
-        if await self.for_revocation(view, anchor.key) is None:
-            self._add(view, anchor, token_namespace_prefix(anchor.key))
-        return anchor.key
+        lease_parent = lease_parents.own_lease_parent(token, generation)
+        if await self.for_revocation(view, lease_parent.key) is None:
+            self._add(view, lease_parent, token_namespace_prefix(lease_parent.key))
+        return lease_parent.key
 
     def adopt(self, view: View, entry: TokenEntry) -> None:
         """Store a migrated token under its ``key``, keeping its accessor and lease ID."""
@@ -427,7 +427,7 @@ class TokenStore:
 
         Each pointer is deleted in its own transaction.
         """
-        await delete_prefix(store, namespace.prefix + anchors.SHARED_FOLDER)
+        await delete_prefix(store, namespace.prefix + lease_parents.SHARED_FOLDER)
         removed = cubbyhole_count = 0
         parents = _storage_prefix(namespace.prefix, "parent")
         for folder in await store.list(parents):
@@ -472,9 +472,9 @@ class TokenStore:
         check_known(entry.extensions)
         has_parent = not entry.parent or self._if_valid(await self.by_key(view, entry.parent)) is not None
         hash_ = self.hash(text) if entry.entity_id else ""
-        if is_anchor(entry.parent):  # release 0.4.0 has issued the token
+        if is_lease_parent(entry.parent):  # release 0.4.0 has issued the token
             entry = entry._replace(parent="")
-            # A revocation deletes the shared anchor even if it spares the batch token that requested it.
+            # A revocation deletes the shared lease parent even if it spares the batch token that requested it.
             has_parent = has_parent or (await self.generations.get(view, namespace, entry.entity_id)).spares(hash_)
         return self._if_valid(await self.unless_revoked(view, entry, hash_)) if has_parent else None
 

@@ -1,8 +1,9 @@
 """Keeps changes of entities, aliases and groups from making a login easier without the permission to administer MFA.
 
-Each method compares the demands of the affected logins before and after the change. ``admin-destroy`` is needed if a
-login loses a demand or a factor. ``admin-generate`` is needed if somebody new can satisfy a demand, or can act as a
-user without satisfying that user's demands. Every other change needs no permission, even for a user who has MFA.
+Each method compares the MFA constraints of the affected logins before and after the change. ``admin-destroy`` is needed
+if a login loses a constraint or a factor. ``admin-generate`` is needed if somebody new can satisfy a constraint, or can
+act as a user without satisfying that user's constraints. Every other change needs no permission, even for a user who
+has MFA.
 
 No comparison is safe for Duo, Okta and PingID, whose factor is a username that a template builds from data that these
 changes edit. If such an enforcement covers a user before or after a change, every new login or username therefore needs
@@ -29,11 +30,11 @@ from .status import TwoFactor, external_username
 _NONE: Final = frozenset[str]()
 
 
-class Demand(NamedTuple):
-    """What a login demands beyond its first factor: an enforcement applies, and accepts an MFA method.
+class Constraint(NamedTuple):
+    """What a login requires beyond its first factor: an enforcement applies, and accepts an MFA method.
 
-    If the entity has a key or a passkey for it, there is a second demand that ``is_held``. A login that loses only this
-    one is easier too, because someone else could then enroll.
+    If the entity has a key or a passkey for it, there is a second constraint that ``is_held``. A login that loses only
+    this one is easier too, because someone else could then enroll.
     """
 
     rule: Enforcement
@@ -100,8 +101,10 @@ class Requirements:
                     removed |= await self._lost_with_alias(req, mount, before, alias)
             for mount, alias in await self._logins(req, after):
                 if not _has_login(before, mount, alias):
-                    demands = await self._demands_of(req, mount, after)
-                    added |= external | _methods(_satisfied(demands) | await self._bypassed(req, before, demands))
+                    constraints = await self._constraints_of(req, mount, after)
+                    added |= external | _methods(
+                        _satisfied(constraints) | await self._bypassed(req, before, constraints)
+                    )
             await as_administrator(req, Change(old.id, added, removed))
         await self._identity.entities.save(self._identity.view(req), new, old)
 
@@ -117,7 +120,7 @@ class Requirements:
         added = await self._weakened_by_merge(req, receiving, after)
         for mount, alias in await self._logins(req, after):
             if not _has_login(receiving, mount, alias):
-                added |= _methods(_satisfied(await self._demands_of(req, mount, after)))
+                added |= _methods(_satisfied(await self._constraints_of(req, mount, after)))
         await as_administrator(req, Change(target.id, added=added))
         for source in joining:
             removed = await self._weakened_by_merge(req, source, after)
@@ -133,7 +136,8 @@ class Requirements:
     async def _weakened_by_merge(self, req: CoreRequest, before: Profile, after: Profile) -> frozenset[str]:
         """Return the IDs of the methods that a merge weakens for one of its entities, whether a source or the target.
 
-        The tokens of the other entities have satisfied none of this user's demands, and can act as the user afterwards.
+        The tokens of the other entities have satisfied none of this user's constraints, and can act as the user
+        afterwards.
         """
         return _methods(await self._bypassed(req, before, ())) | await self._external_protection(req, before, after)
 
@@ -200,7 +204,7 @@ class Requirements:
                     leaves = dissolved or entity_id in entity_ids
                     direct = [other.id for other in before.direct if not (leaves and other.id == group.id)]
                     after = regrouped(before, before.entity, direct, cut)
-                    lost = set[Demand]()
+                    lost = set[Constraint]()
                     for mount, _ in await self._logins(req, before):
                         lost |= await self._lost(req, mount, before, after)
                     change = Change(entity_id, removed=methods & _methods(lost))
@@ -212,8 +216,8 @@ class Requirements:
         aliases = profile.entity.aliases
         return [(mount, alias) for mount in mounts for alias in aliases if alias.mount_accessor == mount.accessor]
 
-    async def _lost(self, req: CoreRequest, mount: MountEntry, before: Profile, after: Profile) -> set[Demand]:
-        return await self._demands_of(req, mount, before) - await self._demands_of(req, mount, after)
+    async def _lost(self, req: CoreRequest, mount: MountEntry, before: Profile, after: Profile) -> set[Constraint]:
+        return await self._constraints_of(req, mount, before) - await self._constraints_of(req, mount, after)
 
     async def _external_protection(self, req: CoreRequest, profile: Profile, *changed: Profile) -> frozenset[str]:
         """Return the IDs of all methods that a user holds or must use, if a Duo, Okta or PingID enforcement covers one
@@ -250,30 +254,34 @@ class Requirements:
         lost = _methods(await self._lost(req, mount, profile, as_new_user(profile, alias)))
         return lost | await self._held(req, profile) | await self._external_protection(req, profile)
 
-    async def _bypassed(self, req: CoreRequest, profile: Profile, demands: Collection[Demand]) -> set[Demand]:
-        """Return the demands that protect a user, and that are missing from the ``demands`` of a new way to act as
-        them.
+    async def _bypassed(
+        self, req: CoreRequest, profile: Profile, constraints: Collection[Constraint]
+    ) -> set[Constraint]:
+        """Return the constraints that protect a user, and that are missing from the ``constraints`` of a new way to act
+        as them.
 
         An enforcement for a whole auth mount does not protect the user in particular until the user can satisfy it.
         """
-        protecting = set[Demand]()
+        protecting = set[Constraint]()
         for mount, alias in await self._logins(req, profile):
-            protecting |= {demand for demand in await self._demands_of(req, mount, profile) if demand.is_held}
+            protecting |= {
+                constraint for constraint in await self._constraints_of(req, mount, profile) if constraint.is_held
+            }
             protecting |= await self._lost(req, mount, profile, as_new_user(profile, alias))
-        present = {demand.factor for demand in demands}
-        return {demand for demand in protecting if demand.factor not in present}
+        present = {constraint.factor for constraint in constraints}
+        return {constraint for constraint in protecting if constraint.factor not in present}
 
-    async def _demands_of(self, req: CoreRequest, mount: MountEntry, profile: Profile) -> set[Demand]:
-        demands = set[Demand]()
+    async def _constraints_of(self, req: CoreRequest, mount: MountEntry, profile: Profile) -> set[Constraint]:
+        constraints = set[Constraint]()
         if mount.type.removeprefix("ns_") == "token":  # a token role gives a token this entity without any login
-            return demands
+            return constraints
         for rule in self._mfa.enforcements_for(req.namespace, mount, profile):
             held = {id_ for id_ in rule.factor_ids if await self._is_held(req, id_, profile)}
             if rule.with_key_only and not held - {PASSKEY_METHOD_ID}:
                 continue
-            demands.update(Demand(rule, id_) for id_ in rule.mfa_method_ids)
-            demands.update(Demand(rule, id_, is_held=True) for id_ in held)
-        return demands
+            constraints.update(Constraint(rule, id_) for id_ in rule.mfa_method_ids)
+            constraints.update(Constraint(rule, id_, is_held=True) for id_ in held)
+        return constraints
 
     async def _is_held(self, req: CoreRequest, method_id: str, profile: Profile) -> bool:
         identity = self._identity
@@ -287,10 +295,10 @@ def _has_login(profile: Profile, mount: MountEntry, alias: Alias) -> bool:
     return mount.canonical_alias(alias.name) in map(mount.canonical_alias, names)
 
 
-def _methods(demands: Iterable[Demand]) -> frozenset[str]:
-    return frozenset(demand.method_id for demand in demands)
+def _methods(constraints: Iterable[Constraint]) -> frozenset[str]:
+    return frozenset(constraint.method_id for constraint in constraints)
 
 
-def _satisfied(demands: Iterable[Demand]) -> set[Demand]:
-    """Return the demands of a login that its user's factors would satisfy, but that its password alone would not."""
-    return {each for each in demands if each.is_held and not (each.rule.with_key_only or each.rule.self_enrollment)}
+def _satisfied(constraints: Iterable[Constraint]) -> set[Constraint]:
+    """Return the constraints of a login that its user's factors would satisfy, but its password alone would not."""
+    return {each for each in constraints if each.is_held and not (each.rule.with_key_only or each.rule.self_enrollment)}

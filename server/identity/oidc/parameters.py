@@ -76,7 +76,7 @@ class AuthorizeParams(Name):
 
 
 class Requirements(NamedTuple):
-    """What the client demands of the ID token in the ``claims`` parameter."""
+    """What the client requires of the ID token in the ``claims`` parameter."""
 
     subjects: list[list[object]]  # the user must be in each list
     needs_auth_time: bool

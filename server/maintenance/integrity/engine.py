@@ -17,7 +17,7 @@ from functools import partial
 from typing import Protocol
 
 from ....framework.errors import DamagedEntry
-from ....framework.repair import Fate, Risk
+from ....framework.repair import RepairResult, Risk
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import Decrypt, decrypt_intact
 from ....storage.damaged_keys import original_key
@@ -30,7 +30,7 @@ _NONCE, TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barri
 MAX_KEY_SEARCHES = 100
 """Limits the search for flipped bits in keys. So many damaged entries have another cause."""
 
-Step = Callable[[View], Awaitable[Fate | None]]
+Step = Callable[[View], Awaitable[RepairResult | None]]
 
 
 class Ciphertexts(Protocol):
@@ -76,7 +76,7 @@ class Target(Protocol):
 
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None: ...
 
-    async def run(self, key: str, step: Step) -> Fate | None:
+    async def run(self, key: str, step: Step) -> RepairResult | None:
         """Run ``step``, which replaces the entry at ``key``, atomically."""
 
     async def raise_alarm(self) -> None:
@@ -84,13 +84,13 @@ class Target(Protocol):
 
 
 class RepairEngine:
-    """One repair. Afterwards, ``fates`` has the result for each storage key."""
+    """One repair. Afterwards, ``results`` has the result for each storage key."""
 
     def __init__(self, target: Target, now: float, discard: Collection[str] = ()) -> None:
         """``discard`` has the keys that may be deleted as a last resort."""
         self._target, self._view, self._now, self._discard = target, target.view, now, discard
         self._risks, self._remaining_key_searches = Risks(), MAX_KEY_SEARCHES
-        self.fates: dict[str, Fate] = {}
+        self.results: dict[str, RepairResult] = {}
         self.withheld: set[str] = set()
         """The keys that are still damaged, although an older version exists."""
 
@@ -103,21 +103,23 @@ class RepairEngine:
         for key in sorted(lost, key=lambda key: (not MOUNT_ENTRY_KEY.fullmatch(key), key)):
             await self._run(key, self._replace)
 
-    async def _run(self, key: str, replace: Callable[[str, bytes, View], Awaitable[Fate | None]]) -> Fate | None:
-        async def step(storage: View) -> Fate | None:
+    async def _run(
+        self, key: str, replace: Callable[[str, bytes, View], Awaitable[RepairResult | None]]
+    ) -> RepairResult | None:
+        async def step(storage: View) -> RepairResult | None:
             stored = await self._view.stored.get(key)  # a request may have replaced it
             return None if stored is None or self._view.is_intact(key, stored) else await replace(key, stored, storage)
 
-        if fate := await self._target.run(key, step):
-            self.fates[key] = fate
-        return fate
+        if result := await self._target.run(key, step):
+            self.results[key] = result
+        return result
 
-    async def _restore_exactly(self, key: str, stored: bytes, storage: View) -> Fate | None:
+    async def _restore_exactly(self, key: str, stored: bytes, storage: View) -> RepairResult | None:
         older = self._target.older_copy(key)
         copies = self._target.exact_copy(key), older if is_same_write(stored, older) else b""
         if exact := next(filter(partial(self._view.is_intact, key), copies), None):
             self._target.restore(storage, key, exact)
-            return Fate.REPAIRED
+            return RepairResult.REPAIRED
         # The entry may be intact under a key with a flipped bit. Without its real key, a policy would seem absent.
         self._remaining_key_searches -= 1
         search = partial(original_key, self._view.decrypt, key.encode(), stored)
@@ -126,33 +128,41 @@ class RepairEngine:
         if await self._view.stored.get(original) is None:  # otherwise the server has written a newer one
             self._target.restore(storage, original, stored)
         storage.delete(key)
-        return Fate.REPAIRED
+        return RepairResult.REPAIRED
 
-    async def _replace(self, key: str, stored: bytes, storage: View) -> Fate:
+    async def _replace(self, key: str, stored: bytes, storage: View) -> RepairResult:
         if revoke_lost_token(storage, key, self._now):
-            return Fate.REVOKED
+            return RepairResult.REVOKED
         risk, copy = await self._risks.of(self._view, key), self._target.older_copy(key)
         older, is_mount = decrypt_intact(self._view.decrypt, key, copy), MOUNT_ENTRY_KEY.fullmatch(key)
         is_usable = older is not None and (not is_mount or await can_return(storage, key, older))
         if is_usable and (risk is Risk.DATA or self._target.allows_older(key, risk)):
             self._target.restore(storage, key, copy)
-            fate = Fate.REBUILT if await self._risks.reconcile(storage, key, older, self._now) else Fate.OLDER
+            result = (
+                RepairResult.REBUILT
+                if await self._risks.reconcile(storage, key, older, self._now)
+                else RepairResult.OLDER
+            )
         elif is_usable and key not in self._discard:
             self.withheld.add(key)
-            return Fate.LOST
+            return RepairResult.LOST
         elif risk is not Risk.ESSENTIAL and key not in self._discard:
-            fate = Fate.LOST
+            result = RepairResult.LOST
         elif is_mount:
-            fate = await detach_mount(storage, key, older, self._now)
+            result = await detach_mount(storage, key, older, self._now)
         else:
             storage.delete(key)
-            fate = Fate.REBUILT if await self._risks.reconcile(storage, key, None, self._now) else Fate.DISCARDED
+            result = (
+                RepairResult.REBUILT
+                if await self._risks.reconcile(storage, key, None, self._now)
+                else RepairResult.DISCARDED
+            )
             if key.startswith(NAMESPACES):
                 await detach_namespace(storage, key)
         # Even a restriction that stays damaged may be lost, because no copy confirms that its key is intact.
-        if fate is not Fate.LOST or risk is not Risk.DATA:
+        if result is not RepairResult.LOST or risk is not Risk.DATA:
             await self._target.raise_alarm()
-        return fate
+        return result
 
 
 def is_same_write(damaged: bytes, intact: bytes) -> bool:

@@ -13,7 +13,7 @@ import orjson
 
 from ....framework.errors import StoreError
 from ....framework.host.files import sync_path, write_private
-from ....framework.repair import Fate, Risk
+from ....framework.repair import RepairResult, Risk
 from ....framework.storage import View
 from ....storage.barrier import KEYRING, ROOT, Barrier
 from ....storage.data_file import HasDataFile
@@ -37,15 +37,15 @@ _log = logging.getLogger("caveau.server.integrity.repair")
 
 _REPLACED_PREFIX, _REPLACED_FILE_NAME = "core/replaced/", "entries.jsonl"
 _ACTIONS: Final = {
-    Fate.REPAIRED: "repaired",
-    Fate.REVOKED: "revoked",
-    Fate.OLDER: "restored",
-    Fate.REBUILT: "rebuilt",
-    Fate.DISCARDED: "discarded",
-    Fate.LOST: "withheld",
-    Fate.DETACHED: "detached",
+    RepairResult.REPAIRED: "repaired",
+    RepairResult.REVOKED: "revoked",
+    RepairResult.OLDER: "restored",
+    RepairResult.REBUILT: "rebuilt",
+    RepairResult.DISCARDED: "discarded",
+    RepairResult.LOST: "withheld",
+    RepairResult.DETACHED: "detached",
 }
-"""The names of the fates in the API. Only ``repaired`` is sure to have lost nothing. ``withheld`` is still damaged."""
+"""The API's names of the results. Only ``repaired`` is sure to have lost nothing. ``withheld`` is still damaged."""
 
 
 class _RunningServer:
@@ -90,16 +90,16 @@ class _RunningServer:
         if value:
             self.restored.add((key, ciphertext))
 
-    async def run(self, key: str, step: Step) -> Fate | None:
-        async def attempt(txn: Transaction) -> Fate | None:
+    async def run(self, key: str, step: Step) -> RepairResult | None:
+        async def attempt(txn: Transaction) -> RepairResult | None:
             txn.replacing = key
             await txn.get(key)  # so that a concurrent write to the entry is not overwritten
-            stored, fate = await self._barrier.physical.get(key), await step(txn)
-            if stored is not None and fate not in (None, Fate.LOST):
+            stored, result = await self._barrier.physical.get(key), await step(txn)
+            if stored is not None and result not in (None, RepairResult.LOST):
                 await self._keep_copy(txn, key, stored)
-            if fate is Fate.REVOKED and (token := TOKEN_KEY.fullmatch(key)):  # without waiting for its expiry
+            if result is RepairResult.REVOKED and (token := TOKEN_KEY.fullmatch(key)):  # without waiting for its expiry
                 await self._namespaces.tokens.trees.revoke(txn, token[2])
-            return fate
+            return result
 
         return await self._namespaces.store.run(attempt, MAX_ATTEMPTS)
 
@@ -140,13 +140,13 @@ async def repair_entries(
     """
     from .copies import IDENTIFYING_KEYS, find_copies  # Few servers ever need it, and it loads the Raft log.
 
-    barrier, fates = seal.barrier, dict[str, Fate]()
+    barrier, results = seal.barrier, dict[str, RepairResult]()
     damaged = {finding.subject for finding in barrier.health.findings("entry")}
     if SEAL_CONFIG in damaged and await monitor.seal_check.repair_config():
-        fates[SEAL_CONFIG] = Fate.REPAIRED
+        results[SEAL_CONFIG] = RepairResult.REPAIRED
     if lost_keys := damaged & {KEYRING, ROOT}:
         await barrier.rewrite_keys()
-        fates |= dict.fromkeys(lost_keys, Fate.REPAIRED)
+        results |= dict.fromkeys(lost_keys, RepairResult.REPAIRED)
     keys = sorted(damaged - UNENCRYPTED_KEYS - {ROOT})
     identity = None if older_entries else {key: await barrier.physical.get(key) for key in IDENTIFYING_KEYS}
     exact, older = await asyncio.to_thread(find_copies, barrier.physical, keys, identity, on_skipped)
@@ -163,17 +163,21 @@ async def repair_entries(
     error = sum(of_value(target.intact[key]) - of_value(before[key]) for key in before.keys() & target.intact)
     if error and isinstance(barrier.physical, HasDataFile):
         await barrier.physical.reset_digest(error)
-    fates |= {key: fate for key, fate in engine.fates.items() if fate is not Fate.LOST or key in engine.withheld}
+    results |= {
+        key: result
+        for key, result in engine.results.items()
+        if result is not RepairResult.LOST or key in engine.withheld
+    }
     if STORED_ROOT in damaged:
         async with seal.lock:
             await seal.root_key.replace()
-        fates[STORED_ROOT] = Fate.REPAIRED
-    actions = {key: _ACTIONS[fate] for key, fate in fates.items()}
+        results[STORED_ROOT] = RepairResult.REPAIRED
+    actions = {key: _ACTIONS[result] for key, result in results.items()}
     # Clients expect this action for every value that they have passed, even if it is an exact copy.
     passed = (key for key, _ in target.restored & older_entries.items())
-    actions |= {key: "restored" for key in passed if fates.get(key) is Fate.REPAIRED}
-    for key, fate in fates.items():
-        if fate is not Fate.LOST:
+    actions |= {key: "restored" for key in passed if results.get(key) is RepairResult.REPAIRED}
+    for key, result in results.items():
+        if result is not RepairResult.LOST:
             _log.warning("the damaged entry at %r was %s", key, actions[key])
     return actions
 

@@ -27,7 +27,7 @@ from ...namespaces import deletions
 from ...namespaces.lost_mounts import owner_keys
 from ...process.migration import MARKER_KEY
 from ...seal.root_key import RECOVERY_KEY, SHAMIR_KEY, UNENCRYPTED_KEYS
-from .outcome import Fate, Outcome
+from .outcome import Outcome, RepairResult
 
 PLACEHOLDER = b"lost in a repair"
 """The value of an entry that may have been deleted on purpose, or may be lost. It does not decrypt."""
@@ -102,13 +102,17 @@ class EntryRecovery:
         self._locate_damage(lost)
         for key in (missing := self._find_missing()):
             salvage.put(key, PLACEHOLDER)
-        has_newer_writes = self._differs_from_snapshot({*lost, *missing, *outcome.fates})
+        has_newer_writes = self._differs_from_snapshot({*lost, *missing, *outcome.results})
         asyncio.run(engine.replace([*lost, *missing]))
-        outcome.fates |= engine.fates
+        outcome.results |= engine.results
         outcome.names = asyncio.run(EntryNames.load(self.view))
         if has_newer_writes or engine.withheld:  # a restore would bring back the versions that the owner has rejected
             return
-        unfilled = (key for key, fate in engine.fates.items() if fate not in (Fate.REPAIRED, Fate.OLDER, Fate.REBUILT))
+        unfilled = (
+            key
+            for key, result in engine.results.items()
+            if result not in (RepairResult.REPAIRED, RepairResult.OLDER, RepairResult.REBUILT)
+        )
         if any(self.view.is_intact(key, self.older_copy(key)) for key in unfilled):
             outcome.worse_because = "it would keep nothing newer, and would lose tokens or other entries"
 
@@ -128,7 +132,7 @@ class EntryRecovery:
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None:
         self._salvage.put(key, ciphertext)
 
-    async def run(self, key: str, step: Step) -> Fate | None:
+    async def run(self, key: str, step: Step) -> RepairResult | None:
         return await step(self._writable)
 
     async def raise_alarm(self) -> None:
@@ -141,7 +145,7 @@ class EntryRecovery:
         for key, value in islice(salvage.garbled.items(), MAX_KEY_SEARCHES):
             if (original := original_key(self.view.decrypt, key, value)) and salvage.may_be_missing(original):
                 salvage.put(original, value)
-                self._outcome.fates[original] = Fate.REPAIRED
+                self._outcome.results[original] = RepairResult.REPAIRED
 
     def _locate_damage(self, lost: list[str]) -> None:
         """Update the gaps, now that the exact copies are in place. ``lost`` are the entries that remain damaged."""
@@ -153,8 +157,8 @@ class EntryRecovery:
         elif matches is False and not salvage.gaps:
             salvage.lost_writes.append("the entries do not match their digest")
             # Unless a damaged or rewritten entry explains the difference, any entry may have vanished.
-            fates = self._outcome.fates
-            if not (lost or (fates and fates.keys() <= {ROOT, SHAMIR_KEY, RECOVERY_KEY})):
+            results = self._outcome.results
+            if not (lost or (results and results.keys() <= {ROOT, SHAMIR_KEY, RECOVERY_KEY})):
                 salvage.gaps = [KeyRange()]
         if KeyRange() not in salvage.gaps:
             salvage.gaps = sorted({*salvage.gaps, *map(salvage.range_around, unconfirmed)})

@@ -26,9 +26,9 @@ from ...maintenance.integrity.seal_config import parse_seal_config
 from ...process.seal_entries import REQUIRED_KEYS
 from ...seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.shares import decode_share
-from .outcome import Fate, Outcome
+from .outcome import Outcome, RepairResult
 
-Version = tuple[bytes, Fate | None]
+Version = tuple[bytes, RepairResult | None]
 """A possible value of an entry, and what using it means. None stands for the stored value."""
 
 
@@ -117,22 +117,22 @@ class KeyRecovery:
         if key in self._copied:
             yield self._copied[key]
         if (value := self._snapshot.get(key)) is not None:
-            yield value, Fate.OLDER
+            yield value, RepairResult.OLDER
 
     def _use(self, key: str, version: Version) -> None:
-        value, fate = version
-        if fate is not None:
+        value, result = version
+        if result is not None:
             self._salvage.put(key, value)
-            self._outcome.fates[key] = fate
-            self._outcome.is_uncertain |= fate is not Fate.REPAIRED
-            if fate is Fate.OLDER:
+            self._outcome.results[key] = result
+            self._outcome.is_uncertain |= result is not RepairResult.REPAIRED
+            if result is RepairResult.OLDER:
                 self._outcome.needs_consent.add(key)
 
     def _store_seal_config(self, config: dict[str, object] | None) -> None:
         if config is None:
             raise StorageDamaged("the seal configuration is lost: run the command with -config and the unseal keys")
         if config != parse_seal_config(self._salvage.get(SEAL_CONFIG) or b""):
-            self._use(SEAL_CONFIG, (orjson.dumps(config), Fate.REPAIRED))
+            self._use(SEAL_CONFIG, (orjson.dumps(config), RepairResult.REPAIRED))
 
     def _unseal(self, seals: Sequence[ServerSeal]) -> tuple[Barrier, ServerSeal]:
         """Find the best root key and keyring that fit together, and store them."""
@@ -160,7 +160,7 @@ class KeyRecovery:
         copies = {ROOT: barrier.keyring.root_key} | ({SHAMIR_KEY: _combine(shares)} if shares else {})
         for key, plaintext in copies.items():
             if decrypt_intact(barrier.decrypt, key, self._salvage.get(key) or b"") != plaintext:
-                self._use(key, (barrier.encrypt(key, plaintext), Fate.REPAIRED))
+                self._use(key, (barrier.encrypt(key, plaintext), RepairResult.REPAIRED))
         if not shares:
             self._salvage.deleted.add(SHAMIR_KEY)  # a snapshot from before a seal migration still has it
 
@@ -184,7 +184,7 @@ class KeyRecovery:
 
     def _withhold_recovery_key(self) -> None:
         self._salvage.put(RECOVERY_KEY, None)
-        self._outcome.fates[RECOVERY_KEY] = Fate.NEEDS_RECOVERY_SHARES
+        self._outcome.results[RECOVERY_KEY] = RepairResult.NEEDS_RECOVERY_SHARES
 
     def _recreate_recovery_key(
         self, seal: ServerSeal, credentials: Credentials, config: dict[str, Any] | None
@@ -194,7 +194,7 @@ class KeyRecovery:
         Nothing is left to verify them against. That grants nothing, because the operator can already decrypt all data.
         """
         # A configuration from a snapshot may have the threshold from before a rekey.
-        is_current = self._outcome.fates.get(SEAL_CONFIG) in (None, Fate.REPAIRED)
+        is_current = self._outcome.results.get(SEAL_CONFIG) in (None, RepairResult.REPAIRED)
         threshold = config["threshold"] if config and is_current else 0
         shares = [*map(decode_share, credentials.read_recovery_shares(threshold))]
         if not (shares or credentials.replaces_recovery_key):
@@ -202,7 +202,7 @@ class KeyRecovery:
         elif len(shares) < max(threshold, 1) or len(secret := _combine(shares)) != KEY_SIZE:
             raise KeysDoNotFit("too few recovery keys were provided to recreate the stored recovery key")
         else:
-            self._use(RECOVERY_KEY, (self._runner.run(seal.wrap(secret)), Fate.FROM_RECOVERY_SHARES))
+            self._use(RECOVERY_KEY, (self._runner.run(seal.wrap(secret)), RepairResult.FROM_RECOVERY_SHARES))
         return shares
 
 
@@ -219,7 +219,11 @@ def _usable_rows(copied: Mapping[str, bytes], salvage: Salvage) -> dict[str, Ver
     is_current = has_same_keyring or stored.get(STORED_ROOT, b"") == copied.get(STORED_ROOT)
     if stored and not is_current:
         return {}
-    return {key: (copied[key], Fate.REPAIRED if is_current else Fate.OLDER) for key in REQUIRED_KEYS if key in copied}
+    return {
+        key: (copied[key], RepairResult.REPAIRED if is_current else RepairResult.OLDER)
+        for key in REQUIRED_KEYS
+        if key in copied
+    }
 
 
 async def _open_barrier(keyring: bytes, root_key: bytes) -> Barrier | None:

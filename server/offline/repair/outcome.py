@@ -8,7 +8,7 @@ from dataclasses import field
 from pathlib import Path
 
 from ....framework.records import dataclass
-from ....framework.repair import Fate as Fate
+from ....framework.repair import RepairResult as RepairResult
 from ....storage.repair.salvage import KeyRange
 from ...mounts.entry_names import EntryNames
 from ...seal.root_key import STORED_ROOT
@@ -26,10 +26,10 @@ _CONSENT_HEADING = (
 
 @dataclass(slots=True)
 class Outcome:
-    """The result of a repair. ``fates`` is by storage key."""
+    """The result of a repair. ``results`` is by storage key."""
 
     problems: list[str] = field(default_factory=list)
-    fates: dict[str, Fate] = field(default_factory=dict)
+    results: dict[str, RepairResult] = field(default_factory=dict)
     gaps: list[KeyRange] = field(default_factory=list)
     needs_consent: set[str] = field(default_factory=set)
     """The keys that get an older version, but are not secrets or certificates."""
@@ -48,7 +48,7 @@ class Outcome:
 
     @property
     def has_loss(self) -> bool:
-        return bool(self.gaps or self.lost_writes or set(self.fates.values()) - {Fate.REPAIRED})
+        return bool(self.gaps or self.lost_writes or set(self.results.values()) - {RepairResult.REPAIRED})
 
     @property
     def needs_alarm(self) -> bool:
@@ -57,12 +57,12 @@ class Outcome:
 
     @property
     def has_damage(self) -> bool:
-        return bool(self.problems or self.fates or self.has_loss)
+        return bool(self.problems or self.results or self.has_loss)
 
     @property
     def needs_rekey(self) -> bool:
         """Whether the sealed root key may be from before a rekey."""
-        return self.fates.get(STORED_ROOT) is Fate.OLDER
+        return self.results.get(STORED_ROOT) is RepairResult.OLDER
 
     def sections(self) -> Iterator[tuple[str, list[str]]]:
         """Yield the heading and the lines of each part of the report that is not empty."""
@@ -70,9 +70,9 @@ class Outcome:
         sections = {REKEY_WARNING: [*REKEY_ADVICE]} if self.needs_rekey else {}
         sections |= {"Damaged files": self.problems, "Snapshots that could not be used": skipped}
         sections["Snapshot"] = [self.snapshot] if self.snapshot else []
-        for fate in Fate:
-            sections[fate] = self._names(
-                key for key in self.fates.keys() - self.needs_consent if self.fates[key] is fate
+        for result in RepairResult:
+            sections[result] = self._names(
+                key for key in self.results.keys() - self.needs_consent if self.results[key] is result
             )
         sections[_CONSENT_HEADING] = self._names(self.needs_consent)
         sections["Other entries may be missing, in the order of storage keys"] = [*map(self._describe, self.gaps)]

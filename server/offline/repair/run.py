@@ -13,10 +13,10 @@ from ....framework.host.paths import list_directory
 from ....framework.records import dataclass
 from ....storage.raft import quarantine
 from ....storage.raft.interface import Configuration, Server
+from ....storage.raft.log.log_end import LOG_END_FILE_NAME
 from ....storage.raft.log.retention import Base
 from ....storage.raft.log.salvage import SalvagedLog
 from ....storage.raft.log.wal import INCOMPLETE_MARKER
-from ....storage.raft.log.witness import WITNESS_FILE_NAME
 from ....storage.raft.node_storage import REMOVED_MARKER
 from ....storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
 from ....storage.repair.alarm import ALARM_FILE_NAME, Alarm
@@ -35,10 +35,10 @@ from . import membership
 from .entries import EntryRecovery
 from .keys import Credentials, KeyRecovery
 from .membership import ConfiguredNode
-from .outcome import Fate, Outcome, format_sections
+from .outcome import Outcome, RepairResult, format_sections
 
 _COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME = "readable", "rebuilt"
-_CLUSTER_FILE_PATTERNS = (WITNESS_FILE_NAME, REMOVED_MARKER, INCOMPLETE_MARKER)
+_CLUSTER_FILE_PATTERNS = (LOG_END_FILE_NAME, REMOVED_MARKER, INCOMPLETE_MARKER)
 """Files that belong to the old log or to the old membership."""
 
 
@@ -231,7 +231,7 @@ def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> N
 def _save_alarm(location: Location, work: Path, outcome: Outcome) -> None:
     """Add the alarm to the new files, if it is needed. The server may not have run since an earlier repair."""
     if outcome.needs_alarm or outcome.revokes_tokens:
-        is_older = outcome.snapshot_time and {Fate.OLDER, Fate.REBUILT} & {*outcome.fates.values()}
+        is_older = outcome.snapshot_time and {RepairResult.OLDER, RepairResult.REBUILT} & {*outcome.results.values()}
         data_time = f"Some entries are from {outcome.snapshot_time}." if is_older else ""
         alarm = Alarm.after(Alarm.load(location), revoke=outcome.revokes_tokens, data_time=data_time)
         alarm.save(work / location.side_file(ALARM_FILE_NAME).name)

@@ -151,7 +151,7 @@ async def admin(server):
         ("create/shared", {"entity_alias": "new"}),
     ],
 )
-async def test_more_tokens_give_no_more_reserves(server, admin, path, data):
+async def test_more_tokens_give_no_more_revocation_quotas(server, admin, path, data):
     await server.call("update", "auth/token/roles/shared", {"allowed_entity_aliases": "*", "orphan": True})
     child = await create(server, admin)
     grandchild = await create(server, child, path, **data)
@@ -161,7 +161,7 @@ async def test_more_tokens_give_no_more_reserves(server, admin, path, data):
         await revoke(server, "unknown", grandchild)
 
 
-async def test_the_reserve_is_granted_although_the_time_of_day_differs_from_the_monotonic_time(server, admin):
+async def test_the_revocation_quota_is_granted_although_the_time_of_day_differs_from_the_monotonic_time(server, admin):
     server.clock.step(86400)
     target = await server.token(["other"])
     await use_up_rate_limit(server)
@@ -169,7 +169,7 @@ async def test_the_reserve_is_granted_although_the_time_of_day_differs_from_the_
     assert await server.tenant.tokens.lookup(server.tenant.store, target) is None
 
 
-async def test_more_logins_give_no_more_reserves(server, admin):
+async def test_more_logins_give_no_more_revocation_quotas(server, admin):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     await add_user(server, "ann", token_policies=["admin"])
     first, second = await log_in(server, "ann"), await log_in(server, "ann")
@@ -189,7 +189,7 @@ async def test_a_token_with_the_same_policies_cannot_block_its_revocation(server
     await revoke(server, stolen, admin)
 
 
-async def test_a_request_that_is_denied_or_only_allowed_by_a_template_has_no_reserve(server, thief):
+async def test_a_request_that_is_denied_or_only_allowed_by_a_template_has_no_revocation_quota(server, thief):
     await use_up_rate_limit(server)
     for op in ("read", "delete"):
         with pytest.raises(RateLimited):
@@ -199,7 +199,7 @@ async def test_a_request_that_is_denied_or_only_allowed_by_a_template_has_no_res
 @pytest.mark.parametrize(
     "path", ["identity/entity", "identity/group/name/new", "identity/entity-alias", "auth/userpass/users/new"]
 )
-async def test_the_reserve_creates_no_identities(server, path):
+async def test_the_revocation_quota_creates_no_identities(server, path):
     await server.call("update", "sys/auth/userpass", {"type": "userpass"})
     accessor = (await server.call("read", "sys/auth/userpass")).data["accessor"]
     await use_up_rate_limit(server)

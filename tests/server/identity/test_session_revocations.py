@@ -346,7 +346,7 @@ async def test_a_batch_token_stays_valid_when_older_data_is_restored(server):
     assert await server.plain() == before
 
 
-async def test_an_anchor_is_hidden_and_expires_with_its_token(server):
+async def test_a_lease_parent_is_hidden_and_expires_with_its_token(server):
     token = await batch_login(server, token_ttl=DAY)
     await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, token)
     assert len((await server.call("list", "auth/token/accessors")).data["keys"]) == 1
@@ -358,7 +358,7 @@ async def test_an_anchor_is_hidden_and_expires_with_its_token(server):
     assert not await stored(server, "token/entity/") + await stored(server, "lease/entity/")
 
 
-async def test_the_sessions_that_sort_after_an_anchor_are_counted(server):
+async def test_the_sessions_that_sort_after_a_lease_parent_are_counted(server):
     await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, await batch_login(server))
     await log_in(server, "ann")
     assert (await revoke_all(server)).data == {"revoked_sessions": 1}

@@ -7,8 +7,8 @@ from contextlib import closing
 from caveau.storage.raft.interface import Configuration, Server
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.disk import Directory
+from caveau.storage.raft.log.log_end import LogEndFile
 from caveau.storage.raft.log.wal import Wal
-from caveau.storage.raft.log.witness import Witness
 from caveau.storage.raft.node_storage import recover_log
 from caveau.storage.raft.state_machine.base import to_updates
 from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
@@ -21,7 +21,7 @@ def batches(count, size=100):
     return [{f"key/{number:04}": f"value {number:04}".encode().ljust(size, b".")} for number in range(count)]
 
 
-def write_raft(path, writes, applied=None, servers=ALONE, segment_bytes=1 << 16, trailing=None, has_witness=False):
+def write_raft(path, writes, applied=None, servers=ALONE, segment_bytes=1 << 16, trailing=None, has_log_end_file=False):
     """Write a node whose log has ``writes``, of which the first ``applied`` are in the state file.
 
     With ``trailing``, the log is compacted to that many entries.
@@ -49,10 +49,10 @@ def write_raft(path, writes, applied=None, servers=ALONE, segment_bytes=1 << 16,
             for entry in log.entries[-trailing:]:
                 wal.append(entry)
                 wal.flush()
-    if has_witness:
-        with closing(Witness(path)) as witness:
-            witness.open()
-            witness.write(log.last_index)
+    if has_log_end_file:
+        with closing(LogEndFile(path)) as log_end:
+            log_end.open()
+            log_end.write(log.last_index)
     (path / "node-id").write_text("one\n")
     return path
 

@@ -9,7 +9,7 @@ from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Api, Release, compared_with
 from .installation import Installation
-from .test_webhooks import HOOK, WATCH, WITNESS, receives
+from .test_webhooks import CONTROL, HOOK, WATCH, receives
 
 PLUGINS = '''
 from caveau.auth.sdk import Request, Response, RoleName, StoredRole, StoredRoles, TokenParams, update
@@ -48,7 +48,7 @@ ACCOUNTS = {"userpass": "auth/userpass/users/ann", "approle": "auth/approle/role
 def watch(api, settings, tokens):
     """Create a webhook with each token, and return their paths."""
     api.write("sys/policies/acl/watch", {"policy": WATCH})
-    api.write(WITNESS, settings)
+    api.write(CONTROL, settings)
     hooks = [f"{HOOK}{number}" for number in range(len(tokens))]
     for hook, token in zip(hooks, tokens, strict=True):
         api.write(hook, settings, token)

@@ -11,7 +11,7 @@ from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 
-HOOK, WITNESS = "sys/events/webhooks/ann", "sys/events/webhooks/witness"
+HOOK, CONTROL = "sys/events/webhooks/ann", "sys/events/webhooks/control"
 WATCH = """
 path "sys/events/*" { capabilities = ["create", "read", "update"] }
 path "secret/data/ann/*" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }
@@ -24,14 +24,14 @@ def ann(api, settings):
     api.write("sys/policies/acl/watch", {"policy": WATCH})
     auth = api.log_in("ann", token_policies=["watch", "other"])
     api.write(HOOK, settings, auth["client_token"])
-    api.write(WITNESS, settings)
+    api.write(CONTROL, settings)
     return auth
 
 
 def receives(api, name="ann/wifi", hook=HOOK):
     """Write a secret, and return whether its event is queued for the user's webhook."""
     api.write(f"secret/data/{name}", {"data": {}})
-    until(lambda: api.read(WITNESS)["pending"])  # an event is queued for all webhooks in one step
+    until(lambda: api.read(CONTROL)["pending"])  # an event is queued for all webhooks in one step
     return api.call("GET", hook).body.get("data", {}).get("pending", 0) > 0
 
 
@@ -205,4 +205,4 @@ def test_an_export_has_the_own_webhooks(release, api, ann, tmp_path):
     run(release, api, tmp_path, "export", tmp_path / "files", token=ann["client_token"])
     exported = (tmp_path / "files/server.yaml").read_text()
     assert HOOK in exported
-    assert WITNESS in exported  # nobody who applies it has more access than root
+    assert CONTROL in exported  # nobody who applies it has more access than root

@@ -16,8 +16,8 @@ from caveau.server.access.leases import revocations
 from caveau.server.access.leases.lease import DAY_SECONDS, MAX_REVOKE_ATTEMPTS, LeaseEntry
 from caveau.server.access.leases.revocations import RevocationFailed
 from caveau.server.access.requests.request import LogicalRequest
-from caveau.server.access.tokens.anchors import own_anchor
 from caveau.server.access.tokens.entry import TokenEntry, lease_id
+from caveau.server.access.tokens.lease_parents import own_lease_parent
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import enable
 from caveau.tests.server.leasing import CodesEngine, issue_lease, mount
@@ -124,7 +124,7 @@ async def test_the_id_of_a_lease_is_its_path_and_a_random_name(db, path, start):
         (None, "", 0.0),
         (TokenEntry(key="own", parent="parent", expire_time=2e9), "own", 0.0),
         (TokenEntry(type="batch", parent="parent", expire_time=2e9), "parent", 2e9),
-        (BATCH_LOGIN, own_anchor(BATCH_LOGIN).key, 2e9),
+        (BATCH_LOGIN, own_lease_parent(BATCH_LOGIN).key, 2e9),
     ],
     ids=["no token", "service", "batch", "batch login"],
 )

@@ -330,7 +330,7 @@ async def test_a_generation_rejects_the_earlier_batch_tokens_that_it_does_not_sp
 
 
 @each_namespace
-async def test_the_anchor_of_a_later_login_outlasts_a_revocation_and_leaves_nothing_behind(bare, namespace):
+async def test_the_lease_parent_of_a_later_login_outlasts_a_revocation_and_leaves_nothing_behind(bare, namespace):
     tokens, generation = bare.tokens, FIRST.next(bare.clock.time())
     await bare.write(tokens.generations.put, namespace.token_id, "ann", generation)
     before = bare.stored()
@@ -342,12 +342,12 @@ async def test_the_anchor_of_a_later_login_outlasts_a_revocation_and_leaves_noth
     assert bare.stored() == before
 
 
-async def test_a_batch_token_of_release_0_4_ends_with_its_shared_anchor_unless_it_is_spared(bare):
+async def test_a_batch_token_of_release_0_4_ends_with_its_shared_lease_parent_unless_it_is_spared(bare):
     tokens = bare.tokens
-    anchor = await bare.write(tokens.lease_owner, (await bare.create(**BATCH_LOGIN))[0])
-    revoked, spared = [(await bare.create(**BATCH_LOGIN, parent=anchor))[1] for _ in range(2)]
+    lease_parent = await bare.write(tokens.lease_owner, (await bare.create(**BATCH_LOGIN))[0])
+    revoked, spared = [(await bare.create(**BATCH_LOGIN, parent=lease_parent))[1] for _ in range(2)]
     assert not (await bare.lookup(revoked)).parent
-    await bare.write(tokens.trees.revoke, anchor)
+    await bare.write(tokens.trees.revoke, lease_parent)
     assert await bare.lookup(revoked) is None
     await bare.write(tokens.generations.put, "", "ann", FIRST.next(bare.clock.time(), spared=[tokens.hash(spared)]))
     assert await bare.lookup(spared)

@@ -25,21 +25,21 @@ async def test_only_a_valid_request_learns_the_name_of_the_client(provider):
 
 
 @pytest.mark.parametrize(
-    ("demand", "error"), [({"prompt": "login"}, "login_required"), ({"max_age": 0}, "max_age_violation")]
+    ("parameters", "error"), [({"prompt": "login"}, "login_required"), ({"max_age": 0}, "max_age_violation")]
 )
-async def test_only_a_login_after_the_request_is_accepted(provider, demand, error):
+async def test_only_a_login_after_the_request_is_accepted(provider, parameters, error):
     challenge = (await check(provider))["login_challenge"]
-    assert await error_of(provider, **demand) == error
-    assert await error_of(provider, **demand, login_challenge=challenge) == error
+    assert await error_of(provider, **parameters) == error
+    assert await error_of(provider, **parameters, login_challenge=challenge) == error
     provider.server.clock.advance(1)
     provider.ada = await provider.server.token_of(provider.id)
     provider.server.clock.advance(5)
-    assert await error_of(provider, **demand, login_challenge=challenge) is None
-    assert await error_of(provider, **demand, login_challenge=challenge, state="another request") == error
+    assert await error_of(provider, **parameters, login_challenge=challenge) is None
+    assert await error_of(provider, **parameters, login_challenge=challenge, state="another request") == error
     for forged in ("1." + challenge.partition(".")[2], "1", "é", "9" * 5000):
-        assert await error_of(provider, **demand, login_challenge=forged) == error
+        assert await error_of(provider, **parameters, login_challenge=forged) == error
     provider.server.clock.advance(600)
-    assert await error_of(provider, **demand, login_challenge=challenge) == error
+    assert await error_of(provider, **parameters, login_challenge=challenge) == error
 
 
 @pytest.mark.parametrize("token_type", ["service", "batch"])

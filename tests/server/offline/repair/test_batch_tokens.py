@@ -50,4 +50,4 @@ def test_revoked_batch_tokens_stay_revoked(history, revocations, tmp_path, damag
         snapshot = snapshot_of(tmp_path, history.entries | {GENERATION: old, history.key("/030"): b"older"})
     outcome = history.repair(location, snapshot=snapshot)
     assert_only_new_tokens_work(history, location, tokens)
-    assert "all batch tokens" in outcome.fates[GENERATION]
+    assert "all batch tokens" in outcome.results[GENERATION]

@@ -84,7 +84,7 @@ def test_a_lost_recovery_key_comes_from_the_operator_and_not_from_the_snapshot(h
 
     repair_with_seal(location, snapshot, read_recovery_shares=lambda threshold: [new_share])
     assert [is_accepted(history.stored(location), share) for share in (old_share, new_share)] == [False, True]
-    assert RECOVERY_KEY not in repair_with_seal(location, snapshot).fates
+    assert RECOVERY_KEY not in repair_with_seal(location, snapshot).results
 
 
 def test_too_few_recovery_shares_do_not_lower_the_threshold(history, tmp_path):
@@ -128,4 +128,4 @@ def test_an_unseal_key_is_not_missed_after_a_migration_to_auto_unseal(history, t
     zero_page_of(location, migrated[STORED_ROOT])
     outcome = repair_with_seal(location, snapshot_of(tmp_path, migrated | {SHAMIR_KEY: history.entries[SHAMIR_KEY]}))
     assert any(gap.after < SHAMIR_KEY < gap.before for gap in outcome.gaps)
-    assert SHAMIR_KEY not in {*outcome.fates, *history.stored(location)}
+    assert SHAMIR_KEY not in {*outcome.results, *history.stored(location)}

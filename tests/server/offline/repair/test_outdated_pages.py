@@ -4,7 +4,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from caveau.server.offline.repair.outcome import Fate
+from caveau.server.offline.repair.outcome import RepairResult
 from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.healing import prepare_single_node
 from caveau.storage.repair.location import Location, RepairNeeded
@@ -43,7 +43,7 @@ def test_a_store_whose_first_checkpoint_was_partly_dropped_does_not_look_new(his
 def test_a_policy_that_has_vanished_without_an_error_does_not_look_deleted(history, files):
     location, key = files("sqlite"), history.key("/policy/kept")
     drop_writes(location, {key: None})
-    assert history.repair(location, snapshot=history.snapshot, allow_older=False).fates[key] is Fate.LOST
+    assert history.repair(location, snapshot=history.snapshot, allow_older=False).results[key] is RepairResult.LOST
     assert history.stored(location)[key] != history.entries[key]
 
 
@@ -72,5 +72,5 @@ def test_a_log_that_ends_early_does_not_undo_later_writes(history, tmp_path):
     for segment in (tmp_path / "earlier").glob("*.wal"):
         segment.rename(tmp_path / "node" / segment.name)
     outcome = history.repair(location := Location.find(tmp_path / "node"), snapshot=snapshot_of(tmp_path, old))
-    assert (outcome.fates, outcome.lost_writes) == ({}, ["the end of the Raft log was lost"])
+    assert (outcome.results, outcome.lost_writes) == ({}, ["the end of the Raft log was lost"])
     assert history.stored(location) == history.entries

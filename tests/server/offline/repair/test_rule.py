@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from caveau.framework.errors import StorageDamaged
 from caveau.server.identity.credentials import KINDS
-from caveau.server.offline.repair.outcome import Fate, format_sections
+from caveau.server.offline.repair.outcome import RepairResult, format_sections
 from caveau.server.offline.repair.run import Declined
 from caveau.storage.barrier import KEYRING
 from caveau.storage.repair.alarm import Alarm
@@ -52,7 +52,7 @@ def test_a_secret_needs_no_consent_and_a_deleted_one_outside_the_damage_stays_de
     location = replace(history, batches=[*history.batches, {deleted: None}]).write("sqlite", tmp_path / "data")
     zero_page_of(location, history.entries[history.key("/030")])
     outcome = history.repair(location, snapshot=history.snapshot, allow_older=None)
-    assert "kv/030" in dict(outcome.sections())[Fate.OLDER]
+    assert "kv/030" in dict(outcome.sections())[RepairResult.OLDER]
     assert history.stored(location) == {key: value for key, value in history.entries.items() if key != deleted}
 
 
@@ -60,7 +60,7 @@ def test_without_older_entries_the_owner_gets_only_those_that_unsealing_needs(hi
     location, salt, policy = files("sqlite"), history.key("/token/salt"), history.key("/policy/kept")
     destroy(location, history, salt, policy)
     outcome = history.repair(location, snapshot=history.snapshot, allow_older=False)
-    assert (outcome.fates, outcome.needs_consent) == ({salt: Fate.OLDER, policy: Fate.LOST}, {salt})
+    assert (outcome.results, outcome.needs_consent) == ({salt: RepairResult.OLDER, policy: RepairResult.LOST}, {salt})
     assert history.run(location, lambda server: read_secret(server, "kv/changed")) == {"value": "new"}
 
 
@@ -91,7 +91,7 @@ def test_no_kind_of_token_comes_from_a_snapshot(history, files, tmp_path, folder
 
     snapshot = snapshot_of(tmp_path, {key: (old := history.run(files("sqlite"), encrypt))})
     location = replace(history, batches=[history.entries | {key: bytes(60)}]).write("sqlite", tmp_path / "damaged")
-    assert history.repair(location, snapshot=snapshot).fates == {key: Fate.REVOKED}
+    assert history.repair(location, snapshot=snapshot).results == {key: RepairResult.REVOKED}
     assert history.stored(location).get(key) != old
 
 
@@ -142,7 +142,7 @@ def test_a_repair_without_keys_replaces_no_lost_entry(history, files):
 
 @pytest.mark.parametrize("is_of_this_log", [True, False])
 def test_a_snapshot_that_the_log_continues_is_an_exact_copy_without_any_record(history, tmp_path, is_of_this_log):
-    location = Location.find(write_raft(tmp_path / "data", history.batches, has_witness=True))
+    location = Location.find(write_raft(tmp_path / "data", history.batches, has_log_end_file=True))
     for file in (location.database, min(location.directory.glob("*.wal"))):
         file.unlink()
     count = len(history.batches) - 20
@@ -181,7 +181,7 @@ def test_the_owner_gets_back_in_and_to_the_secrets_without_a_snapshot(history, f
         zero_page_of(location, history.entries[history.key(f"/mounts/{uuid}")])
     else:
         destroy(location, history, *lost)
-    assert history.repair(location).fates[history.key(f"/mounts/{uuid}")] is Fate.DETACHED
+    assert history.repair(location).results[history.key(f"/mounts/{uuid}")] is RepairResult.DETACHED
 
     async def check(server):
         server.root = await generate_root_token(server)

@@ -12,7 +12,7 @@ import orjson
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError, StoreInUse
 from caveau.server.maintenance.snapshots.local_directories import local_snapshots, remember_directory
-from caveau.server.offline.repair.outcome import Fate, format_sections
+from caveau.server.offline.repair.outcome import RepairResult, format_sections
 from caveau.server.offline.repair.run import Declined, HasPeers
 from caveau.storage.inmem import InmemStore
 from caveau.storage.large_files import copy_database
@@ -93,7 +93,7 @@ def test_a_lost_secret_comes_from_the_newest_good_snapshot_and_is_named(history,
         return await read_secret(server, "kv/changed"), server.core.storage_health.has("lost_writes")
 
     assert history.run(location, read) == ({"value": "old"}, True)
-    assert "kv/changed" in dict(outcome.sections())[Fate.OLDER]
+    assert "kv/changed" in dict(outcome.sections())[RepairResult.OLDER]
     assert len(outcome.skipped_snapshots) == 2
     assert (outcome.saved_in / "report.txt").read_text() == f"{format_sections(outcome)}\n"
 
@@ -118,7 +118,7 @@ def test_a_snapshot_brings_back_no_token_and_without_consent_no_policy(history, 
         assert (await server.call("read", "kv/001", token=token)).data
 
     history.run(location, check)
-    assert "policy kept" in dict(outcome.sections())[Fate.LOST]
+    assert "policy kept" in dict(outcome.sections())[RepairResult.LOST]
 
 
 @both_kinds
@@ -139,12 +139,12 @@ def test_a_missing_database_needs_a_snapshot_for_its_keys(history, files, kind):
     assert history.run(location, read) == {"value": "x" * 10}
 
 
-@pytest.mark.parametrize("has_witness", [True, False])
-def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_path, has_witness):
-    location = Location.find(write_raft(tmp_path, history.batches[:20], has_witness=has_witness))
+@pytest.mark.parametrize("has_log_end_file", [True, False])
+def test_a_log_that_was_never_compacted_replaces_the_state_file(history, tmp_path, has_log_end_file):
+    location = Location.find(write_raft(tmp_path, history.batches[:20], has_log_end_file=has_log_end_file))
     expected = history.stored(location)
     location.database.unlink()
-    assert history.repair(location).needs_alarm != has_witness
+    assert history.repair(location).needs_alarm != has_log_end_file
     assert history.stored(location) == expected
     assert [server.id for server in read_position(location.database).configuration.servers] == ["one"]
 
@@ -231,7 +231,7 @@ def test_files_that_have_gone_back_in_time_are_kept_only_if_the_snapshot_is_olde
             history.repair(location, keys=keys, snapshot=snapshot)
     else:
         outcome = history.repair(location, keys=keys, snapshot=snapshot)
-        assert (outcome.needs_alarm, outcome.fates) == (True, {})
+        assert (outcome.needs_alarm, outcome.results) == (True, {})
 
 
 def test_all_tokens_are_revoked_once_and_the_alarm_lasts_until_it_is_acknowledged(history, files):

@@ -1,10 +1,10 @@
-"""Anchors are stored tokens that stand in for the batch tokens from an entity's logins.
+"""Lease parents are stored tokens that stand in for the batch tokens from an entity's logins.
 
-Such a batch token is not stored, and has no parent. When it obtains a lease, it gets its own anchor, so that a
-revocation can find the token's leases, or spare them. An anchor has no value with which a client could use it, and no
-policies.
+Such a batch token is not stored, and has no parent. When it obtains a lease, it gets its own lease parent, so that a
+revocation can find the token's leases, or spare them. A lease parent has no value with which a client could use it, and
+no policies.
 
-Release 0.4.0 also stores a *shared* anchor, which its batch tokens name as their parent.
+Release 0.4.0 also stores a *shared* lease parent, which its batch tokens name as their parent.
 """
 
 from __future__ import annotations
@@ -16,30 +16,30 @@ from .accessors import KEY_SIZE
 from .entry import GENERATION, LOGIN, MOUNT, ROOT_PATH, TokenEntry
 
 SHARED_FOLDER: Final = "sys/token/anchor/"
-"""Where release 0.4.0 finds its shared anchors. It does not mind missing entries."""
+"""Where release 0.4.0 finds its shared lease parents. It does not mind missing entries."""
 _COPIED: Final = (LOGIN, MOUNT)  # the extensions by which a revocation selects tokens
 _KEY_PREFIX: Final = "0" * 14
 _KEY_SUFFIX_BYTES: Final = KEY_SIZE - len(_KEY_PREFIX) // 2
 LAST_KEY: Final = f"{_KEY_PREFIX}g"
-"""Anchors sort before this key and other tokens after it, so that a listing of tokens can omit the anchors."""
+"""Lease parents sort before this key and other tokens after it, so that a listing of tokens can omit them."""
 
 
-def is_anchor(key: str) -> bool:
+def is_lease_parent(key: str) -> bool:
     return key.startswith(_KEY_PREFIX)
 
 
 def login_path(token: TokenEntry) -> str:
-    """Return the path that issued a token or, for an anchor, its batch tokens."""
-    return token.meta.get("path", "") if is_anchor(token.key) else token.path
+    """Return the path that issued a token or, for a lease parent, its batch tokens."""
+    return token.meta.get("path", "") if is_lease_parent(token.key) else token.path
 
 
-def needs_anchor(token: TokenEntry) -> bool:
+def needs_lease_parent(token: TokenEntry) -> bool:
     """Return whether a token is a batch token of an entity, and has no parent."""
     return token.type == "batch" and bool(token.entity_id) and not token.parent and token.path.startswith("auth/")
 
 
-def own_anchor(token: TokenEntry, generation: int = 0) -> TokenEntry:
-    """Return the anchor for the leases of a batch token. Its key depends only on the token."""
+def own_lease_parent(token: TokenEntry, generation: int = 0) -> TokenEntry:
+    """Return the lease parent of a batch token. Its key depends only on the token."""
     key = _KEY_PREFIX + hashlib.blake2b(token.dump(), digest_size=_KEY_SUFFIX_BYTES).hexdigest()
     return TokenEntry(
         path=ROOT_PATH,  # it has no lease, so it escapes revocation by prefix, as batch tokens do

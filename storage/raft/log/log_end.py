@@ -11,33 +11,33 @@ from contextlib import suppress
 from pathlib import Path
 from zlib import crc32
 
-WITNESS_FILE_NAME = "log-end"
+LOG_END_FILE_NAME = "log-end"
 
 
 def _encode(index: int) -> bytes:
     return index.to_bytes(8) + crc32(index.to_bytes(8)).to_bytes(4)
 
 
-def witnessed_index(directory: Path) -> int | None:
+def read_log_end(directory: Path) -> int | None:
     """Return the index that the log has reached, or None if the record is missing or damaged."""
     with suppress(OSError):
-        data = (directory / WITNESS_FILE_NAME).read_bytes()
+        data = (directory / LOG_END_FILE_NAME).read_bytes()
         if data == _encode(index := int.from_bytes(data[:8])):
             return index
     return None
 
 
-class Witness:
+class LogEndFile:
     """Errors are ignored, because the node works without the record."""
 
     def __init__(self, directory: Path) -> None:
-        self._path = directory / WITNESS_FILE_NAME
+        self._path = directory / LOG_END_FILE_NAME
         self._descriptor: int | None = None
 
     def open(self) -> None:
         self.close()
         with suppress(OSError):
-            if witnessed_index(self._path.parent) is None:
+            if read_log_end(self._path.parent) is None:
                 self._path.unlink(missing_ok=True)  # its block may be unreadable
             self._descriptor = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
 
